@@ -80,10 +80,7 @@ impl CountedNode {
         let (me, seed) = (NodeCore::default(), Seed(1));
         let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
         let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-        let now = Now {
-            monotonic: Instant(1),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 };
         let options = EngineOptions { me, cores: 1, seed };
         Self {
             engine: Engine::new(options, now, session, data, NoObserver),
@@ -107,11 +104,7 @@ impl CountedNode {
     fn write_pushes(&mut self) {
         let mut effects = std::mem::take(&mut self.engine.output.clients);
         for effect in effects.drain(..) {
-            if let ClientEffect::Push {
-                connect_id,
-                request_id,
-            } = effect
-            {
+            if let ClientEffect::Push { connect_id, request_id } = effect {
                 self.bytes.clear();
                 let session = self.engine.session();
                 let written = session.write_push(connect_id, request_id, &mut self.bytes);
@@ -129,10 +122,7 @@ impl CountedNode {
             let mut pushed = std::mem::take(&mut self.pushed);
             delivered += pushed.len();
             for (connect_id, request_id) in pushed.drain(..) {
-                self.engine.enqueue(Event::Sent {
-                    connect_id,
-                    request_id,
-                });
+                self.engine.enqueue(Event::Sent { connect_id, request_id });
                 self.engine.enqueue(Event::Acknowledged {
                     connect_id,
                     request_id,
@@ -148,11 +138,7 @@ impl CountedNode {
     }
 
     fn open(&mut self, slot: u32) -> ConnectId {
-        let connect_id = ConnectId {
-            core: CoreId(0),
-            slot,
-            generation: 1,
-        };
+        let connect_id = ConnectId { core: CoreId(0), slot, generation: 1 };
         self.engine.enqueue(Event::Opened {
             connect_id,
             stamp: u64::from(slot),
@@ -163,17 +149,8 @@ impl CountedNode {
     }
 
     fn send_request(&mut self, connect_id: ConnectId, request: ClientRequest) {
-        let reply_to = ReplyTo {
-            protocol: Protocol::V1,
-            codec: 1,
-            request_id: 1,
-            one_way: false,
-        };
-        self.engine.enqueue(Event::Request {
-            connect_id,
-            reply_to,
-            request,
-        });
+        let reply_to = ReplyTo { protocol: Protocol::V1, codec: 1, request_id: 1, one_way: false };
+        self.engine.enqueue(Event::Request { connect_id, reply_to, request });
         self.run();
     }
 
@@ -244,10 +221,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
 
     println!("allocations: {pushed} to push, {acknowledged} to take the acknowledgements");
     assert_eq!(delivered, SUBSCRIBERS as usize);
-    assert_eq!(
-        node.engine.session().refresh_stats().bodies_encoded,
-        encoded + 1
-    );
+    assert_eq!(node.engine.session().refresh_stats().bodies_encoded, encoded + 1);
     assert!(pushed <= ALLOCATIONS_PER_CHANGE_MAX, "{pushed} allocations");
     assert_eq!(acknowledged, 0);
 }
@@ -275,9 +249,6 @@ fn a_service_without_publishers_takes_little_memory() {
     let bytes = (BYTES.with(Cell::get) - before) / i64::try_from(SERVICES).expect("few");
 
     println!("bytes of a service without publishers: {bytes}");
-    assert_eq!(
-        node.engine.data_mut().refresh_stats().datums,
-        SERVICES as u64
-    );
+    assert_eq!(node.engine.data_mut().refresh_stats().datums, SERVICES as u64);
     assert!(bytes <= SERVICE_BYTES_MAX, "{bytes} bytes");
 }

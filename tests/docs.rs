@@ -13,23 +13,13 @@ const PUBLISH_HEADING: &str = "## The path of a publish";
 /// The most files that the table under that heading may name.
 const PUBLISH_FILES_MAX: usize = 12;
 /// The only pages that may speak of other releases.
-const RELEASE_PAGES: [&str; 2] = [
-    "docs/operations/upgrades.md",
-    "docs/architecture/formats.md",
-];
+const RELEASE_PAGES: [&str; 2] = ["docs/operations/upgrades.md", "docs/architecture/formats.md"];
 /// Folders that build tools and running nodes create. They are not part of the repository.
-const GENERATED: [&str; 6] = [
-    "target",
-    "node_modules",
-    "corpus",
-    "artifacts",
-    "rollcall.data",
-    ".git",
-];
+const GENERATED: [&str; 6] =
+    ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
 /// Text in backticks that starts with one of these folders is a path from the repository root.
-const TOP_FOLDERS: [&str; 9] = [
-    ".cargo", ".ci", "bench", "core", "docs", "io", "roles", "tests", "tuning",
-];
+const TOP_FOLDERS: [&str; 9] =
+    [".cargo", ".ci", "bench", "core", "docs", "io", "roles", "tests", "tuning"];
 
 /// A link target or a code span, with the number of its line.
 #[derive(Debug)]
@@ -62,10 +52,7 @@ impl Page {
             if let Some(heading) = heading(text) {
                 page.add_anchor(heading);
             }
-            let mention = |text: &str| Mention {
-                line,
-                text: text.to_owned(),
-            };
+            let mention = |text: &str| Mention { line, text: text.to_owned() };
             let mut prose = String::new();
             for (index, part) in text.split('`').enumerate() {
                 if (index % 2 == 1) == starts_in_code {
@@ -75,8 +62,7 @@ impl Page {
                 }
             }
             starts_in_code ^= text.matches('`').count() % 2 == 1;
-            page.links
-                .extend(link_targets(&prose).into_iter().map(mention));
+            page.links.extend(link_targets(&prose).into_iter().map(mention));
         }
         page
     }
@@ -268,11 +254,7 @@ fn publish_steps(overview: &str) -> Vec<PublishStep<'_>> {
         for name in functions.split(", ").map(|name| name.trim_matches('`')) {
             let function;
             (type_name, function) = name.split_once("::").unwrap_or((type_name, name));
-            steps.push(PublishStep {
-                file: file.trim_matches('`'),
-                type_name,
-                function,
-            });
+            steps.push(PublishStep { file: file.trim_matches('`'), type_name, function });
         }
     }
     steps
@@ -323,11 +305,7 @@ fn release_remarks(markdown: &str) -> Vec<String> {
         }
         _ => false,
     };
-    words
-        .windows(3)
-        .filter(is_remark)
-        .map(|words| words.join(" "))
-        .collect()
+    words.windows(3).filter(is_remark).map(|words| words.join(" ")).collect()
 }
 
 fn root() -> PathBuf {
@@ -377,10 +355,7 @@ fn remarks_on_releases_are_told_apart_from_other_versions() {
         ("Nor does one that an earlier\nrelease stored.", 1),
         ("An upgraded registry has nodes before 0.5.", 2),
         ("It needs 0.5.0 or later, not a version without it.", 2),
-        (
-            "It keeps earlier versions, and needs Linux 6.1 or later.",
-            0,
-        ),
+        ("It keeps earlier versions, and needs Linux 6.1 or later.", 0),
     ] {
         assert_eq!(release_remarks(text).len(), count, "{text}");
     }
@@ -444,15 +419,9 @@ continues` before `io/absent.rs`
 [reference]: absent.md
 ";
     let page = "# The `/v1` API\n## The `/v1` API\n```sh\n# comment\n[fenced](no.md)\n```\n[up](../README.md)";
-    let pages = [
-        (README, readme),
-        ("docs/a.md", page),
-        ("docs/orphan.md", "[out](a.md)"),
-    ];
+    let pages = [(README, readme), ("docs/a.md", page), ("docs/orphan.md", "[out](a.md)")];
     let pages = pages.map(|(path, text)| (path.to_owned(), Page::parse(text)));
-    let manual = Manual {
-        pages: pages.into(),
-    };
+    let manual = Manual { pages: pages.into() };
 
     assert_eq!(
         manual.broken_links(),
@@ -472,8 +441,5 @@ continues` before `io/absent.rs`
             "README.md:4: io/absent.rs does not exist",
         ]
     );
-    assert_eq!(
-        manual.unreachable_pages(),
-        ["docs/orphan.md: no link leads here from README.md"]
-    );
+    assert_eq!(manual.unreachable_pages(), ["docs/orphan.md: no link leads here from README.md"]);
 }

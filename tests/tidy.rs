@@ -25,33 +25,16 @@ const TOP_LEVEL: [&str; 11] = [
     "LICENSE",
 ];
 /// What tools leave behind; none of it is in the repository.
-const LEFT_BY_TOOLS: [&str; 6] = [
-    "target",
-    "node_modules",
-    "corpus",
-    "artifacts",
-    "rollcall.data",
-    ".git",
-];
+const LEFT_BY_TOOLS: [&str; 6] =
+    ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
 /// Which crates of ours a crate may import.
 const IMPORTS: [(&str, &[&str]); 8] = [
     ("core", &[]),
     ("io", &["rollcall-core"]),
     ("roles/base", &["rollcall-core", "rollcall-io"]),
     ("roles/meta", &["rollcall-core", "rollcall-io"]),
-    (
-        "roles/session",
-        &["rollcall-core", "rollcall-io", "rollcall-base"],
-    ),
-    (
-        "roles/admin",
-        &[
-            "rollcall-core",
-            "rollcall-io",
-            "rollcall-base",
-            "rollcall-meta",
-        ],
-    ),
+    ("roles/session", &["rollcall-core", "rollcall-io", "rollcall-base"]),
+    ("roles/admin", &["rollcall-core", "rollcall-io", "rollcall-base", "rollcall-meta"]),
     (
         "roles",
         &[
@@ -106,16 +89,8 @@ const BANNED: [Ban; 16] = [
     ("unbounded(", OURS, "a bound from limits.rs"),
     ("unbounded_channel", OURS, "a bound from limits.rs"),
     ("new_unbounded", OURS, "a bound from limits.rs"),
-    (
-        "mpsc::channel(",
-        OURS,
-        "sync_channel with a bound from limits.rs",
-    ),
-    (
-        "mpsc::channel::<",
-        OURS,
-        "sync_channel with a bound from limits.rs",
-    ),
+    ("mpsc::channel(", OURS, "sync_channel with a bound from limits.rs"),
+    ("mpsc::channel::<", OURS, "sync_channel with a bound from limits.rs"),
     ("println!(", COMMANDS, "print an Output, which escapes"),
     ("print!(", COMMANDS, "print an Output, which escapes"),
     ("!(std::io::std", COMMANDS, "print an Output, which escapes"),
@@ -130,10 +105,7 @@ struct Source {
 
 impl Source {
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.text
-            .lines()
-            .enumerate()
-            .map(|(index, line)| (index + 1, line))
+        self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
     }
 
     /// What becomes part of the program: nothing of a file of tests, else all above the tests.
@@ -146,12 +118,8 @@ impl Source {
         }
         // `mod tests;` may stand at the top of a file, so only a module with a body ends it.
         let mut modules = self.text.match_indices("#[cfg(test)]\nmod ");
-        let has_body = |at: usize| {
-            self.text[at..]
-                .lines()
-                .nth(1)
-                .is_some_and(|it| it.ends_with('{'))
-        };
+        let has_body =
+            |at: usize| self.text[at..].lines().nth(1).is_some_and(|it| it.ends_with('{'));
         let tests = modules.find(|(at, _)| has_body(*at));
         &self.text[..tests.map_or(self.text.len(), |(at, _)| at)]
     }
@@ -163,9 +131,7 @@ impl Source {
 
 #[test]
 fn every_source_file_opens_with_its_purpose() {
-    let silent = rust_sources()
-        .into_iter()
-        .filter(|source| !source.text.starts_with("//! "));
+    let silent = rust_sources().into_iter().filter(|source| !source.text.starts_with("//! "));
 
     tidy(silent.map(|source| format!("{}: open with //! and what this file is", source.path)));
 }
@@ -176,11 +142,7 @@ fn nothing_banned_is_used() {
     for source in rust_sources() {
         for (text, folders, instead) in BANNED.iter().filter(|ban| source.is_in(ban.1)) {
             // Unit tests may do what the program must not.
-            let looked_at = if *folders == OURS {
-                source.program()
-            } else {
-                &source.text
-            };
+            let looked_at = if *folders == OURS { source.program() } else { &source.text };
             for (at, _) in looked_at.match_indices(text) {
                 let number = looked_at[..at].matches('\n').count() + 1;
                 faults.push(format!("{}:{number}: {text}: {instead}", source.path));
@@ -243,17 +205,11 @@ fn every_exemption_from_a_lint_has_a_reason() {
     let mut faults = Vec::new();
     for source in rust_sources() {
         let exemptions = ["#[allow(", "#![allow(", "#[expect(", "#![expect("];
-        for start in exemptions
-            .iter()
-            .flat_map(|exemption| source.text.match_indices(exemption))
-        {
+        for start in exemptions.iter().flat_map(|exemption| source.text.match_indices(exemption)) {
             let attribute = source.text[start.0..].split(']').next().unwrap_or_default();
             if !attribute.contains("reason = ") {
                 let number = source.text[..start.0].matches('\n').count() + 1;
-                faults.push(format!(
-                    "{}:{number}: {}: give a reason",
-                    source.path, start.1
-                ));
+                faults.push(format!("{}:{number}: {}: give a reason", source.path, start.1));
             }
         }
     }
@@ -264,9 +220,8 @@ fn every_exemption_from_a_lint_has_a_reason() {
 #[test]
 fn functions_fit_on_a_screen_and_files_in_a_head() {
     let sources = rust_sources();
-    let long_files = sources
-        .iter()
-        .filter(|source| source.program().lines().count() > FILE_LINES_MAX);
+    let long_files =
+        sources.iter().filter(|source| source.program().lines().count() > FILE_LINES_MAX);
     let files = long_files.map(|source| {
         format!(
             "{}: more than {FILE_LINES_MAX} lines without its tests: move a type out",
@@ -293,15 +248,10 @@ fn java_names_stay_in_the_wire_files() {
         .into_iter()
         .filter(|source| source.is_in(OURS) && !source.is_in(&["core/src/protocol/sofa"]))
     {
-        let code = source
-            .lines()
-            .filter(|(_, line)| !line.trim_start().starts_with("//"));
+        let code = source.lines().filter(|(_, line)| !line.trim_start().starts_with("//"));
         let java = code.filter(|(_, line)| line.contains("com.alipay."));
         faults.extend(java.map(|(number, _)| {
-            format!(
-                "{}:{number}: Java class name: use core/src/protocol/sofa",
-                source.path
-            )
+            format!("{}:{number}: Java class name: use core/src/protocol/sofa", source.path)
         }));
     }
 
@@ -317,9 +267,7 @@ fn imports_point_down() {
                 dependency.starts_with("rollcall") && !allowed.contains(&dependency.as_str());
             let runtime = matches!(dependency.as_str(), "glommio" | "io-uring") && folder != "io";
             if ours || runtime {
-                faults.push(format!(
-                    "{folder}/Cargo.toml: must not depend on {dependency}"
-                ));
+                faults.push(format!("{folder}/Cargo.toml: must not depend on {dependency}"));
             }
         }
     }
@@ -336,29 +284,19 @@ fn the_feature_crate_has_the_dependencies_of_the_roles() {
     expected.sort();
     expected.dedup();
 
-    assert_eq!(
-        dependencies("bench/features"),
-        expected,
-        "update bench/features/Cargo.toml"
-    );
+    assert_eq!(dependencies("bench/features"), expected, "update bench/features/Cargo.toml");
 }
 
 #[test]
 fn the_top_level_is_the_owners() {
     let entries = fs::read_dir(root()).expect("the repository");
-    let names = entries.map(|entry| {
-        entry
-            .expect("a readable entry")
-            .file_name()
-            .to_string_lossy()
-            .into_owned()
-    });
+    let names = entries
+        .map(|entry| entry.expect("a readable entry").file_name().to_string_lossy().into_owned());
     let known = |name: &str| {
         name.starts_with('.') || TOP_LEVEL.contains(&name) || LEFT_BY_TOOLS.contains(&name)
     };
-    let strange = names
-        .filter(|name| !known(name))
-        .map(|name| format!("{name}: not one of {TOP_LEVEL:?}"));
+    let strange =
+        names.filter(|name| !known(name)).map(|name| format!("{name}: not one of {TOP_LEVEL:?}"));
     let missing = TOP_LEVEL
         .iter()
         .filter(|name| !root().join(name).exists())
@@ -428,10 +366,7 @@ fn every_source_file_that_a_page_or_a_comment_names_exists() {
 #[test]
 fn the_gate_runs_the_very_test_command_of_the_readme() {
     let readme = read("README.md");
-    let command = readme
-        .lines()
-        .map(str::trim)
-        .find(|line| line.starts_with("cargo test"));
+    let command = readme.lines().map(str::trim).find(|line| line.starts_with("cargo test"));
     let command = command
         .expect("README has a test command")
         .split(" #")
@@ -452,18 +387,10 @@ fn the_gate_runs_the_very_test_command_of_the_readme() {
 fn every_test_that_a_script_selects_exists() {
     let sources = rust_sources();
     let mut faults = Vec::new();
-    for script in [
-        ".ci/run",
-        ".ci/epoll-tests",
-        ".ci/long-tests",
-        "bench/latencies",
-    ] {
+    for script in [".ci/run", ".ci/epoll-tests", ".ci/long-tests", "bench/latencies"] {
         let text = read(script);
         let words = text.split(|c: char| c.is_whitespace() || "()".contains(c));
-        let is_filter = |word: &&str| {
-            word.chars()
-                .all(|c| c.is_alphanumeric() || "_:".contains(c))
-        };
+        let is_filter = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "_:".contains(c));
         for (module, test) in words
             .filter(is_filter)
             .map(|it| it.trim_end_matches("::on_one_core"))
@@ -487,9 +414,7 @@ fn every_test_that_a_script_selects_exists() {
 #[test]
 fn the_changelog_begins_with_the_version() {
     let manifest = read("Cargo.toml");
-    let version = manifest
-        .lines()
-        .find_map(|line| line.strip_prefix("version = "));
+    let version = manifest.lines().find_map(|line| line.strip_prefix("version = "));
     let version = version.expect("the workspace has one").trim_matches('"');
 
     let changelog = read("tuning/package/changelog");
@@ -503,12 +428,7 @@ fn the_changelog_begins_with_the_version() {
 /// Fails with every fault on a line of its own.
 fn tidy(faults: impl IntoIterator<Item = String>) {
     let faults: Vec<_> = faults.into_iter().collect();
-    assert!(
-        faults.is_empty(),
-        "{} to tidy:\n{}",
-        faults.len(),
-        faults.join("\n")
-    );
+    assert!(faults.is_empty(), "{} to tidy:\n{}", faults.len(), faults.join("\n"));
 }
 
 fn root() -> PathBuf {
@@ -560,13 +480,8 @@ fn dependencies(folder: &str) -> Vec<String> {
     let manifest = read(&format!("{folder}/Cargo.toml"));
     let section = manifest.split("[dependencies]").nth(1).unwrap_or_default();
     let section = section.split("\n[").next().unwrap_or_default();
-    let names = section
-        .lines()
-        .filter_map(|line| line.split(['.', ' ', '=']).next());
-    names
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect()
+    let names = section.lines().filter_map(|line| line.split(['.', ' ', '=']).next());
+    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// Functions whose closing brace, at their own depth, comes too late.
@@ -582,11 +497,7 @@ fn long_functions(source: &Source) -> Vec<String> {
             Some((start, at, head)) if depth == at && line.trim_start().starts_with('}') => {
                 if number - start >= FUNCTION_LINES_MAX {
                     let lines = number - start + 1;
-                    faults.push(format!(
-                        "{}:{start}: {lines} lines: {}",
-                        source.path,
-                        head.trim()
-                    ));
+                    faults.push(format!("{}:{start}: {lines} lines: {}", source.path, head.trim()));
                 }
                 open = None;
             }
@@ -635,10 +546,8 @@ fn is_of_name(c: char) -> bool {
 
 fn is_function(line: &str) -> bool {
     let mut words = line.split_whitespace().skip_while(|word| {
-        matches!(
-            *word,
-            "pub" | "const" | "async" | "unsafe" | "extern" | "\"C\""
-        ) || word.starts_with("pub(")
+        matches!(*word, "pub" | "const" | "async" | "unsafe" | "extern" | "\"C\"")
+            || word.starts_with("pub(")
     });
     words.next() == Some("fn")
 }
@@ -659,18 +568,10 @@ fn a_function_is_measured_from_its_head_to_its_brace() {
     let declared = "    fn declared(\n        &self,\n    ) -> bool;\n";
     let fits = format!("{declared}    pub(crate) async fn fits() {{\n{body}    }}\n");
     let long = format!("{declared}    pub(crate) async fn long() {{\n{body}\n    }}\n");
-    let measured = |text: String| {
-        long_functions(&Source {
-            path: "a.rs".to_owned(),
-            text,
-        })
-    };
+    let measured = |text: String| long_functions(&Source { path: "a.rs".to_owned(), text });
 
     assert_eq!(measured(fits), Vec::<String>::new());
-    assert_eq!(
-        measured(long),
-        ["a.rs:4: 71 lines: pub(crate) async fn long() {"]
-    );
+    assert_eq!(measured(long), ["a.rs:4: 71 lines: pub(crate) async fn long() {"]);
 }
 
 #[test]
@@ -684,12 +585,6 @@ fn a_queue_grows_only_beside_its_bound() {
     assert_eq!(growing("", ""), 1);
     assert_eq!(growing("    // limits::THINGS_MAX\n", ""), 1, "named only");
     assert_eq!(growing("    wait(limits::RETRY);\n", ""), 1, "no bound");
-    assert_eq!(
-        growing("    // Bounded by the things: each is in it once.\n", ""),
-        0
-    );
-    assert_eq!(
-        growing("", "    if self.queue.len() > limits::THINGS_MAX {}\n"),
-        0
-    );
+    assert_eq!(growing("    // Bounded by the things: each is in it once.\n", ""), 0);
+    assert_eq!(growing("", "    if self.queue.len() > limits::THINGS_MAX {}\n"), 0);
 }

@@ -45,21 +45,11 @@ fn registration() -> Vec<u8> {
 fn authorize(c: &mut Criterion) {
     let mut meta_state = MetaState::default();
     for number in 0..1_000 {
-        let name = format!(
-            "orders{}",
-            if number == 0 {
-                "".into()
-            } else {
-                number.to_string()
-            }
-        );
+        let name = format!("orders{}", if number == 0 { "".into() } else { number.to_string() });
         let publish = vec![Pattern::from("com.example.orders.*")];
         let key = AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 0);
-        let put = MetaCommand::Put {
-            data_info_id: AccessKey::id(&name),
-            version: 1,
-            value: key.value(),
-        };
+        let put =
+            MetaCommand::Put { data_info_id: AccessKey::id(&name), version: 1, value: key.value() };
         meta_state.apply(put).expect("there is room");
     }
     let root = Secret::new(b"what only the nodes know").expect("long enough");

@@ -24,12 +24,8 @@ struct BenchClient {
 
 impl BenchClient {
     fn new(id: u64, service: &DataInfoId) -> Self {
-        let identity = ClientIdentity {
-            id,
-            app: "bench".into(),
-            zone: "DEFAULT_ZONE".into(),
-            key: None,
-        };
+        let identity =
+            ClientIdentity { id, app: "bench".into(), zone: "DEFAULT_ZONE".into(), key: None };
         let mut client = ClientMachine::new(identity, Duration::from_secs(15));
         let registration = RegistrationKey::Subscriber(service.clone(), Scope::DataCenter);
         client.register(Instant(0), registration, Boxes::default());
@@ -48,13 +44,7 @@ impl BenchClient {
             content: push,
         };
         let received = self.client.on_frame(Instant(1), &frame, out);
-        let Ok(Some(ServerEvent::List {
-            data_center,
-            version,
-            zones,
-            ..
-        })) = received
-        else {
+        let Ok(Some(ServerEvent::List { data_center, version, zones, .. })) = received else {
             panic!("a list: {received:?}");
         };
         let before = self.lists.all().cloned().unwrap_or_default();
@@ -88,10 +78,9 @@ fn push(service: &DataInfoId, providers: usize, version: i64) -> Vec<u8> {
 
 fn receive_changes(c: &mut Criterion) {
     let service = DataInfoId::new("com.example.Echo", "", "");
-    for (name, providers, clients) in [
-        ("a change of one provider", 1, CLIENTS),
-        ("a change in a list of 10,000", 10_000, 1),
-    ] {
+    for (name, providers, clients) in
+        [("a change of one provider", 1, CLIENTS), ("a change in a list of 10,000", 10_000, 1)]
+    {
         let ids = 0..clients as u64;
         let mut clients: Vec<_> = ids.map(|id| BenchClient::new(id, &service)).collect();
         let mut version = 1;

@@ -31,11 +31,7 @@ const PUBLISHERS: usize = 100_000;
 const READ_BYTES: usize = 32 * BLOCK_BYTES;
 
 fn service(number: usize) -> DataInfoId {
-    DataInfoId::new(
-        &format!("com.example.Service{number}:1.0@DEFAULT"),
-        "",
-        "SOFA",
-    )
+    DataInfoId::new(&format!("com.example.Service{number}:1.0@DEFAULT"), "", "SOFA")
 }
 
 fn publisher(number: usize, names: &mut Interner) -> Publisher {
@@ -46,11 +42,7 @@ fn publisher(number: usize, names: &mut Interner) -> Publisher {
     Publisher {
         register_id: RegisterId::new(&format!("6ed653d2-e57c-4947-a14d-{number:012x}")),
         holder: Holder::RESTORED,
-        precedence: Precedence {
-            version: 1,
-            stamp: 0,
-            timestamp: 1_795_322_736_982,
-        },
+        precedence: Precedence { version: 1, stamp: 0, timestamp: 1_795_322_736_982 },
         zone: names.intern("DEFAULT_ZONE"),
         app: names.intern("bench"),
         address: SocketAddr::from((address, 12_200)).into(),
@@ -72,13 +64,7 @@ fn put<'a>(
 }
 
 fn writer(out: &mut Vec<u8>) -> SegmentWriter {
-    let header = SegmentHeader {
-        cluster: 1,
-        shard: 0,
-        segment: 1,
-        salt: 0x5a17,
-        boot_id: [0; 16],
-    };
+    let header = SegmentHeader { cluster: 1, shard: 0, segment: 1, salt: 0x5a17, boot_id: [0; 16] };
     SegmentWriter::new(&header, out)
 }
 
@@ -89,11 +75,8 @@ fn segment(services: &[DataInfoId], is_snapshot: bool) -> Vec<u8> {
     let mut writer = writer(&mut bytes);
     let mut names = Interner::new(SEED);
     for number in 0..PUBLISHERS {
-        let service = if is_snapshot {
-            number / (PUBLISHERS / SERVICES)
-        } else {
-            number % SERVICES
-        };
+        let service =
+            if is_snapshot { number / (PUBLISHERS / SERVICES) } else { number % SERVICES };
         let publisher = publisher(number, &mut names);
         writer.append(&put(&services[service], &publisher, number), &mut bytes);
     }
@@ -102,10 +85,7 @@ fn segment(services: &[DataInfoId], is_snapshot: bool) -> Vec<u8> {
 }
 
 fn scan(segment: &[u8], mut take: impl FnMut(&Record<'_>)) {
-    let expected = ExpectedSegment {
-        segment: 1,
-        ..ExpectedSegment::default()
-    };
+    let expected = ExpectedSegment { segment: 1, ..ExpectedSegment::default() };
     let mut scanner = Scanner::new(expected);
     for chunk in segment.chunks(READ_BYTES) {
         let read = scanner.scan(chunk, |found| match found {
@@ -126,9 +106,8 @@ fn replay(segment: &[u8]) -> Replayed {
 fn append(c: &mut Criterion) {
     let services: Vec<_> = (0..CLIENTS).map(service).collect();
     let mut names = Interner::new(SEED);
-    let publishers: Vec<_> = (0..CLIENTS * RUN)
-        .map(|number| publisher(number, &mut names))
-        .collect();
+    let publishers: Vec<_> =
+        (0..CLIENTS * RUN).map(|number| publisher(number, &mut names)).collect();
     let entry = put(&services[0], &publishers[0], 1);
     let mut out = Vec::with_capacity(1 << 20);
     let mut writer = writer(&mut out);

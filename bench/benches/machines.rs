@@ -31,27 +31,17 @@ use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 
 const NODE: NodeId = NodeId(1);
-const ME: NodeCore = NodeCore {
-    node: NODE,
-    core: CoreId(0),
-};
+const ME: NodeCore = NodeCore { node: NODE, core: CoreId(0) };
 const SEED: Seed = Seed(7);
 /// The number of registrations or deliveries that are counted together.
 const BATCH: usize = 1_000;
 
 fn now(ms: u64) -> Now {
-    Now {
-        monotonic: Instant(ms * 1_000_000),
-        wall_ms: 1_795_322_736_982 + ms,
-    }
+    Now { monotonic: Instant(ms * 1_000_000), wall_ms: 1_795_322_736_982 + ms }
 }
 
 fn service(number: usize) -> DataInfoId {
-    DataInfoId::new(
-        &format!("com.example.Service{number}:1.0@DEFAULT"),
-        "",
-        "SOFA",
-    )
+    DataInfoId::new(&format!("com.example.Service{number}:1.0@DEFAULT"), "", "SOFA")
 }
 
 fn register_id(kind: u16, number: usize) -> RegisterId {
@@ -59,19 +49,12 @@ fn register_id(kind: u16, number: usize) -> RegisterId {
 }
 
 fn connection(slot: usize) -> ConnectId {
-    ConnectId {
-        core: ME.core,
-        slot: u32::try_from(slot).expect("a handful"),
-        generation: 1,
-    }
+    ConnectId { core: ME.core, slot: u32::try_from(slot).expect("a handful"), generation: 1 }
 }
 
 fn boxes(change: u64) -> Boxes {
     // As long as a real address with its parameters.
-    let text = format!(
-        "10.0.0.1:12200?change={change:020}&{}",
-        "weight=100&".repeat(14)
-    );
+    let text = format!("10.0.0.1:12200?change={change:020}&{}", "weight=100&".repeat(14));
     [text.as_str()].into_iter().collect()
 }
 
@@ -97,11 +80,7 @@ fn datum_put(c: &mut Criterion) {
             (version, event(number, version))
         };
         group.bench_function(publishers.to_string(), |b| {
-            b.iter_batched(
-                &mut next,
-                |event| put(&mut data, event),
-                BatchSize::SmallInput,
-            );
+            b.iter_batched(&mut next, |event| put(&mut data, event), BatchSize::SmallInput);
         });
     }
     group.finish();
@@ -110,11 +89,7 @@ fn datum_put(c: &mut Criterion) {
 fn event(number: usize, version: u64) -> data::Event {
     let publisher = Publisher {
         register_id: register_id(1, number),
-        holder: Holder {
-            node: NODE,
-            incarnation: 1,
-            connect_id: connection(number),
-        },
+        holder: Holder { node: NODE, incarnation: 1, connect_id: connection(number) },
         precedence: Precedence {
             version: i64::try_from(version).expect("a run ends"),
             stamp: 1,
@@ -131,10 +106,7 @@ fn event(number: usize, version: u64) -> data::Event {
         publisher: Arc::new(publisher),
         token: Token(version),
     };
-    data::Event::FromSession {
-        session: ME,
-        message,
-    }
+    data::Event::FromSession { session: ME, message }
 }
 
 fn address() -> SocketAddr {
@@ -157,11 +129,7 @@ impl BenchCore {
         let mut data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
         let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
         data.record_history(Recorder::new(pool));
-        let options = EngineOptions {
-            me,
-            cores: 1,
-            seed: SEED,
-        };
+        let options = EngineOptions { me, cores: 1, seed: SEED };
         Self {
             engine: Engine::new(options, now(1), session, data, NoObserver),
             effects: Vec::new(),
@@ -222,12 +190,8 @@ impl BenchCore {
     }
 
     fn send_request(&mut self, slot: usize, request: ClientRequest) {
-        let reply_to = ReplyTo {
-            protocol: Protocol::V1,
-            codec: CODEC_HESSIAN,
-            request_id: 1,
-            one_way: false,
-        };
+        let reply_to =
+            ReplyTo { protocol: Protocol::V1, codec: CODEC_HESSIAN, request_id: 1, one_way: false };
         self.engine.enqueue(session::Event::Request {
             connect_id: connection(slot),
             reply_to,
@@ -273,33 +237,21 @@ impl BenchCore {
         for effect in &effects {
             self.out.clear();
             match *effect {
-                ClientEffect::Push {
-                    connect_id,
-                    request_id,
-                } => {
+                ClientEffect::Push { connect_id, request_id } => {
                     let session = self.engine.session();
                     black_box(session.write_push(connect_id, request_id, &mut self.out));
                 }
-                ClientEffect::Response {
-                    reply_to,
-                    ref response,
-                    ..
-                } => response.encode(reply_to, &mut self.out),
+                ClientEffect::Response { reply_to, ref response, .. } => {
+                    response.encode(reply_to, &mut self.out)
+                }
                 ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
             }
         }
         let mut pushes = 0;
         for effect in effects.drain(..) {
-            if let ClientEffect::Push {
-                connect_id,
-                request_id,
-            } = effect
-            {
+            if let ClientEffect::Push { connect_id, request_id } = effect {
                 pushes += 1;
-                self.engine.enqueue(session::Event::Sent {
-                    connect_id,
-                    request_id,
-                });
+                self.engine.enqueue(session::Event::Sent { connect_id, request_id });
                 self.engine.enqueue(session::Event::Acknowledged {
                     connect_id,
                     request_id,
@@ -313,12 +265,7 @@ impl BenchCore {
 }
 
 fn subscription(info: RegistrationInfo) -> ClientRequest {
-    ClientRequest::Subscriber {
-        info,
-        scope: Scope::DataCenter,
-        compression: None,
-        registers: true,
-    }
+    ClientRequest::Subscriber { info, scope: Scope::DataCenter, compression: None, registers: true }
 }
 
 fn registration(kind: u16, number: usize, version: i64) -> RegistrationInfo {
@@ -351,9 +298,7 @@ fn fan_out(c: &mut Criterion) {
 fn among_others(c: &mut Criterion) {
     let counted_at = std::env::var("ROLLCALL_COUNTED_AT").ok();
     let mut core = BenchCore::with_subscribers(BATCH);
-    let mut batches = (0..)
-        .map(|batch| batch * BATCH..(batch + 1) * BATCH)
-        .peekable();
+    let mut batches = (0..).map(|batch| batch * BATCH..(batch + 1) * BATCH).peekable();
     for held in counted_at.as_deref().unwrap_or("1000,100000").split(',') {
         let held: usize = held.parse().expect("numbers of publishers");
         while let Some(batch) = batches.next_if(|batch| batch.start < held) {
@@ -382,9 +327,7 @@ fn among_others(c: &mut Criterion) {
 fn set_counting(switch: &str) {
     if std::env::var_os("ROLLCALL_COUNTED_AT").is_some() {
         let this = format!("--pid={}", std::process::id());
-        let status = Command::new("vgdb")
-            .args([&this, "instrumentation", switch])
-            .status();
+        let status = Command::new("vgdb").args([&this, "instrumentation", switch]).status();
         assert!(status.is_ok_and(|it| it.success()), "valgrind runs this");
     }
 }
@@ -395,11 +338,5 @@ fn counted(work: Box<dyn FnOnce() + '_>) {
     work();
 }
 
-criterion_group!(
-    benches,
-    datum_put,
-    fan_out,
-    among_others,
-    three_nodes::three_nodes
-);
+criterion_group!(benches, datum_put, fan_out, among_others, three_nodes::three_nodes);
 criterion_main!(benches);

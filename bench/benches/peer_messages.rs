@@ -29,11 +29,7 @@ fn publisher(number: u64) -> Arc<Publisher> {
         holder: Holder {
             node: NodeId(0x1234_5678_9abc_def0),
             incarnation: 0x9e37_79b9_7f4a_7c15,
-            connect_id: ConnectId {
-                core: CoreId(0),
-                slot: number as u32,
-                generation: 1,
-            },
+            connect_id: ConnectId { core: CoreId(0), slot: number as u32, generation: 1 },
         },
         precedence: Precedence {
             version: 1,
@@ -81,9 +77,7 @@ fn frames(messages: &[PeerMessage]) -> Vec<Vec<u8>> {
     let mut encoder = PeerEncoder::default();
     let frame = |messages: &[PeerMessage]| {
         let mut frame = Vec::new();
-        messages
-            .iter()
-            .for_each(|it| encoder.encode(it, &mut frame));
+        messages.iter().for_each(|it| encoder.encode(it, &mut frame));
         encoder.end(&mut frame);
         frame
     };

@@ -17,11 +17,7 @@ fn nodes(count: u64, weight: u16) -> Vec<SlotTableNode> {
     let nodes = (1..=count).map(|id| SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(id),
-        roles: Roles {
-            session: true,
-            data: true,
-            meta: false,
-        },
+        roles: Roles { session: true, data: true, meta: false },
         weight,
         state: NodeState::Working,
         has_previous_data: true,
@@ -48,20 +44,14 @@ fn look_up(c: &mut Criterion) {
         group.bench_function(format!("home_of_{cores}"), |b| {
             b.iter(|| {
                 let id = next.next().expect("it cycles");
-                SlotCount::DEFAULT
-                    .slot_of(id.ring_hash())
-                    .core(black_box(cores))
+                SlotCount::DEFAULT.slot_of(id.ring_hash()).core(black_box(cores))
             })
         });
     }
     let table = table(nodes(8, 16));
     let mut next = ids.iter().cycle();
     group.bench_function("owner", |b| {
-        b.iter(|| {
-            table
-                .row(table.slot_of(next.next().expect("it cycles")))
-                .owner
-        })
+        b.iter(|| table.row(table.slot_of(next.next().expect("it cycles"))).owner)
     });
     group.finish();
 }
@@ -82,11 +72,7 @@ fn assignment(c: &mut Criterion) {
         });
         let rows: Vec<SlotRow> = balanced.rows().map(|(_, row)| row.clone()).collect();
         let mut more = nodes.clone();
-        more.push(SlotTableNode {
-            id: NodeId(1_000),
-            state: NodeState::Join,
-            ..nodes[0].clone()
-        });
+        more.push(SlotTableNode { id: NodeId(1_000), state: NodeState::Join, ..nodes[0].clone() });
         let joined = SlotTable::new(TableVersion::default(), more, Vec::new(), rows.clone());
         group.bench_function(format!("one_joins_{count}"), |b| {
             b.iter(|| assign(black_box(&joined), &NodeZones::default(), REPLICAS))

@@ -21,11 +21,7 @@ const DATA_ID: &str = "com.alipay.trade.facade.OrderQueryService:1.0@DEFAULT";
 const REGISTER_ID: &str = "6ed653d2-e57c-4947-a14d-f8d1319bf4d4";
 
 fn box_text(publisher: usize) -> String {
-    let mut text = format!(
-        "10.{}.{}.1:12200?appName=trade",
-        publisher / 256,
-        publisher % 256
-    );
+    let mut text = format!("10.{}.{}.1:12200?appName=trade", publisher / 256, publisher % 256);
     text.extend(std::iter::repeat_n('x', 200 - text.len()));
     text
 }
@@ -49,10 +45,7 @@ fn base() -> BaseRegister<'static> {
 }
 
 fn publisher() -> PublisherRegister<'static> {
-    PublisherRegister {
-        base: base(),
-        boxes: boxes(1),
-    }
+    PublisherRegister { base: base(), boxes: boxes(1) }
 }
 
 fn subscriber() -> SubscriberRegister<'static> {
@@ -76,14 +69,8 @@ fn response() -> RegisterResponse<'static> {
 
 fn framed(protocol: Protocol, kind: Kind, class: &str, content: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    Head {
-        protocol,
-        kind,
-        codec: 1,
-        request_id: 7,
-        class,
-    }
-    .write(&mut out, |out| out.extend_from_slice(content));
+    Head { protocol, kind, codec: 1, request_id: 7, class }
+        .write(&mut out, |out| out.extend_from_slice(content));
     out
 }
 
@@ -101,21 +88,9 @@ fn frames(c: &mut Criterion) {
         let bytes = framed(protocol, kind, publisher_register::CLASS, &content);
         group.bench_function(name, |b| b.iter(|| decode(black_box(&bytes))));
     }
-    let result = written(|out| {
-        PushResult {
-            success: true,
-            message: None,
-        }
-        .encode(out)
-    });
-    let response = framed(
-        Protocol::V1,
-        Kind::Response {
-            status: Status::Success,
-        },
-        result::CLASS,
-        &result,
-    );
+    let result = written(|out| PushResult { success: true, message: None }.encode(out));
+    let response =
+        framed(Protocol::V1, Kind::Response { status: Status::Success }, result::CLASS, &result);
     group.bench_function("acknowledgement", |b| {
         b.iter(|| match decode(black_box(&response)) {
             Ok(rollcall_core::protocol::bolt::Decoded::Frame { frame, .. }) => {
@@ -134,26 +109,10 @@ fn requests(c: &mut Criterion) {
     };
     let configurator = ConfiguratorRegister { base: base() };
     let requests = [
-        (
-            "publisher",
-            publisher_register::CLASS,
-            written(|out| publisher().encode(out)),
-        ),
-        (
-            "subscriber",
-            subscriber_register::CLASS,
-            written(|out| subscriber().encode(out)),
-        ),
-        (
-            "configurator",
-            configurator_register::CLASS,
-            written(|out| configurator.encode(out)),
-        ),
-        (
-            "sync_config",
-            sync_config_request::CLASS,
-            written(|out| sync.encode(out)),
-        ),
+        ("publisher", publisher_register::CLASS, written(|out| publisher().encode(out))),
+        ("subscriber", subscriber_register::CLASS, written(|out| subscriber().encode(out))),
+        ("configurator", configurator_register::CLASS, written(|out| configurator.encode(out))),
+        ("sync_config", sync_config_request::CLASS, written(|out| sync.encode(out))),
     ];
     let mut group = c.benchmark_group("request_decode");
     for (name, class, content) in &requests {
@@ -186,17 +145,9 @@ fn responses(c: &mut Criterion) {
     let mut group = c.benchmark_group("answer_encode");
     group.bench_function("register_response_in_its_frame", |b| {
         let response = response();
-        let kind = Kind::Response {
-            status: Status::Success,
-        };
+        let kind = Kind::Response { status: Status::Success };
         let class = register_response::CLASS;
-        let head = Head {
-            protocol: Protocol::V1,
-            kind,
-            codec: 1,
-            request_id: 7,
-            class,
-        };
+        let head = Head { protocol: Protocol::V1, kind, codec: 1, request_id: 7, class };
         b.iter(|| {
             out.clear();
             head.write(&mut out, |out| black_box(&response).encode(out));
@@ -275,20 +226,12 @@ fn push_bodies(c: &mut Criterion) {
         group.bench_with_input(BenchmarkId::new("encode", publishers), &all, |b, _| {
             b.iter_batched(|| (), |()| encode_body(zones()), BatchSize::PerIteration);
         });
-        group.bench_with_input(
-            BenchmarkId::new("checksum", publishers),
-            &body,
-            |b, body| b.iter(|| Shared::of(body)),
-        );
+        group.bench_with_input(BenchmarkId::new("checksum", publishers), &body, |b, body| {
+            b.iter(|| Shared::of(body))
+        });
         let id = DataInfoId::new(DATA_ID, "", "SOFA");
         let (segment, scope, local_zone) = ("DefaultDataCenter", Scope::DataCenter, "DEFAULT_ZONE");
-        let prefix = Prefix {
-            data_info_id: &id,
-            segment,
-            scope,
-            version: 7,
-            local_zone,
-        };
+        let prefix = Prefix { data_info_id: &id, segment, scope, version: 7, local_zone };
         let mut push = written(|out| write_prefix(out, &prefix, [].iter()));
         push.extend(&body);
         group.bench_with_input(BenchmarkId::new("decode", publishers), &push, |b, push| {

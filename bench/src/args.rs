@@ -339,12 +339,7 @@ pub(crate) struct Curious {
     #[arg(long, default_value_t = 100_000)]
     pub(crate) services: usize,
     /// Number of HTTP clients that list everything in a loop.
-    #[arg(
-        long = "readers",
-        alias = "askers",
-        value_name = "READERS",
-        default_value_t = 8
-    )]
+    #[arg(long = "readers", alias = "askers", value_name = "READERS", default_value_t = 8)]
     pub(crate) askers: usize,
     /// Load the console's front page once a second per HTTP client, instead of listing everything.
     #[arg(long)]

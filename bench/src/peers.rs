@@ -103,11 +103,7 @@ impl LatestValue {
     }
 
     fn check(&self, text: &[u8]) -> Received {
-        if text == self.text {
-            Received::Value(self.change)
-        } else {
-            Received::Wrong
-        }
+        if text == self.text { Received::Value(self.change) } else { Received::Wrong }
     }
 }
 
@@ -121,12 +117,8 @@ fn first_line(bytes: &[u8]) -> Option<(&[u8], usize)> {
 /// Parses a decimal number.
 fn number(digits: &[u8]) -> io::Result<usize> {
     let text = std::str::from_utf8(digits).ok();
-    text.and_then(|text| text.parse().ok()).ok_or_else(|| {
-        invalid(format!(
-            "{} is not a number",
-            String::from_utf8_lossy(digits)
-        ))
-    })
+    text.and_then(|text| text.parse().ok())
+        .ok_or_else(|| invalid(format!("{} is not a number", String::from_utf8_lossy(digits))))
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {

@@ -110,19 +110,12 @@ impl Report {
         problems: Vec<String>,
         notes: Vec<String>,
     ) -> Self {
-        Self {
-            verdict,
-            problems,
-            notes,
-            ..Self::new(environment, false)
-        }
+        Self { verdict, problems, notes, ..Self::new(environment, false) }
     }
 
     /// Adds a row to the table with this title.
     pub(crate) fn row(&mut self, title: &str, figures: Json) {
-        let Json::Object(row) = figures else {
-            unreachable!("rows are objects: {figures}")
-        };
+        let Json::Object(row) = figures else { unreachable!("rows are objects: {figures}") };
         self.chapter(title).table.rows.push(row);
     }
 
@@ -135,11 +128,7 @@ impl Report {
 
     /// Adds a key figure with its description and a comparison.
     pub(crate) fn headline(&mut self, figure: String, what: String, comparison: String) {
-        self.headlines.push(Headline {
-            figure,
-            what,
-            comparison,
-        });
+        self.headlines.push(Headline { figure, what, comparison });
     }
 
     /// Adds a performance goal with its result.
@@ -192,18 +181,13 @@ impl Report {
         let rows = chapters
             .filter(|chapter| chapter.title == title)
             .flat_map(|chapter| &chapter.table.rows);
-        let rows = rows.filter(|row| {
-            of.iter()
-                .all(|(column, value)| row.get(*column) == Some(value))
-        });
+        let rows =
+            rows.filter(|row| of.iter().all(|(column, value)| row.get(*column) == Some(value)));
         rows.filter_map(|row| row.get(name)?.as_f64()).collect()
     }
 
     fn chapter(&mut self, title: &str) -> &mut Chapter {
-        let index = self
-            .chapters
-            .iter()
-            .position(|chapter| chapter.title == title);
+        let index = self.chapters.iter().position(|chapter| chapter.title == title);
         let index = index.unwrap_or_else(|| {
             self.chapters.push(Chapter {
                 title: title.to_owned(),
@@ -218,9 +202,7 @@ impl Report {
     /// Prints the report as text.
     pub(crate) fn print(&self) {
         if let Json::Object(facts) = &self.environment {
-            facts
-                .iter()
-                .for_each(|(name, fact)| println!("{name}: {}", table::format_cell(fact)));
+            facts.iter().for_each(|(name, fact)| println!("{name}: {}", table::format_cell(fact)));
         }
         for chapter in &self.chapters {
             println!("\n{}", chapter.heading());
@@ -241,19 +223,11 @@ impl Report {
 
     /// The goals that were measured. Only the JSON has the others, and the bounds.
     fn key_figures(&self) -> Table {
-        let measured = self
-            .goals
-            .iter()
-            .filter(|it| matches!(it.measured, Measured::Figure(_)));
+        let measured = self.goals.iter().filter(|it| matches!(it.measured, Measured::Figure(_)));
         let rows = measured.map(|it| {
-            it.row()
-                .into_iter()
-                .filter(|(name, _)| name.starts_with("measure"))
-                .collect()
+            it.row().into_iter().filter(|(name, _)| name.starts_with("measure")).collect()
         });
-        Table {
-            rows: rows.collect(),
-        }
+        Table { rows: rows.collect() }
     }
 
     fn goals_table(&self) -> Table {

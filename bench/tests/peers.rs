@@ -92,8 +92,5 @@ fn require(peers: &[&str]) {
         !output.is_ok_and(|output| output.status.success())
     };
     let absent: Vec<_> = peers.iter().filter(is_absent).collect();
-    assert!(
-        absent.is_empty(),
-        "{absent:?} is not installed: run bench/peers/setup"
-    );
+    assert!(absent.is_empty(), "{absent:?} is not installed: run bench/peers/setup");
 }

@@ -27,10 +27,7 @@ fn a_change_reaches_every_subscriber() {
     ]);
 
     assert_eq!(rows.len(), 4);
-    assert!(
-        rows.iter().all(|row| row["p50_ms"].as_f64() > Some(0.0)),
-        "{rows:?}"
-    );
+    assert!(rows.iter().all(|row| row["p50_ms"].as_f64() > Some(0.0)), "{rows:?}");
 }
 
 #[test]
@@ -56,22 +53,11 @@ fn the_yardsticks_of_a_fan_out_are_measured_like_the_server() {
 
 #[test]
 fn dns_queries_are_compared_with_an_echo_server() {
-    let rows = run(&[
-        "dns",
-        "--outstanding",
-        "1,16",
-        "--round-ms",
-        "100",
-        "--rounds",
-        "2",
-    ]);
+    let rows = run(&["dns", "--outstanding", "1,16", "--round-ms", "100", "--rounds", "2"]);
 
     let servers: Vec<_> = rows.iter().map(|row| &row["server"]).collect();
     assert_eq!(servers, ["rollcall-dns", "echo", "rollcall-dns", "echo"]);
-    assert!(
-        rows.iter()
-            .all(|row| row["per_second"].as_f64() > Some(0.0))
-    );
+    assert!(rows.iter().all(|row| row["per_second"].as_f64() > Some(0.0)));
 }
 
 #[test]
@@ -92,11 +78,7 @@ fn registrations_are_answered_one_at_a_time_and_pipelined() {
     ]);
 
     assert_eq!(rows.len(), 4);
-    assert!(
-        rows.iter()
-            .all(|row| row["per_second"].as_f64() > Some(0.0)),
-        "{rows:?}"
-    );
+    assert!(rows.iter().all(|row| row["per_second"].as_f64() > Some(0.0)), "{rows:?}");
     assert!(rows[0]["pushes"].as_u64() > Some(0), "{rows:?}");
 }
 
@@ -105,9 +87,7 @@ fn a_full_server_accounts_for_its_memory_and_keeps_its_publishers_after_a_kill()
     let result = result(&["box", "--part", "2000", "--rest-ms", "10", "--rounds", "1"]);
 
     let tables = &result["results"];
-    let kinds = tables["box: memory by kind, as the server tells it"]
-        .as_array()
-        .expect("rows");
+    let kinds = tables["box: memory by kind, as the server tells it"].as_array().expect("rows");
     let empty = kinds.iter().filter(|row| row["mib"].as_f64() <= Some(0.0));
     let empty: Vec<_> = empty.map(|row| &row["kind"]).collect();
     // No client disconnects while the server is filled.
@@ -117,36 +97,15 @@ fn a_full_server_accounts_for_its_memory_and_keeps_its_publishers_after_a_kill()
 
 #[test]
 fn a_burst_is_answered_without_a_refusal() {
-    let rows = run(&[
-        "burst",
-        "--connections",
-        "8",
-        "--registrations",
-        "500",
-        "--rounds",
-        "2",
-    ]);
+    let rows = run(&["burst", "--connections", "8", "--registrations", "500", "--rounds", "2"]);
 
-    assert!(
-        rows.iter()
-            .all(|row| row["refused"] == 0 && row["unanswered"] == 0),
-        "{rows:?}"
-    );
+    assert!(rows.iter().all(|row| row["refused"] == 0 && row["unanswered"] == 0), "{rows:?}");
 }
 
 #[test]
 fn clients_that_connect_at_once_are_all_served() {
-    let rows = run(&[
-        "storm",
-        "--clients",
-        "300",
-        "--publishers",
-        "20",
-        "--rounds",
-        "1",
-        "--cores",
-        "2",
-    ]);
+    let rows =
+        run(&["storm", "--clients", "300", "--publishers", "20", "--rounds", "1", "--cores", "2"]);
 
     assert_eq!(rows[0]["clients"], 300);
 }
@@ -170,15 +129,7 @@ fn changes_at_a_fixed_rate_all_arrive() {
 
 #[test]
 fn a_rolling_deployment_loses_no_change() {
-    let rows = run(&[
-        "mixed",
-        "--clients",
-        "200",
-        "--deploys",
-        "50",
-        "--seconds",
-        "1",
-    ]);
+    let rows = run(&["mixed", "--clients", "200", "--deploys", "50", "--seconds", "1"]);
 
     assert!(rows[0]["pushes"].as_u64() > Some(0), "{rows:?}");
 }
@@ -198,23 +149,12 @@ fn memory_is_read_with_clients_and_without() {
     ]);
 
     assert_eq!(rows.len(), 4);
-    assert!(
-        rows.iter().all(|row| row["rss_mib"].as_f64() > Some(0.0)),
-        "{rows:?}"
-    );
+    assert!(rows.iter().all(|row| row["rss_mib"].as_f64() > Some(0.0)), "{rows:?}");
 }
 
 #[test]
 fn others_are_answered_while_many_are_pushed_to() {
-    let rows = run(&[
-        "neighbours",
-        "--subscribers",
-        "200",
-        "--listed",
-        "100",
-        "--load-ms",
-        "400",
-    ]);
+    let rows = run(&["neighbours", "--subscribers", "200", "--listed", "100", "--load-ms", "400"]);
 
     assert_eq!(rows.len(), 3);
     assert_eq!(rows[0]["pushes"], 0);
@@ -283,15 +223,7 @@ fn two_cores_report_cross_core_messages() {
 
 #[test]
 fn two_cores_on_two_cpus_are_measured_where_there_are_four() {
-    let arguments = [
-        "apart",
-        "--connections",
-        "8",
-        "--round-ms",
-        "100",
-        "--rounds",
-        "2",
-    ];
+    let arguments = ["apart", "--connections", "8", "--round-ms", "100", "--rounds", "2"];
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
 
     if cpus < 4 {
@@ -300,10 +232,7 @@ fn two_cores_on_two_cpus_are_measured_where_there_are_four() {
             .output()
             .expect("the bench runs");
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            !output.status.success() && stderr.contains("need 4 CPUs"),
-            "{stderr}"
-        );
+        assert!(!output.status.success() && stderr.contains("need 4 CPUs"), "{stderr}");
     } else {
         let rows = run(&arguments);
         assert!(rows[1]["rate_ratio"].is_number(), "{rows:?}");
@@ -328,17 +257,11 @@ fn the_journal_is_measured_and_a_killed_server_finds_all_publishers() {
 
     let goals = result["goals"].as_array().expect("the numbers");
     assert_eq!(goals.len(), 7);
-    assert!(
-        goals.iter().all(|goal| goal["met"] != "missing"),
-        "{goals:#?}"
-    );
+    assert!(goals.iter().all(|goal| goal["met"] != "missing"), "{goals:#?}");
     let starts = &result["results"]["journal: ready again after a kill"];
     assert_eq!(starts[1]["listed"], 2_000, "{starts}");
     let registrations = &result["results"]["journal: registrations per second with it and without"];
-    assert!(
-        registrations[0]["written_bytes_each"].as_f64() > Some(64.0),
-        "{registrations}"
-    );
+    assert!(registrations[0]["written_bytes_each"].as_f64() > Some(64.0), "{registrations}");
     assert!(registrations[1]["written_bytes_each"].is_null());
 }
 
@@ -351,9 +274,7 @@ fn every_goal_is_measured_or_reported_as_missing() {
     let unmeasured: Vec<_> = goals
         .iter()
         .filter(|goal| {
-            ["missing", "not here"]
-                .map(str::to_owned)
-                .contains(&met(goal).unwrap_or_default())
+            ["missing", "not here"].map(str::to_owned).contains(&met(goal).unwrap_or_default())
         })
         .filter_map(|goal| goal["measured"].as_str())
         .collect();
@@ -365,9 +286,7 @@ fn every_goal_is_measured_or_reported_as_missing() {
         "needs ",
     ];
     assert!(
-        unmeasured
-            .iter()
-            .all(|reason| excused.iter().any(|excuse| reason.starts_with(excuse))),
+        unmeasured.iter().all(|reason| excused.iter().any(|excuse| reason.starts_with(excuse))),
         "{goals:#?}"
     );
 }
@@ -388,10 +307,7 @@ fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
 
     let goals = result["goals"].as_array().expect("the numbers");
     assert_eq!(goals.len(), 39);
-    assert!(
-        goals.iter().all(|goal| goal["met"] != "missing"),
-        "{goals:#?}"
-    );
+    assert!(goals.iter().all(|goal| goal["met"] != "missing"), "{goals:#?}");
     for title in [
         "cluster: a fourth node joins under load",
         "cluster: a node is killed with its clients",
@@ -415,10 +331,7 @@ fn an_unknown_cluster_step_is_an_error_that_lists_the_steps() {
         .expect("the bench runs");
 
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && stderr.contains("; slow peer;"),
-        "{stderr}"
-    );
+    assert!(!output.status.success() && stderr.contains("; slow peer;"), "{stderr}");
 }
 
 #[test]
@@ -428,15 +341,7 @@ fn a_running_nacos_server_is_loaded_through_either_of_its_ports() {
     let ip = format!("127.253.{high}.{}", low.clamp(1, 254));
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut server = Command::new(binary());
-    server.args([
-        "--bind",
-        &ip,
-        "--cores",
-        "1",
-        "--log-format",
-        "json",
-        "--data-dir",
-    ]);
+    server.args(["--bind", &ip, "--cores", "1", "--log-format", "json", "--data-dir"]);
     server.arg(folder.path()).stderr(Stdio::piped());
     let mut server = Server(server.spawn().expect("the server starts"));
     let mut log = BufReader::new(server.0.stderr.take().expect("it is piped")).lines();
@@ -445,16 +350,8 @@ fn a_running_nacos_server_is_loaded_through_either_of_its_ports() {
 
     for port in [8848, 9848] {
         let target = format!("{ip}:{port}");
-        let sizes = [
-            "--subscribers",
-            "2",
-            "--connections",
-            "4",
-            "--round-ms",
-            "50",
-            "--rounds",
-            "1",
-        ];
+        let sizes =
+            ["--subscribers", "2", "--connections", "4", "--round-ms", "50", "--rounds", "1"];
         let result = result(&[&["nacos", "--target", &target], &sizes[..]].concat());
 
         let rates = &result["results"]["nacos: answers per second"];
@@ -478,21 +375,14 @@ fn an_unfinished_run_is_invalid() {
 
     assert!(!output.status.success());
     let page = std::fs::read_to_string(&page).expect("a page");
-    assert!(
-        page.contains("Invalid") && page.contains("did not start"),
-        "{page}"
-    );
+    assert!(page.contains("Invalid") && page.contains("did not start"), "{page}");
 }
 
 /// Runs a scenario and returns the rows of its only table.
 fn run(arguments: &[&str]) -> Vec<Json> {
     let result = result(arguments);
     let tables = result["results"].as_object().expect("tables by name");
-    let rows = tables
-        .values()
-        .next()
-        .and_then(Json::as_array)
-        .expect("one table");
+    let rows = tables.values().next().and_then(Json::as_array).expect("one table");
     rows.clone()
 }
 
@@ -519,10 +409,7 @@ fn result(arguments: &[&str]) -> Json {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stderr}\n{printed}");
     let page = std::fs::read_to_string(&html).expect("a page");
-    assert!(
-        page.contains("<polyline") && page.ends_with("</html>"),
-        "{page}"
-    );
+    assert!(page.contains("<polyline") && page.ends_with("</html>"), "{page}");
     assert!(!page.contains("<script") && !page.contains("NaN"), "{page}");
     let result: Json =
         serde_json::from_slice(&std::fs::read(&json).expect("a result file")).expect("JSON");

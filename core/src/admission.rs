@@ -134,14 +134,12 @@ impl<T> AdmissionControl<T> {
         let previous = std::mem::replace(&mut self.now, now);
         self.has_slept = conditions.has_slept;
         if self.budget.is_used() {
-            self.budget
-                .adjust(now.since(previous), self.is_behind(), conditions);
+            self.budget.adjust(now.since(previous), self.is_behind(), conditions);
         } else if conditions.has_slept {
             self.budget.on_slept();
         }
-        self.sends_deferred_since = conditions
-            .has_deferred_sends
-            .then(|| self.sends_deferred_since.unwrap_or(now));
+        self.sends_deferred_since =
+            conditions.has_deferred_sends.then(|| self.sends_deferred_since.unwrap_or(now));
         let are_sends_behind = self
             .sends_deferred_since
             .is_some_and(|at| now >= at + limits::ADMISSION_SOCKET_LAG_MAX);
@@ -150,11 +148,8 @@ impl<T> AdmissionControl<T> {
 
         self.room[WorkClass::Read.index()] = if are_sends_behind { 1 } else { u64::MAX };
         let awaits_failover = conditions.has_silent_peer && !conditions.has_slow_node;
-        self.room[WorkClass::Registration.index()] = if awaits_failover {
-            u64::MAX
-        } else {
-            registrations
-        };
+        self.room[WorkClass::Registration.index()] =
+            if awaits_failover { u64::MAX } else { registrations };
         self.room[WorkClass::StoredWrite.index()] =
             self.stored_writes.room(now, conditions.stored_writes);
     }
@@ -221,11 +216,8 @@ impl<T> AdmissionControl<T> {
     /// That slows the client down, so its requests are not refused for their wait.
     pub fn try_pause(&mut self, source: RequestSource, class: WorkClass) -> bool {
         let is_short_of_memory = self.waiting_bytes() >= self.bytes_max / 4 * 3;
-        let waiting_max = if is_short_of_memory {
-            1
-        } else {
-            limits::ADMISSION_WAITING_PER_CONNECTION_MAX
-        };
+        let waiting_max =
+            if is_short_of_memory { 1 } else { limits::ADMISSION_WAITING_PER_CONNECTION_MAX };
         self.waiting[class.index()].pause_at(source, waiting_max)
     }
 
@@ -315,10 +307,7 @@ impl<T> AdmissionControl<T> {
     /// Drops the waiting requests of a client that has disconnected. Returns its deregistrations, which
     /// the driver must start before it handles the close.
     pub fn on_closed(&mut self, source: RequestSource) -> Vec<T> {
-        self.waiting
-            .iter_mut()
-            .flat_map(|it| it.remove_source(source))
-            .collect()
+        self.waiting.iter_mut().flat_map(|it| it.remove_source(source)).collect()
     }
 
     /// Drops the handshake of a client that has disconnected. After a long wait, it counts as refused.
@@ -387,17 +376,11 @@ impl<T> AdmissionControl<T> {
     /// The wait after which a request is refused. One long turn does not make a core begin to shed load.
     fn deadline(&self) -> Duration {
         let turn = if self.is_shedding() {
-            self.budget
-                .turn_length
-                .max(limits::ADMISSION_TURN_WHEN_BEHIND)
+            self.budget.turn_length.max(limits::ADMISSION_TURN_WHEN_BEHIND)
         } else {
-            self.budget
-                .turn_length
-                .min(limits::ADMISSION_TURN_WHEN_BEHIND)
+            self.budget.turn_length.min(limits::ADMISSION_TURN_WHEN_BEHIND)
         };
-        limits::ADMISSION_REFUSAL_TIME
-            .saturating_sub(3 * turn)
-            .min(limits::ADMISSION_DEADLINE)
+        limits::ADMISSION_REFUSAL_TIME.saturating_sub(3 * turn).min(limits::ADMISSION_DEADLINE)
     }
 
     fn waiting_of(&self, source: RequestSource, class: WorkClass) -> usize {

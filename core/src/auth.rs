@@ -131,11 +131,7 @@ impl AccessKey {
     /// Sets the configuration entries that the key may read, and those that it may write.
     #[must_use]
     pub fn with_config(self, read_config: Vec<Pattern>, write_config: Vec<Pattern>) -> Self {
-        Self {
-            read_config,
-            write_config,
-            ..self
-        }
+        Self { read_config, write_config, ..self }
     }
 
     /// Returns the patterns of one permission.
@@ -151,11 +147,7 @@ impl AccessKey {
     /// Returns the key's role on the admin ports.
     pub fn power(&self) -> AdminRole {
         let legacy_role = || {
-            if self.operates {
-                AdminRole::Administer
-            } else {
-                AdminRole::Nothing
-            }
+            if self.operates { AdminRole::Administer } else { AdminRole::Nothing }
         };
         self.power.unwrap_or_else(legacy_role)
     }
@@ -177,9 +169,7 @@ impl AccessKey {
 
     /// Returns the key as a stored JSON value.
     pub fn value(&self) -> Arc<str> {
-        serde_json::to_string(self)
-            .expect("strings always serialize to JSON")
-            .into()
+        serde_json::to_string(self).expect("strings always serialize to JSON").into()
     }
 
     /// Returns the key with this name.
@@ -252,18 +242,12 @@ struct LoadedKey {
 impl AccessKeys {
     /// Creates an empty set. Without `root`, no key can be verified.
     pub fn new(root: Option<Secret>) -> Self {
-        Self {
-            root,
-            ..Self::default()
-        }
+        Self { root, ..Self::default() }
     }
 
     /// Creates an empty set that allows nothing without a key.
     pub fn required(root: Option<Secret>) -> Self {
-        Self {
-            is_required: true,
-            ..Self::new(root)
-        }
+        Self { is_required: true, ..Self::new(root) }
     }
 
     /// Replaces the keys with those in the admin settings.
@@ -352,10 +336,7 @@ impl AccessKeys {
         if !Self::is_timely(credentials, now_ms) {
             return None;
         }
-        let text = [
-            credentials.instance_id.as_bytes(),
-            credentials.timestamp.as_bytes(),
-        ];
+        let text = [credentials.instance_id.as_bytes(), credentials.timestamp.as_bytes()];
         let signature = STANDARD.decode(credentials.signature.as_bytes()).ok()?;
         let verified = self.verify_signature(&credentials.access_key, &text, &signature, now_ms);
         verified.map(|(name, _)| name)
@@ -371,8 +352,7 @@ impl AccessKeys {
 
     /// Returns whether `password` is the current secret of the named key.
     pub fn has_secret(&self, name: &str, password: &str) -> bool {
-        self.find(name)
-            .is_some_and(|key| self.match_secret(name, password, 0) == Some(key.born_ms))
+        self.find(name).is_some_and(|key| self.match_secret(name, password, 0) == Some(key.born_ms))
     }
 
     /// Returns whether any key may have a chosen password.
@@ -382,8 +362,7 @@ impl AccessKeys {
 
     /// [`AccessKey::password_claim`] for the named key.
     pub fn password_claim(&self, name: &str, given: &str, now_ms: u64) -> Option<PasswordClaim> {
-        self.find(name)?
-            .password_claim(self.root.as_ref()?, name, given, now_ms)
+        self.find(name)?.password_claim(self.root.as_ref()?, name, given, now_ms)
     }
 
     /// Returns which tokens of Nacos are accepted.
@@ -408,19 +387,14 @@ impl AccessKeys {
         Some(if loaded.key.is_plain() || name.bytes().all(is_safe) {
             format!("{name}:{ends_ms}:{proof}")
         } else {
-            format!(
-                "{ENCODED_NAME}{}:{ends_ms}:{proof}",
-                URL_SAFE_NO_PAD.encode(name)
-            )
+            format!("{ENCODED_NAME}{}:{ends_ms}:{proof}", URL_SAFE_NO_PAD.encode(name))
         })
     }
 
     /// Returns the name of the key that the first part of a token stands for.
     pub fn name_in_token<'a>(&'a self, part: &'a str) -> &'a str {
         let decoded = || {
-            let encoded = part
-                .strip_prefix(ENCODED_NAME)
-                .filter(|_| self.find(part).is_none())?;
+            let encoded = part.strip_prefix(ENCODED_NAME).filter(|_| self.find(part).is_none())?;
             let name = String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()?;
             Some(&**self.by_name.get_key_value(&*name)?.0)
         };
@@ -465,9 +439,7 @@ impl AccessKeys {
         valid.find_map(|(secret, mac)| {
             let mut mac = mac.clone();
             text.iter().for_each(|part| mac.update(part));
-            mac.verify_slice(signature)
-                .is_ok()
-                .then_some((&**name, secret.born_ms))
+            mac.verify_slice(signature).is_ok().then_some((&**name, secret.born_ms))
         })
     }
 }

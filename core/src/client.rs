@@ -75,20 +75,9 @@ pub struct ClientMachine {
 /// What happened to the request of a registration.
 #[derive(Debug)]
 enum RequestStep {
-    Sent {
-        request_id: u32,
-        registration: RegistrationKey,
-        is_removal: bool,
-        delivery: Delivery,
-    },
-    Answered {
-        request_id: u32,
-        status: Status,
-        outcome: RegistrationOutcome,
-    },
-    TimedOut {
-        request_id: u32,
-    },
+    Sent { request_id: u32, registration: RegistrationKey, is_removal: bool, delivery: Delivery },
+    Answered { request_id: u32, status: Status, outcome: RegistrationOutcome },
+    TimedOut { request_id: u32 },
 }
 
 /// How a client identifies itself to servers.
@@ -250,10 +239,8 @@ impl ClientMachine {
     /// Starts a new connection, on which all registrations will be sent.
     pub fn on_connected(&mut self, now: Instant) {
         self.last_connection += 1;
-        self.connection = Some(ServerConnection::new(
-            self.last_connection,
-            now + self.heartbeat_interval,
-        ));
+        self.connection =
+            Some(ServerConnection::new(self.last_connection, now + self.heartbeat_interval));
     }
 
     /// Ends the current connection.
@@ -309,12 +296,7 @@ impl ClientMachine {
             };
             if let Some(steps) = &mut self.steps {
                 let registration = registration.clone();
-                steps.push(RequestStep::Sent {
-                    request_id,
-                    registration,
-                    is_removal,
-                    delivery,
-                });
+                steps.push(RequestStep::Sent { request_id, registration, is_removal, delivery });
             }
             connection.on_sent(now.monotonic, awaited, registration, state);
         }
@@ -373,11 +355,7 @@ impl ClientMachine {
         let outcome = RegistrationOutcome::read(status, frame, pending.version)?;
         if let Some(steps) = &mut self.steps {
             let outcome = outcome.clone();
-            steps.push(RequestStep::Answered {
-                request_id,
-                status,
-                outcome,
-            });
+            steps.push(RequestStep::Answered { request_id, status, outcome });
         }
         Ok(self.on_outcome(now, request_id, pending, outcome))
     }
@@ -401,11 +379,7 @@ impl ClientMachine {
             RegistrationOutcome::Retry(reason) => {
                 let delay = state.retry_delay(self.identity.id ^ u64::from(request_id));
                 connection.schedule(now + delay, registration.clone(), state);
-                ServerEvent::Refused {
-                    registration,
-                    reason,
-                    is_permanent: false,
-                }
+                ServerEvent::Refused { registration, reason, is_permanent: false }
             }
             // The removal is complete, whether the server accepted or permanently refused it.
             _ if state.reregister => {
@@ -423,11 +397,7 @@ impl ClientMachine {
             }
             RegistrationOutcome::Refused(reason) => {
                 state.phase = RegistrationPhase::Refused;
-                ServerEvent::Refused {
-                    registration,
-                    reason,
-                    is_permanent: true,
-                }
+                ServerEvent::Refused { registration, reason, is_permanent: true }
             }
         })
     }
@@ -502,10 +472,7 @@ fn next_id(last: &mut u32) -> u32 {
 
 /// Acknowledges a push, whether or not it is new.
 fn write_push_ack(push: &Frame<'_>, out: &mut Vec<u8>) {
-    let ack = PushResult {
-        success: true,
-        message: None,
-    };
+    let ack = PushResult { success: true, message: None };
     let head = Head::answer(push, Status::Success, result::CLASS);
     head.write(out, |out| ack.encode(out));
 }

@@ -110,11 +110,7 @@ impl Data {
     /// Creates an empty shard that issues only versions above `floor`.
     pub fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
         let state = ShardState::new(seed, floor, journal);
-        Self {
-            state,
-            cluster: None,
-            frozen_at: None,
-        }
+        Self { state, cluster: None, frozen_at: None }
     }
 
     /// Sets the size limit of a pushed list, and the node's memory budget for registrations.
@@ -182,10 +178,8 @@ impl Data {
     /// a half-open connection of the client.
     pub fn recover_removals(&mut self, now: Instant, seed: Seed, removed: Vec<RemovedPublisher>) {
         for it in removed {
-            let removals = self
-                .state
-                .replayed_removals
-                .get_or_insert_with(|| Box::new(Tombstones::new(seed)));
+            let removals =
+                self.state.replayed_removals.get_or_insert_with(|| Box::new(Tombstones::new(seed)));
             removals.insert(now, &it.data_info_id, &it.register_id, it.precedence);
         }
     }
@@ -208,11 +202,7 @@ impl Data {
         self.state.count_names();
         self.frozen_at = None;
         self.state.retention.enter_cluster(now.monotonic);
-        let cluster = Box::new(ShardCluster::new(
-            identity,
-            table,
-            self.state.capacity.memory(),
-        ));
+        let cluster = Box::new(ShardCluster::new(identity, table, self.state.capacity.memory()));
         Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
     }
 
@@ -331,9 +321,7 @@ impl Machine for Data {
         let now = now.monotonic;
         state.empty_datums.drop_expired(now, &mut state.datums);
         state.tombstones.expire(now);
-        state
-            .replayed_removals
-            .take_if(|it| it.next_timeout() <= Some(now));
+        state.replayed_removals.take_if(|it| it.next_timeout() <= Some(now));
     }
 }
 

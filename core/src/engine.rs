@@ -115,8 +115,7 @@ impl<O: Observer> Engine<O> {
         if self.incarnation.is_some() {
             // Another core may have filled the node. The owners hear of it before this turn's
             // registrations.
-            self.data
-                .exchange_memory_status(now.monotonic, &mut self.output.peers);
+            self.data.exchange_memory_status(now.monotonic, &mut self.output.peers);
         }
     }
 
@@ -176,10 +175,8 @@ impl<O: Observer> Engine<O> {
             _ => self.session.prefetch(&self.queued),
         }
         for event in self.queued.drain(..) {
-            self.observer
-                .on_session_event(self.now, &mut self.session, &event);
-            self.session
-                .handle(self.now, event, &mut self.session_effects);
+            self.observer.on_session_event(self.now, &mut self.session, &event);
+            self.session.handle(self.now, event, &mut self.session_effects);
         }
     }
 
@@ -194,10 +191,7 @@ impl<O: Observer> Engine<O> {
     /// Has the shard handle an event. Its effects wait for [`Self::route_data_effects`], which a
     /// round of timeouts also calls.
     pub fn handle_data_event(&mut self, mut event: data::Event) {
-        if self
-            .observer
-            .on_data_event(self.now, &self.data, &mut event)
-        {
+        if self.observer.on_data_event(self.now, &self.data, &mut event) {
             self.data.handle(self.now, event, &mut self.data_effects);
             self.observer.after_data_step(&self.data);
         }
@@ -214,26 +208,16 @@ impl<O: Observer> Engine<O> {
                 self.session.set_incarnation(incarnation);
             }
             // Lists whose overrides have just changed are renewed before their slot can move.
-            self.session
-                .serve_overrides(self.now, &self.data, &mut self.session_effects);
+            self.session.serve_overrides(self.now, &self.data, &mut self.session_effects);
             self.settle();
             self.handle_data_event(data::Event::Table(Arc::clone(table)));
             self.route_data_effects();
             self.enqueue(session::Event::Table(Arc::clone(table)));
         } else {
             let EngineOptions { me, cores, seed } = self.options;
-            let identity = data::ShardIdentity {
-                me,
-                incarnation,
-                cores,
-            };
+            let identity = data::ShardIdentity { me, incarnation, cores };
             let has_saved_table = self.data.is_frozen();
-            self.data.join(
-                self.now,
-                identity,
-                Arc::clone(table),
-                &mut self.data_effects,
-            );
+            self.data.join(self.now, identity, Arc::clone(table), &mut self.data_effects);
             self.route_data_effects();
             self.update_silent_sessions();
             if has_saved_table {
@@ -241,8 +225,7 @@ impl<O: Observer> Engine<O> {
                 self.enqueue(session::Event::Table(Arc::clone(table)));
                 self.set_unreachable(&[]);
             } else {
-                self.session
-                    .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+                self.session.join(self.now, seed, Arc::clone(table), &mut self.session_effects);
             }
         }
         self.settle();
@@ -261,8 +244,7 @@ impl<O: Observer> Engine<O> {
         let EngineOptions { me, seed, .. } = self.options;
         self.settle();
         self.stored().on_table(table);
-        self.session
-            .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+        self.session.join(self.now, seed, Arc::clone(table), &mut self.session_effects);
         // The previous incarnation is gone too, and may be the only node of the table.
         self.set_unreachable(&[me.node]);
         self.data.freeze(self.now.monotonic);
@@ -270,12 +252,7 @@ impl<O: Observer> Engine<O> {
 
     /// Takes a message from a peer about a slot of this core.
     pub fn on_peer_message(&mut self, node: NodeId, mut message: Box<PeerMessage>) {
-        if let PeerPayload::RetainedEntries {
-            attempt,
-            after,
-            to,
-            ref entries,
-        } = message.content
+        if let PeerPayload::RetainedEntries { attempt, after, to, ref entries } = message.content
             && let Some(puts) = self.session.retained_puts()
         {
             message.content = PeerPayload::ToReplica(puts.expand(attempt, (after, to), entries));
@@ -320,8 +297,7 @@ impl<O: Observer> Engine<O> {
             return;
         }
         self.settle();
-        self.session
-            .set_unreachable(self.now, nodes, &mut self.session_effects);
+        self.session.set_unreachable(self.now, nodes, &mut self.session_effects);
         self.stored().on_cluster_changed();
         self.settle();
     }
@@ -344,8 +320,7 @@ impl<O: Observer> Engine<O> {
             match effect {
                 data::Effect::ToSession { message, .. } => {
                     let event = session::Event::FromData(message);
-                    self.session
-                        .handle(self.now, event, &mut self.session_effects);
+                    self.session.handle(self.now, event, &mut self.session_effects);
                 }
                 data::Effect::Disk { queue, operation } => {
                     self.output.disk.push((queue, operation))
@@ -355,8 +330,7 @@ impl<O: Observer> Engine<O> {
                 data::Effect::ToNode { node, message } if node == self.options.me.node => {
                     if message.content.is_for_session() {
                         let event = session::Event::FromNode { node, message };
-                        self.session
-                            .handle(self.now, event, &mut self.session_effects);
+                        self.session.handle(self.now, event, &mut self.session_effects);
                     }
                 }
                 data::Effect::ToNode { node, message } => self.output.peers.push((node, message)),
@@ -374,9 +348,7 @@ impl<O: Observer> Engine<O> {
             for effect in self.routing.drain(..) {
                 if let Some(mut event) =
                     route_session_effect(&mut self.output, self.options.me, effect)
-                    && self
-                        .observer
-                        .on_data_event(self.now, &self.data, &mut event)
+                    && self.observer.on_data_event(self.now, &self.data, &mut event)
                 {
                     self.data.handle(self.now, event, &mut self.data_effects);
                     self.observer.after_data_step(&self.data);
@@ -403,8 +375,7 @@ impl<O: Observer> Engine<O> {
         }
         if self.incarnation.is_some() {
             self.data.charge_memory(self.session.memory());
-            self.data
-                .exchange_memory_status(self.now.monotonic, &mut self.output.peers);
+            self.data.exchange_memory_status(self.now.monotonic, &mut self.output.peers);
         }
         worked
     }
@@ -415,26 +386,19 @@ impl<O: Observer> Engine<O> {
         self.observer.after_data_step(&self.data);
         self.route_data_effects();
         self.settle();
-        self.session
-            .serve_overrides(self.now, &self.data, &mut self.session_effects);
-        self.session
-            .serve_degraded(self.now, &self.data, &mut self.session_effects);
-        self.session
-            .handle_timeout(self.now, &mut self.session_effects);
+        self.session.serve_overrides(self.now, &self.data, &mut self.session_effects);
+        self.session.serve_degraded(self.now, &self.data, &mut self.session_effects);
+        self.session.handle_timeout(self.now, &mut self.session_effects);
         self.settle();
     }
 
     /// When something is due next, unless an input comes first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        [self.session.next_timeout(), self.data.next_timeout()]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.session.next_timeout(), self.data.next_timeout()].into_iter().flatten().min()
     }
 
     fn is_due(&self) -> bool {
-        self.next_timeout()
-            .is_some_and(|at| at <= self.now.monotonic)
+        self.next_timeout().is_some_and(|at| at <= self.now.monotonic)
     }
 }
 
@@ -450,37 +414,24 @@ fn route_session_effect(
 
     match effect {
         Effect::ToData { message } => {
-            return Some(data::Event::FromSession {
-                session: me,
-                message,
-            });
+            return Some(data::Event::FromSession { session: me, message });
         }
         Effect::Resync { slot, resync } => {
-            return Some(data::Event::Resync {
-                session: me,
-                slot,
-                resync,
-            });
+            return Some(data::Event::Resync { session: me, slot, resync });
         }
         Effect::Cause(hint) => return Some(data::Event::Cause(hint)),
         Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
         Effect::Revoke(change) => return Some(data::Event::Revoke(change)),
         Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
         Effect::Renew(data_info_id) => return Some(data::Event::Renew(data_info_id)),
-        Effect::ReserveInList {
-            data_info_id,
-            bytes,
-        } => return Some(data::Event::ReserveInList(data_info_id, bytes)),
+        Effect::ReserveInList { data_info_id, bytes } => {
+            return Some(data::Event::ReserveInList(data_info_id, bytes));
+        }
         Effect::EndOverride(ending) => output.ended_overrides.push(*ending),
-        Effect::Response {
-            connect_id,
-            reply_to,
-            response,
-        } => output.respond(connect_id, reply_to, response),
-        Effect::Push {
-            connect_id,
-            request_id,
-        } => output.push(connect_id, request_id),
+        Effect::Response { connect_id, reply_to, response } => {
+            output.respond(connect_id, reply_to, response)
+        }
+        Effect::Push { connect_id, request_id } => output.push(connect_id, request_id),
         Effect::BarrierPassed(number, result) => output.barriers.push((number, result)),
         Effect::Resume(connect_id) => output.clients.push(ClientEffect::Resume(connect_id)),
         Effect::Close(connect_id) => output.clients.push(ClientEffect::Close(connect_id)),
@@ -493,20 +444,12 @@ fn route_session_effect(
             return Some(data::Event::FromNode { node, message });
         }
         Effect::ToNode { node, message } => output.peers.push((node, message)),
-        Effect::Follow {
-            center,
-            data_info_id,
-        } => output.federation.push(FederationEffect::Follow {
-            center,
-            data_info_id,
-        }),
-        Effect::Unfollow {
-            center,
-            data_info_id,
-        } => output.federation.push(FederationEffect::Unfollow {
-            center,
-            data_info_id,
-        }),
+        Effect::Follow { center, data_info_id } => {
+            output.federation.push(FederationEffect::Follow { center, data_info_id })
+        }
+        Effect::Unfollow { center, data_info_id } => {
+            output.federation.push(FederationEffect::Unfollow { center, data_info_id })
+        }
     }
     None
 }

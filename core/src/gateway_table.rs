@@ -147,8 +147,7 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Adds a gRPC connection, which its listener has admitted.
     pub fn open_grpc(&mut self, peer: SocketAddr, local: SocketAddr) -> ConnectId {
-        self.connections
-            .open(self.now, ClientKind::Grpc, (peer, local), None)
+        self.connections.open(self.now, ClientKind::Grpc, (peer, local), None)
     }
 
     /// Opens a connection for a client that has none of its own.
@@ -176,9 +175,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         let permit = self.host.admit(address, holds_file);
         let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
-        Ok(self
-            .connections
-            .open(self.now, kind, (peer, local), Some(permit)))
+        Ok(self.connections.open(self.now, kind, (peer, local), Some(permit)))
     }
 
     /// The application that a client has named, or an empty text.
@@ -254,10 +251,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             }
             ended_by => ended_by,
         };
-        let (calls, kind) = (
-            std::mem::take(&mut connection.calls),
-            connection.kind.clone(),
-        );
+        let (calls, kind) = (std::mem::take(&mut connection.calls), connection.kind.clone());
         self.connections.queue(id, QueuedEvent::Closed(ended_by));
         for (_, number) in calls {
             self.fail_list_call(number, requests::closed());
@@ -270,17 +264,12 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Applies an effect of the session to a connection of this table.
     pub fn on_effect(&mut self, effect: ClientEffect, session: &mut Session) {
         match effect {
-            ClientEffect::Response {
-                connect_id,
-                reply_to,
-                response,
-            } => {
+            ClientEffect::Response { connect_id, reply_to, response } => {
                 self.on_response(connect_id, reply_to.request_id, response);
             }
-            ClientEffect::Push {
-                connect_id,
-                request_id,
-            } => self.on_push(connect_id, request_id, session),
+            ClientEffect::Push { connect_id, request_id } => {
+                self.on_push(connect_id, request_id, session)
+            }
             ClientEffect::Resume(id) => self.connections.schedule(id),
             ClientEffect::Close(id) => self.close(id, SocketEndedBy::Operator),
         }
@@ -288,11 +277,7 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// When [`Self::handle_timeout`] is due.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let timeouts = [
-            self.sweeps_at(),
-            self.lists.next_timeout(),
-            self.leases.due_at,
-        ];
+        let timeouts = [self.sweeps_at(), self.lists.next_timeout(), self.leases.due_at];
         timeouts.into_iter().flatten().min()
     }
 
@@ -346,9 +331,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Whether closing a connection makes its client reconnect. Closing any other only loses its
     /// registrations.
     pub fn can_move(&self, id: ConnectId) -> bool {
-        self.connections
-            .get(id)
-            .is_some_and(|it| it.kind.notices_close())
+        self.connections.get(id).is_some_and(|it| it.kind.notices_close())
     }
 
     /// The name of a connection, as sent to its client. It is empty for an unknown one.

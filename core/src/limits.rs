@@ -58,10 +58,7 @@ pub use stored::*;
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
     assert!(GRPC_MESSAGE_BYTES_MAX < PARTIAL_BYTES_PER_CORE_MAX);
-    assert!(
-        HTTP_HEAD_BYTES_MAX >= 8 << 10,
-        "hyper needs a buffer of at least 8 KiB"
-    );
+    assert!(HTTP_HEAD_BYTES_MAX >= 8 << 10, "hyper needs a buffer of at least 8 KiB");
     assert!(QUOTA_INSTANCES.count <= REGISTRATIONS_PER_CONNECTION_MAX);
     assert!(HTTP_BODY_BYTES_MAX < PROVIDED_BYTES_MAX);
     assert!(NACOS_PERSISTENT_INSTANCE_BYTES_MAX + 2 * NAME_BYTES_MAX <= PROVIDED_ID_BYTES_MAX);

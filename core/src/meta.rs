@@ -126,10 +126,7 @@ pub enum MetaCommand {
 impl MetaCommand {
     /// Returns whether the command is about configuration entries.
     pub fn is_config(&self) -> bool {
-        matches!(
-            self,
-            Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..)
-        )
+        matches!(self, Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..))
     }
 
     /// The first link protocol that has the command.
@@ -170,10 +167,7 @@ impl MetaCommand {
 
     /// Returns whether the command removes the registrations of the affected clients.
     pub fn removes_registrations(&self) -> bool {
-        matches!(
-            self,
-            Self::ClientsOff(_) | Self::AppsOff(_) | Self::Blacklist { .. }
-        )
+        matches!(self, Self::ClientsOff(_) | Self::AppsOff(_) | Self::Blacklist { .. })
     }
 
     /// Returns the value's id if the command only stores or removes a value.
@@ -228,12 +222,8 @@ pub enum Switch {
 
 impl Switch {
     /// All switches.
-    pub const ALL: [Self; 4] = [
-        Self::StopPush,
-        Self::SessionRenew,
-        Self::DatumExpire,
-        Self::SlotMoves,
-    ];
+    pub const ALL: [Self; 4] =
+        [Self::StopPush, Self::SessionRenew, Self::DatumExpire, Self::SlotMoves];
 
     /// Returns the id under which the switch is stored.
     pub fn data_info_id(self) -> DataInfoId {
@@ -322,11 +312,7 @@ pub struct AppliedCommand {
 impl AppliedCommand {
     /// The result of commands about configuration entries.
     pub fn of_configs(results: Arc<[ConfigResult]>) -> Self {
-        Self {
-            version: 0,
-            provided: None,
-            effect: Effect::Configs(results),
-        }
+        Self { version: 0, provided: None, effect: Effect::Configs(results) }
     }
 
     /// The result of each command about configuration entries.

@@ -66,10 +66,7 @@ impl NodePressure {
             .reached_connection_limit
             .map(|limit| format!("has reached its connection limit of {limit}"));
         let throttled = self.throttling_cpu_quota.map(|cpus| {
-            format!(
-                "is throttled by a CPU quota of {} CPUs",
-                (cpus * 1e3).round() / 1e3
-            )
+            format!("is throttled by a CPU quota of {} CPUs", (cpus * 1e3).round() / 1e3)
         });
         [shedding, limit, throttled].into_iter().flatten().collect()
     }
@@ -98,8 +95,7 @@ impl PressureTracker {
 
     /// Whether it is time for [`Self::on_quotas`].
     pub fn is_quota_reading_due(&self, now: Instant) -> bool {
-        self.quotas_read_at
-            .is_none_or(|at| now.since(at) >= limits::CPU_QUOTA_READ_INTERVAL)
+        self.quotas_read_at.is_none_or(|at| now.since(at) >= limits::CPU_QUOTA_READ_INTERVAL)
     }
 
     /// Records the quotas that apply to the process. The first reading of a group is only a baseline,
@@ -111,9 +107,7 @@ impl PressureTracker {
         }
         let increases = quotas.iter().filter_map(|quota| {
             let earlier = self.quotas.iter().find(|it| it.group == quota.group)?;
-            let periods = quota
-                .throttled_periods
-                .checked_sub(earlier.throttled_periods)?;
+            let periods = quota.throttled_periods.checked_sub(earlier.throttled_periods)?;
             Some((quota, u32::try_from(periods).ok()?))
         });
         let duration = |&(quota, periods): &(&CpuQuota, u32)| quota.period.saturating_mul(periods);
@@ -144,19 +138,14 @@ mod tests {
         second: u64,
         groups: &[(&str, f64, u64)],
     ) -> (Option<f64>, u64) {
-        let quotas = groups
-            .iter()
-            .map(|&(group, cpus, throttled_periods)| CpuQuota {
-                group: group.into(),
-                cpus,
-                period: Duration::from_millis(100),
-                throttled_periods,
-            });
+        let quotas = groups.iter().map(|&(group, cpus, throttled_periods)| CpuQuota {
+            group: group.into(),
+            cpus,
+            period: Duration::from_millis(100),
+            throttled_periods,
+        });
         tracker.on_quotas(at(second), quotas.collect());
-        (
-            tracker.report().throttling_cpu_quota,
-            tracker.report().throttled_periods,
-        )
+        (tracker.report().throttling_cpu_quota, tracker.report().throttled_periods)
     }
 
     #[test]
@@ -176,10 +165,7 @@ mod tests {
         let tracker = &mut PressureTracker::default();
         read(tracker, 0, &[("a/b", 1.0, 0), ("a", 4.0, 0)]);
 
-        assert_eq!(
-            read(tracker, 5, &[("a/b", 1.0, 2), ("a", 4.0, 50)]),
-            (Some(4.0), 50)
-        );
+        assert_eq!(read(tracker, 5, &[("a/b", 1.0, 2), ("a", 4.0, 50)]), (Some(4.0), 50));
         assert_eq!(tracker.report().cpu_quota, Some(1.0));
     }
 

@@ -240,10 +240,7 @@ pub enum PageCursor {
 impl PageCursor {
     /// The first row of the entry at this position.
     pub fn at(position: u64) -> Self {
-        Self::Position {
-            position,
-            offset: 0,
-        }
+        Self::Position { position, offset: 0 }
     }
 
     /// The position and offset, or zeros if the cursor has no position.
@@ -350,12 +347,9 @@ impl CoreCounts {
         self.subscribers = self.subscribers.saturating_add(other.subscribers);
         self.configurators = self.configurators.saturating_add(other.configurators);
         self.datums = self.datums.saturating_add(other.datums);
-        self.stored_publishers = self
-            .stored_publishers
-            .saturating_add(other.stored_publishers);
-        self.awaiting_publishers = self
-            .awaiting_publishers
-            .saturating_add(other.awaiting_publishers);
+        self.stored_publishers = self.stored_publishers.saturating_add(other.stored_publishers);
+        self.awaiting_publishers =
+            self.awaiting_publishers.saturating_add(other.awaiting_publishers);
     }
 }
 
@@ -416,9 +410,7 @@ impl From<SharedPublisher> for PublisherRow {
                 client_ms: publisher.precedence.timestamp,
                 registered_ms: i64::try_from(publisher.registered_ms).unwrap_or(i64::MAX),
             },
-            boxes: texts
-                .map(|text| text.to_string_lossy().into_owned())
-                .collect(),
+            boxes: texts.map(|text| text.to_string_lossy().into_owned()).collect(),
         }
     }
 }
@@ -558,10 +550,7 @@ mod tests {
 
     #[test]
     fn absurd_counts_from_a_peer_do_not_overflow() {
-        let largest = || CoreCounts {
-            publishers: u64::MAX,
-            ..CoreCounts::default()
-        };
+        let largest = || CoreCounts { publishers: u64::MAX, ..CoreCounts::default() };
         let mut counts = largest();
 
         counts.add(&largest());

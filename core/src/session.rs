@@ -138,8 +138,7 @@ impl Session {
         service: &DataInfoId,
         deregistered: Option<&Publisher>,
     ) {
-        self.service_side
-            .on_persistent_changed(service, deregistered);
+        self.service_side.on_persistent_changed(service, deregistered);
     }
 
     /// The registrations in flight that this node's replicas will need. `None` on a standalone node.
@@ -202,16 +201,14 @@ impl Session {
         if self.has_credit(data_info_id, 0) {
             return true;
         }
-        self.connection_side
-            .park(connect_id, self.home(data_info_id));
+        self.connection_side.park(connect_id, self.home(data_info_id));
         self.context.stats.mesh_waits += 1;
         false
     }
 
     /// Whether the home core of this service accepts another request after `ahead` others.
     pub fn has_credit(&self, data_info_id: &DataInfoId, ahead: usize) -> bool {
-        self.connection_side
-            .has_credit(&self.context.identity, data_info_id, ahead)
+        self.connection_side.has_credit(&self.context.identity, data_info_id, ahead)
     }
 
     /// How many registrations and removals of this core's clients have begun, and have been answered.
@@ -222,8 +219,7 @@ impl Session {
 
     /// The peer that alone delays confirmations. The services whose home is this core stand for all.
     pub fn lagging_peer(&self) -> Option<LaggingPeer<'_>> {
-        self.service_side
-            .lagging_peer(self.context.identity.me.node)
+        self.service_side.lagging_peer(self.context.identity.me.node)
     }
 
     /// Appends the per-connection bytes of a push to `out`, and returns what must follow them.
@@ -236,8 +232,7 @@ impl Session {
         request_id: u32,
         out: &mut Vec<u8>,
     ) -> Option<PushSuffix> {
-        self.connection_side
-            .write_push(connect_id, request_id, &mut self.context.stats, out)
+        self.connection_side.write_push(connect_id, request_id, &mut self.context.stats, out)
     }
 
     /// The content of a push, for protocols other than Bolt. `None` if the push was cancelled.
@@ -274,20 +269,13 @@ impl Session {
                 ..connections.counts()
             }));
         }
-        connections
-            .answer(query, transport_info)
-            .or_else(|| services.answer(query))
+        connections.answer(query, transport_info).or_else(|| services.answer(query))
     }
 
     /// Refreshes the gauges, and returns them with the counters.
     pub fn refresh_stats(&mut self) -> &Stats {
         let is_first_core = self.context.is_local(CoreId(0));
-        let SessionContext {
-            identity,
-            options,
-            stats,
-            ..
-        } = &mut self.context;
+        let SessionContext { identity, options, stats, .. } = &mut self.context;
         self.connection_side.set_gauges(stats);
         self.service_side.add_gauges(identity.me.node, stats);
         if is_first_core {
@@ -305,8 +293,7 @@ impl Session {
 
     /// Borrows the service side for one event.
     fn services<'a>(&'a mut self, now: Now, out: &'a mut Vec<Effect>) -> ServiceHandler<'a> {
-        self.service_side
-            .handler(now, &mut self.context, &mut self.connection_side, out)
+        self.service_side.handler(now, &mut self.context, &mut self.connection_side, out)
     }
 
     fn on_request(
@@ -339,25 +326,13 @@ impl Session {
                 let message = side.on_withdraw(context, origin, info, cause);
                 return self.forward(now, message, out);
             }
-            ClientRequest::Subscriber {
-                info,
-                scope,
-                compression,
-                registers,
-            } => {
+            ClientRequest::Subscriber { info, scope, compression, registers } => {
                 let projection = Projection::for_subscriber(scope, &info.zone, compression);
                 subscription(info, projection, scope, registers)
             }
-            ClientRequest::Instances {
-                info,
-                filter,
-                registers,
-            } => subscription(
-                info,
-                Projection::Instances(filter),
-                Scope::Global,
-                registers,
-            ),
+            ClientRequest::Instances { info, filter, registers } => {
+                subscription(info, Projection::Instances(filter), Scope::Global, registers)
+            }
             ClientRequest::Json { info, registers } => {
                 subscription(info, Projection::Json, Scope::DataCenter, registers)
             }
@@ -408,18 +383,14 @@ impl Session {
         mut request: SubscriptionRequest,
         out: &mut Vec<Effect>,
     ) {
-        if let Some(message) = self
-            .connection_side
-            .apply_client_state(&self.context, &mut request)
+        if let Some(message) = self.connection_side.apply_client_state(&self.context, &mut request)
         {
             self.forward(now, message, out);
         }
         let arrived = request.versioned_service();
         let arrived = arrived.filter(|_| self.service_side.expects_arrivals(now.monotonic));
         let arrived = arrived.cloned();
-        let response = self
-            .connection_side
-            .on_subscription(now, &mut self.context.stats, request);
+        let response = self.connection_side.on_subscription(now, &mut self.context.stats, request);
         out.push(Effect::respond(origin, response));
         self.perform_push_actions(now, out);
         if let Some(data_info_id) = arrived {
@@ -432,22 +403,12 @@ impl Session {
     fn on_barrier(&mut self, now: Now, barrier: Barrier, out: &mut Vec<Effect>) {
         // These clients need an empty list or a new version, which a subscription gives them.
         if let BarrierKind::Lookup(lookup) = &barrier.kind
-            && (self
-                .connection_side
-                .is_or_was_blocked(&self.context, lookup.peer, &lookup.app)
+            && (self.connection_side.is_or_was_blocked(&self.context, lookup.peer, &lookup.app)
                 || self.service_side.expects_arrivals(now.monotonic))
         {
-            return out.push(Effect::BarrierPassed(
-                barrier.number,
-                BarrierResult::LookedUp(None),
-            ));
+            return out.push(Effect::BarrierPassed(barrier.number, BarrierResult::LookedUp(None)));
         }
-        self.send_to_home(
-            now,
-            self.home(&barrier.service),
-            ToHome::Barrier(barrier),
-            out,
-        );
+        self.send_to_home(now, self.home(&barrier.service), ToHome::Barrier(barrier), out);
     }
 
     fn on_closed(
@@ -457,9 +418,7 @@ impl Session {
         closed_by: ClosedBy,
         out: &mut Vec<Effect>,
     ) {
-        let Some(connection) = self
-            .connection_side
-            .close(connect_id, &mut self.context.stats)
+        let Some(connection) = self.connection_side.close(connect_id, &mut self.context.stats)
         else {
             return;
         };
@@ -472,15 +431,7 @@ impl Session {
             true => return,
         };
         for home in connection.homes() {
-            self.send_to_home(
-                now,
-                home,
-                ToHome::Closed {
-                    connect_id,
-                    closed_by,
-                },
-                out,
-            );
+            self.send_to_home(now, home, ToHome::Closed { connect_id, closed_by }, out);
         }
     }
 
@@ -494,8 +445,7 @@ impl Session {
         match message {
             CoreMessage::ToHome(message) => self.services(now, out).on_message(from, message),
             CoreMessage::ToSocket(message) => {
-                self.connection_side
-                    .on_message(now, &mut self.context, from, message, out);
+                self.connection_side.on_message(now, &mut self.context, from, message, out);
             }
             CoreMessage::DropClients(addresses) => {
                 self.drop_clients(
@@ -512,13 +462,9 @@ impl Session {
         let mut actions = std::mem::take(&mut self.connection_side.actions);
         for action in actions.drain(..) {
             match action {
-                PushAction::Push {
-                    connect_id,
-                    request_id,
-                } => out.push(Effect::Push {
-                    connect_id,
-                    request_id,
-                }),
+                PushAction::Push { connect_id, request_id } => {
+                    out.push(Effect::Push { connect_id, request_id })
+                }
                 PushAction::Watch(key) | PushAction::RequestBody(key)
                     if key.projection.is_local() =>
                 {
@@ -529,33 +475,16 @@ impl Session {
                     let message = self.connection_side.watch(&self.context, key);
                     self.forward(now, message, out);
                 }
-                PushAction::Unwatch(TopicKey {
-                    data_info_id,
-                    projection,
-                }) => {
+                PushAction::Unwatch(TopicKey { data_info_id, projection }) => {
                     let home = self.home(&data_info_id);
-                    self.send_to_home(
-                        now,
-                        home,
-                        ToHome::Unwatch {
-                            data_info_id,
-                            projection,
-                        },
-                        out,
-                    );
+                    self.send_to_home(now, home, ToHome::Unwatch { data_info_id, projection }, out);
                 }
-                PushAction::RequestBody(TopicKey {
-                    data_info_id,
-                    projection,
-                }) => {
+                PushAction::RequestBody(TopicKey { data_info_id, projection }) => {
                     let home = self.home(&data_info_id);
                     self.send_to_home(
                         now,
                         home,
-                        ToHome::RequestBody {
-                            data_info_id,
-                            projection,
-                        },
+                        ToHome::RequestBody { data_info_id, projection },
                         out,
                     );
                 }
@@ -572,8 +501,7 @@ impl Session {
         if self.context.is_local(home) {
             self.services(now, out).on_message(home, message);
         } else {
-            self.context
-                .send_to_core(home, CoreMessage::ToHome(message), out);
+            self.context.send_to_core(home, CoreMessage::ToHome(message), out);
         }
     }
 }
@@ -585,45 +513,28 @@ impl Machine for Session {
     fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
         let (side, stats) = (&mut self.connection_side, &mut self.context.stats);
         match event {
-            Event::Opened {
-                connect_id,
-                stamp,
-                peer,
-                local,
-            } => {
+            Event::Opened { connect_id, stamp, peer, local } => {
                 stats.connections_opened += 1;
                 side.open(now, connect_id, stamp, peer, local);
             }
-            Event::Request {
-                connect_id,
-                reply_to,
-                request,
-            } => {
-                let origin = RequestOrigin {
-                    connect_id,
-                    reply_to,
-                    credit: 1,
-                };
+            Event::Request { connect_id, reply_to, request } => {
+                let origin = RequestOrigin { connect_id, reply_to, credit: 1 };
                 self.on_request(now, origin, request, out);
             }
-            Event::Acknowledged {
-                connect_id,
-                request_id,
-                is_delivered,
-            } => side.on_acknowledged(now, connect_id, request_id, is_delivered, stats),
-            Event::Sent {
-                connect_id,
-                request_id,
-            } => side.on_sent(now, connect_id, request_id, stats),
+            Event::Acknowledged { connect_id, request_id, is_delivered } => {
+                side.on_acknowledged(now, connect_id, request_id, is_delivered, stats)
+            }
+            Event::Sent { connect_id, request_id } => {
+                side.on_sent(now, connect_id, request_id, stats)
+            }
             Event::Cause(id, hint) => {
                 self.send_to_home(now, self.home(&id), ToHome::Cause(id, hint), out);
             }
             Event::Barrier(barrier) => self.on_barrier(now, barrier, out),
             Event::Writable(connect_id) => side.on_writable(connect_id),
-            Event::Closed {
-                connect_id,
-                closed_by,
-            } => self.on_closed(now, connect_id, closed_by, out),
+            Event::Closed { connect_id, closed_by } => {
+                self.on_closed(now, connect_id, closed_by, out)
+            }
             Event::FromCore { core, message } => self.on_core_message(now, core, message, out),
             Event::FromData(message) => self.services(now, out).on_owner_message(message),
             Event::FromNode { node, message } => {
@@ -646,20 +557,15 @@ impl Machine for Session {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        let sides = [
-            self.connection_side.next_timeout(),
-            self.service_side.next_timeout(),
-        ];
+        let sides = [self.connection_side.next_timeout(), self.service_side.next_timeout()];
         sides.into_iter().flatten().min()
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.services(now, out).handle_timeout();
-        self.connection_side
-            .handle_timeout(now, &mut self.context.stats);
+        self.connection_side.handle_timeout(now, &mut self.context.stats);
         self.perform_push_actions(now, out);
-        self.service_side
-            .return_credit(self.context.identity.me.core, out);
+        self.service_side.return_credit(self.context.identity.me.core, out);
         self.connection_side.resume_parked(out);
     }
 }

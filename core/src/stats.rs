@@ -530,33 +530,20 @@ mod tests {
     #[test]
     fn bounds_grow_from_a_microsecond_to_50_seconds() {
         assert!(Histogram::BOUNDS.is_sorted_by(|a, b| a < b));
-        assert_eq!(
-            (Histogram::BOUNDS[0], Histogram::BOUNDS[23]),
-            (1_000, 50_000_000_000)
-        );
+        assert_eq!((Histogram::BOUNDS[0], Histogram::BOUNDS[23]), (1_000, 50_000_000_000));
     }
 
     #[test]
     fn stats_of_two_cores_add_up() {
-        let mut one = Stats {
-            publishers: 3,
-            ..Stats::default()
-        };
+        let mut one = Stats { publishers: 3, ..Stats::default() };
         one.push_total.record(10);
-        let mut other = Stats {
-            publishers: 4,
-            pushes_sent: 1,
-            ..Stats::default()
-        };
+        let mut other = Stats { publishers: 4, pushes_sent: 1, ..Stats::default() };
         other.push_total.record(20);
 
         one.add(&other);
 
         assert_eq!((one.publishers, one.pushes_sent), (7, 1));
-        assert_eq!(
-            (one.push_total.count(), one.push_total.sum_nanos()),
-            (2, 30)
-        );
+        assert_eq!((one.push_total.count(), one.push_total.sum_nanos()), (2, 30));
     }
 
     #[test]
@@ -576,21 +563,13 @@ mod tests {
                 "{}",
                 family.name
             );
-            assert_eq!(
-                family.label.is_some(),
-                family.samples.len() > 1,
-                "{}",
-                family.name
-            );
+            assert_eq!(family.label.is_some(), family.samples.len() > 1, "{}", family.name);
         }
     }
 
     #[test]
     fn absurd_numbers_from_a_peer_do_not_overflow() {
-        let mut stats = Stats {
-            publishers: u64::MAX,
-            ..Stats::default()
-        };
+        let mut stats = Stats { publishers: u64::MAX, ..Stats::default() };
         stats.push_total.counts.fill(u64::MAX);
 
         stats.add(&stats.clone());

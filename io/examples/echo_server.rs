@@ -79,9 +79,7 @@ async fn drive(mut wakeup: Wakeup, mut net: Net<LengthPrefixed>, mut mesh: Mesh<
         if !is_running {
             mesh.send(
                 MeshAddress::Control,
-                StopMessage::Stopped {
-                    connections: net.connections(),
-                },
+                StopMessage::Stopped { connections: net.connections() },
             );
         }
         net.flush();
@@ -90,9 +88,7 @@ async fn drive(mut wakeup: Wakeup, mut net: Net<LengthPrefixed>, mut mesh: Mesh<
             wakeup.yield_turn(now.monotonic).await;
         } else {
             let deadline = None;
-            wakeup
-                .wait(|| mesh.is_quiet() && net.prepare_sleep(Clock::now(), deadline))
-                .await;
+            wakeup.wait(|| mesh.is_quiet() && net.prepare_sleep(Clock::now(), deadline)).await;
         }
     }
 }
@@ -103,9 +99,7 @@ async fn control(mut wakeup: Wakeup, mut mesh: Mesh<StopMessage>, mut signals: S
     }
     for core in 0..mesh.cores() {
         mesh.send(
-            MeshAddress::Core(CoreId(
-                u16::try_from(core).expect("core numbers fit in u16"),
-            )),
+            MeshAddress::Core(CoreId(u16::try_from(core).expect("core numbers fit in u16"))),
             StopMessage::Stop,
         );
     }
@@ -136,30 +130,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     } else {
         host.transport
     };
-    let listening = bind_all(
-        SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
-        assignments.len(),
-    )?;
+    let listening = bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), assignments.len())?;
     let admission = Admission::new(ConnectionLimits::default());
     let control_wake_handle = WakeHandle::new()?;
     let signals = Signals::catch(&control_wake_handle)?;
-    let wake_handles: Vec<_> = assignments
-        .iter()
-        .map(|assignment| assignment.wake_handle.clone())
-        .collect();
+    let wake_handles: Vec<_> =
+        assignments.iter().map(|assignment| assignment.wake_handle.clone()).collect();
     let mut meshes = mesh::connect(&wake_handles, &control_wake_handle);
-    let control_mesh = meshes
-        .pop()
-        .expect("the last mesh is the control executor's");
+    let control_mesh = meshes.pop().expect("the last mesh is the control executor's");
 
     let mut running = Vec::new();
     for ((assignment, mesh), listener) in
         assignments.into_iter().zip(meshes).zip(listening.listeners)
     {
         let admission = Arc::clone(&admission);
-        let CoreAssignment {
-            core, wake_handle, ..
-        } = assignment.clone();
+        let CoreAssignment { core, wake_handle, .. } = assignment.clone();
         running.push(start_core(&assignment, move |wakeup| async move {
             let net = Net::new(
                 core,
@@ -169,18 +154,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 admission,
                 NetOptions::default(),
             );
-            drive(
-                wakeup,
-                net.expect("the probe verified this transport"),
-                mesh,
-            )
-            .await;
+            drive(wakeup, net.expect("the probe verified this transport"), mesh).await;
         })?);
     }
     println!("listening on {} over {kind:?}", listening.address);
-    run_control(&control_wake_handle, |wakeup| {
-        control(wakeup, control_mesh, signals)
-    })?;
+    run_control(&control_wake_handle, |wakeup| control(wakeup, control_mesh, signals))?;
     for core in running {
         core.join().map_err(|_| "a core has panicked")?;
     }

@@ -74,11 +74,7 @@ fn map(bytes: usize) -> *mut u8 {
 }
 
 fn or_null(mapped: *mut libc::c_void) -> *mut u8 {
-    if mapped == libc::MAP_FAILED {
-        ptr::null_mut()
-    } else {
-        mapped.cast()
-    }
+    if mapped == libc::MAP_FAILED { ptr::null_mut() } else { mapped.cast() }
 }
 
 #[cfg(test)]

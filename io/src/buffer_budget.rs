@@ -148,11 +148,7 @@ impl BufferAccount {
         let [key, same] = [&budget.unsent, &budget.partial].map(|it| it.borrow_mut().open());
         assert_eq!(key, same, "both ledgers have the same accounts");
         let ignored_below = Cell::new(limits::BUFFER_CHARGE_BYTES_MIN);
-        Self {
-            budget,
-            key,
-            ignored_below,
-        }
+        Self { budget, key, ignored_below }
     }
 
     /// Calls `reviewer` in each review, for as long as it exists.
@@ -176,8 +172,7 @@ impl BufferAccount {
         let (unsent, partial) = (counted(used.unsent), counted(used.partial));
         budget.unsent.borrow_mut().charge(self.key, unsent);
         budget.partial.borrow_mut().charge(self.key, partial);
-        self.ignored_below
-            .set(if unsent + partial == 0 { least } else { 0 });
+        self.ignored_below.set(if unsent + partial == 0 { least } else { 0 });
         let is_exceeded = budget.is_exceeded();
         if is_exceeded && !budget.is_reviewing.replace(true) {
             rt::spawn(Rc::clone(budget).review_while_exceeded());

@@ -26,12 +26,8 @@ pub(crate) fn mount_table() -> String {
 
 /// The directories of `groups` and their ancestors, in the hierarchies that may have `controller`.
 pub(crate) fn directories(controller: &str, groups: &str, mounts: &str) -> Vec<PathBuf> {
-    let groups = groups
-        .lines()
-        .filter_map(|line| Group::parse(line, controller));
-    groups
-        .flat_map(|it| it.directories(mounts, Path::new(USUAL_ROOT)))
-        .collect()
+    let groups = groups.lines().filter_map(|line| Group::parse(line, controller));
+    groups.flat_map(|it| it.directories(mounts, Path::new(USUAL_ROOT))).collect()
 }
 
 fn read_text(path: &str) -> String {
@@ -74,20 +70,12 @@ impl<'a> Group<'a> {
         if !found.is_empty() {
             return found;
         }
-        self.usual_mounts(usual)
-            .flat_map(|it| self.directories_in(it))
-            .collect()
+        self.usual_mounts(usual).flat_map(|it| self.directories_in(it)).collect()
     }
 
     fn directories_in(&self, mount: Mount) -> impl Iterator<Item = PathBuf> {
-        let groups = self
-            .path
-            .strip_prefix(&mount.root)
-            .into_iter()
-            .flat_map(Path::ancestors);
-        groups
-            .map(move |it| mount.point.join(it))
-            .filter(|it| it.is_dir())
+        let groups = self.path.strip_prefix(&mount.root).into_iter().flat_map(Path::ancestors);
+        groups.map(move |it| mount.point.join(it)).filter(|it| it.is_dir())
     }
 
     /// Parses a line of the mount table, if it is a mount of this hierarchy.
@@ -106,17 +94,9 @@ impl<'a> Group<'a> {
 
     /// The conventional mounts, for a sandbox whose mount table is missing or names other groups.
     fn usual_mounts(&self, usual: &Path) -> impl Iterator<Item = Mount> {
-        let mut names: Vec<_> = self
-            .controllers
-            .iter()
-            .rev()
-            .map(|&it| it.to_owned())
-            .collect();
+        let mut names: Vec<_> = self.controllers.iter().rev().map(|&it| it.to_owned()).collect();
         names.extend([names.join(","), self.controllers.join(",")]);
-        names.into_iter().map(move |name| Mount {
-            root: "/".into(),
-            point: usual.join(name),
-        })
+        names.into_iter().map(move |name| Mount { root: "/".into(), point: usual.join(name) })
     }
 }
 

@@ -30,21 +30,14 @@ pub struct Clock;
 impl Clock {
     /// Reads both clocks. Monotonic time is the same on all cores of this process.
     pub fn now() -> Now {
-        Now {
-            monotonic: Self::monotonic(),
-            wall_ms: wall_ms(),
-        }
+        Now { monotonic: Self::monotonic(), wall_ms: wall_ms() }
     }
 
     /// Monotonic time. It keeps advancing while the machine is suspended.
     pub fn monotonic() -> Instant {
         let start = *START;
         let nanoseconds = sys::time_since_boot().saturating_sub(start).as_nanos();
-        Instant(
-            u64::try_from(nanoseconds)
-                .unwrap_or(u64::MAX)
-                .saturating_add(1_000_000_000),
-        )
+        Instant(u64::try_from(nanoseconds).unwrap_or(u64::MAX).saturating_add(1_000_000_000))
     }
 
     /// The CPU time of the calling thread.
@@ -108,10 +101,7 @@ impl CoreClock {
     /// Reads this thread's core clock between turns. A task must use it for every state machine that the turns
     /// drive too, because [`Clock`] is ahead by all stalls so far.
     pub fn now() -> Now {
-        Now {
-            monotonic: Self::monotonic(),
-            wall_ms: wall_ms(),
-        }
+        Now { monotonic: Self::monotonic(), wall_ms: wall_ms() }
     }
 
     /// The monotonic part of [`Self::now`].
@@ -125,17 +115,11 @@ impl CoreClock {
         let (monotonic, stall) = self.tick_at(Clock::monotonic());
         LAST_TICK.set(*self);
         let wall_ms = wall_ms();
-        Tick {
-            now: Now { monotonic, wall_ms },
-            stall,
-        }
+        Tick { now: Now { monotonic, wall_ms }, stall }
     }
 
     fn tick_at(&mut self, time: Instant) -> (Instant, Option<Duration>) {
-        let since = self
-            .ticked_at
-            .replace(time)
-            .map(|before| time.since(before));
+        let since = self.ticked_at.replace(time).map(|before| time.since(before));
         let pause = since.filter(|since| *since >= limits::STALL_THRESHOLD);
         self.stalled_total += pause.unwrap_or_default();
         let nanos = u64::try_from(self.stalled_total.as_nanos()).unwrap_or(u64::MAX);
@@ -144,9 +128,7 @@ impl CoreClock {
 }
 
 fn wall_ms() -> u64 {
-    let since_epoch = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -160,10 +142,8 @@ mod tests {
             .map(|_| std::thread::spawn(|| (0..10_000).map(|_| Clock::stamp()).collect::<Vec<_>>()))
             .collect();
 
-        let stamps: Vec<_> = threads
-            .into_iter()
-            .map(|thread| thread.join().expect("no panic"))
-            .collect();
+        let stamps: Vec<_> =
+            threads.into_iter().map(|thread| thread.join().expect("no panic")).collect();
 
         assert!(stamps.iter().all(|of_thread| of_thread.is_sorted()));
         let mut all = stamps.concat();

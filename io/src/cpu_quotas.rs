@@ -28,10 +28,7 @@ impl CpuQuotaReader {
             self.directories = cgroup::directories("cpu", &groups, &mounts());
             self.groups = groups;
         }
-        self.directories
-            .iter()
-            .filter_map(|it| read_quota(it))
-            .collect()
+        self.directories.iter().filter_map(|it| read_quota(it)).collect()
     }
 }
 
@@ -44,15 +41,10 @@ fn read_quota(group: &Path) -> Option<CpuQuota> {
             let (quota, period) = text.split_once(' ')?;
             (number(quota)?, number(period)?)
         }
-        None => (
-            number(&read("cpu.cfs_quota_us")?)?,
-            number(&read("cpu.cfs_period_us")?)?,
-        ),
+        None => (number(&read("cpu.cfs_quota_us")?)?, number(&read("cpu.cfs_period_us")?)?),
     };
     let statistics = read("cpu.stat").unwrap_or_default();
-    let throttled = statistics
-        .lines()
-        .find_map(|it| number(it.strip_prefix("nr_throttled ")?));
+    let throttled = statistics.lines().find_map(|it| number(it.strip_prefix("nr_throttled ")?));
     (period_us > 0).then(|| CpuQuota {
         group: group.to_owned(),
         cpus: quota_us as f64 / period_us as f64,
@@ -68,18 +60,8 @@ mod tests {
     #[test]
     fn the_quota_of_a_parent_is_found_after_a_move_and_a_change_in_both_versions() {
         for (hierarchy, file_system, file, [none, half, two]) in [
-            (
-                "0:",
-                "cgroup2 cgroup2 rw",
-                "cpu.max",
-                ["max 50000", "25000 50000", "100000 50000"],
-            ),
-            (
-                "1:cpu",
-                "cgroup cgroup rw,cpu",
-                "cpu.cfs_quota_us",
-                ["-1", "25000", "100000"],
-            ),
+            ("0:", "cgroup2 cgroup2 rw", "cpu.max", ["max 50000", "25000 50000", "100000 50000"]),
+            ("1:cpu", "cgroup cgroup rw,cpu", "cpu.cfs_quota_us", ["-1", "25000", "100000"]),
         ] {
             let root = tempfile::tempdir().expect("a directory");
             let set = |group: &str, quota: &str| {
@@ -99,9 +81,7 @@ mod tests {
                     || format!("33 32 0:30 / {} rw - {file_system}", root.path().display());
                 let quotas = reader.read_groups(format!("{hierarchy}:/{group}\n"), mounts);
                 Vec::from_iter(
-                    quotas
-                        .iter()
-                        .map(|it| (it.cpus, it.period.as_millis(), it.throttled_periods)),
+                    quotas.iter().map(|it| (it.cpus, it.period.as_millis(), it.throttled_periods)),
                 )
             };
             set("free", none);

@@ -35,19 +35,13 @@ struct SchedulerTimes {
 impl CpuWaitMeter {
     /// Measures the calling thread.
     pub fn of_this_thread() -> Self {
-        Self {
-            file: File::open("/proc/thread-self/schedstat").ok(),
-            previous: None,
-        }
+        Self { file: File::open("/proc/thread-self/schedstat").ok(), previous: None }
     }
 
     /// Whether a period has ended in which the thread was starved. `None` if the kernel has no statistics.
     pub fn was_starved(&mut self) -> Option<bool> {
         let (file, now) = (self.file.as_ref()?, Clock::monotonic());
-        if self
-            .previous
-            .is_some_and(|it| now.since(it.at) < limits::CPU_WAIT_PERIOD_MIN)
-        {
+        if self.previous.is_some_and(|it| now.since(it.at) < limits::CPU_WAIT_PERIOD_MIN) {
             return Some(false);
         }
         let mut text = [0; 64];
@@ -64,11 +58,7 @@ impl SchedulerTimes {
         let mut next = || fields.next()?.parse().ok().map(Duration::from_nanos);
         let (running, waiting) = (next()?, next()?);
         // A kernel with the statistics turned off prints zeros.
-        (!running.is_zero()).then_some(Self {
-            at,
-            running,
-            waiting,
-        })
+        (!running.is_zero()).then_some(Self { at, running, waiting })
     }
 
     fn is_starved_since(self, earlier: Self) -> bool {
@@ -92,11 +82,7 @@ mod tests {
         for (thread, text, expected) in [
             ("throttled", "25000000 970000000 30\n", Some(true)),
             ("saturated", "990000000 10000000 30\n", Some(false)),
-            (
-                "one of three on a CPU",
-                "330000000 660000000 90\n",
-                Some(false),
-            ),
+            ("one of three on a CPU", "330000000 660000000 90\n", Some(false)),
             ("idle on a busy host", "1000000 50000000 9\n", Some(false)),
             ("stopped", "1 0 1\n", Some(false)),
             ("not counted", "0 0 0\n", None),

@@ -86,11 +86,7 @@ pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<CoreAssignmen
         })
     };
     let assignments = cpus.allowed.iter().cycle();
-    assignments
-        .take(cores)
-        .enumerate()
-        .map(assignment)
-        .collect()
+    assignments.take(cores).enumerate().map(assignment).collect()
 }
 
 /// The name of the runtime that the executors run on, for status output and metrics.
@@ -122,18 +118,10 @@ where
     M: FnOnce(Wakeup) -> T + Send + 'static,
     T: Future<Output = ()> + 'static,
 {
-    let CoreAssignment {
-        core,
-        cpu,
-        shares_cpu,
-        wake_handle,
-    } = assignment.clone();
-    start(
-        &format!("core-{}", core.0),
-        cpu,
-        wake_handle,
-        move |wakeup| main(wakeup.with_shared_cpu(shares_cpu)),
-    )
+    let CoreAssignment { core, cpu, shares_cpu, wake_handle } = assignment.clone();
+    start(&format!("core-{}", core.0), cpu, wake_handle, move |wakeup| {
+        main(wakeup.with_shared_cpu(shares_cpu))
+    })
 }
 
 /// Starts an auxiliary executor, for work that must not wait for the data cores or the control
@@ -205,10 +193,7 @@ fn run<T: Future + 'static>(
 }
 
 fn runtime_error(name: &str, reason: &dyn fmt::Display) -> ExecutorError {
-    ExecutorError::Runtime {
-        name: name.to_owned(),
-        reason: reason.to_string(),
-    }
+    ExecutorError::Runtime { name: name.to_owned(), reason: reason.to_string() }
 }
 
 /// Call this first in `main`, while the process has one thread. It registers for memory barriers,
@@ -244,16 +229,11 @@ mod tests {
 
     #[test]
     fn cores_share_cpus_round_robin_and_a_quota_disables_pinning() {
-        let cpus = |allowed: &[usize], quota| Cpus {
-            allowed: allowed.to_vec(),
-            quota,
-        };
+        let cpus = |allowed: &[usize], quota| Cpus { allowed: allowed.to_vec(), quota };
         let assignments = plan_cores(Some(5), &cpus(&[2, 7], None)).expect("two CPUs");
 
-        let placed: Vec<_> = assignments
-            .iter()
-            .map(|assignment| (assignment.core.0, assignment.cpu))
-            .collect();
+        let placed: Vec<_> =
+            assignments.iter().map(|assignment| (assignment.core.0, assignment.cpu)).collect();
 
         let pinned = [(0, 2), (1, 7), (2, 2), (3, 7), (4, 2)].map(|(core, cpu)| (core, Some(cpu)));
         assert_eq!(placed, pinned);
@@ -263,9 +243,7 @@ mod tests {
         let of_quota = plan_cores(None, &cpus(&[0, 1, 2, 3], Some(2))).expect("two CPUs");
         assert_eq!(of_quota.len(), 2);
         assert!(
-            of_quota
-                .iter()
-                .all(|assignment| assignment.cpu.is_none() && !assignment.shares_cpu)
+            of_quota.iter().all(|assignment| assignment.cpu.is_none() && !assignment.shares_cpu)
         );
     }
 
@@ -355,10 +333,7 @@ mod tests {
         }
 
         let child = Command::new(env::current_exe().expect("this test"))
-            .args([
-                "--exact",
-                "executor::tests::a_panic_on_a_core_ends_the_process",
-            ])
+            .args(["--exact", "executor::tests::a_panic_on_a_core_ends_the_process"])
             .env(IN_CHILD, "1")
             .output()
             .expect("a child process");

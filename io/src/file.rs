@@ -128,13 +128,7 @@ impl OpenFile {
 
 impl SteppedOperation {
     fn new(started_at: Instant, file: JournalFile, action: StepAction, bytes: Vec<u8>) -> Self {
-        Self {
-            started_at,
-            file,
-            action,
-            bytes,
-            held: None,
-        }
+        Self { started_at, file, action, bytes, held: None }
     }
 }
 
@@ -183,12 +177,7 @@ impl AsyncDirectory {
             (DiskQueue::Foreground, DiskOperation::Sync { file })
                 if self.open.contains_key(&file) =>
             {
-                self.step(SteppedOperation::new(
-                    started_at,
-                    file,
-                    StepAction::Sync,
-                    Vec::new(),
-                ));
+                self.step(SteppedOperation::new(started_at, file, StepAction::Sync, Vec::new()));
             }
             (queue, operation) => self.begin_blocking(queue, started_at, operation),
         }
@@ -226,8 +215,7 @@ impl AsyncDirectory {
             }
             (StepAction::Write { at, written }, Some(open)) => {
                 let bytes = std::mem::take(&mut current.bytes);
-                self.steps
-                    .write(&open.file, at + *written as u64, bytes, *written);
+                self.steps.write(&open.file, at + *written as u64, bytes, *written);
             }
             (StepAction::Sync, Some(open)) => self.steps.sync(&open.file),
             (StepAction::SyncDirectory, Some(_)) => self.steps.sync(&self.handle),
@@ -238,10 +226,7 @@ impl AsyncDirectory {
 
     fn poll_steps(&mut self) -> Option<DiskCompletion> {
         let ended = self.steps.poll()?;
-        let mut current = self
-            .stepped
-            .take()
-            .expect("a completed step has a current operation");
+        let mut current = self.stepped.take().expect("a completed step has a current operation");
         match self.on_step_result(&mut current, ended) {
             Ok(false) => {
                 self.step(current);

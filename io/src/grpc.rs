@@ -127,22 +127,13 @@ impl<S: GrpcService> GrpcServer<S> {
         admission: Arc<Admission>,
         service: Rc<S>,
     ) -> io::Result<Self> {
-        let memory = service
-            .compresses_pushes()
-            .then(GrpcMemory::with_compressor);
+        let memory = service.compresses_pushes().then(GrpcMemory::with_compressor);
         Ok(Self {
             partial_bytes_max: settings.partial_bytes_max,
             unsent_bytes_max: settings.unsent_bytes_per_core_max,
             account: BufferAccount::open(),
             compressing: BTreeSet::new(),
-            net: Net::new(
-                core,
-                kind,
-                listeners,
-                wake_handle,
-                Arc::clone(&admission),
-                settings,
-            )?,
+            net: Net::new(core, kind, listeners, wake_handle, Arc::clone(&admission), settings)?,
             clients: GrpcClients {
                 service,
                 admission,
@@ -156,13 +147,8 @@ impl<S: GrpcService> GrpcServer<S> {
 
     /// Takes over a connection that was accepted on an HTTP/1.1 port.
     pub fn take_over(&mut self, connection: Http2Connection) {
-        let Http2Connection {
-            socket,
-            unread,
-            forwarded,
-        } = connection;
-        self.net
-            .adopt(socket, &unread, forwarded, &mut self.clients);
+        let Http2Connection { socket, unread, forwarded } = connection;
+        self.net.adopt(socket, &unread, forwarded, &mut self.clients);
     }
 
     /// Handles pending input. Returns false if there was none.
@@ -178,12 +164,7 @@ impl<S: GrpcService> GrpcServer<S> {
         for id in self.clients.flush_list.take() {
             self.flush_client(id);
         }
-        if self
-            .clients
-            .memory
-            .compressor()
-            .is_some_and(|mut it| it.advance())
-        {
+        if self.clients.memory.compressor().is_some_and(|mut it| it.advance()) {
             for id in std::mem::take(&mut self.compressing) {
                 self.flush_client(id);
             }
@@ -199,11 +180,7 @@ impl<S: GrpcService> GrpcServer<S> {
     fn flush_client(&mut self, id: ConnectId) {
         let now = self.clients.now;
         self.with_client(id, |client, out| client.flush(now, out));
-        if self
-            .clients
-            .find(id)
-            .is_some_and(|it| it.http2.awaits_compression())
-        {
+        if self.clients.find(id).is_some_and(|it| it.http2.awaits_compression()) {
             self.compressing.insert(id);
         }
     }
@@ -218,11 +195,7 @@ impl<S: GrpcService> GrpcServer<S> {
         let mut late = Vec::new();
         for client in self.clients.open.iter_mut().flatten() {
             client.http2.shrink();
-            if client
-                .http2
-                .next_timeout()
-                .is_some_and(|at| at <= expired_until)
-            {
+            if client.http2.next_timeout().is_some_and(|at| at <= expired_until) {
                 late.push(client.id);
             }
         }
@@ -295,11 +268,7 @@ impl<S: GrpcService> GrpcServer<S> {
     /// See [`Net::prepare_sleep`].
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
         self.clients.flush_list.is_empty()
-            && self
-                .clients
-                .memory
-                .compressor()
-                .is_none_or(|it| it.is_idle())
+            && self.clients.memory.compressor().is_none_or(|it| it.is_idle())
             && self.net.prepare_sleep(now, deadline)
     }
 }
@@ -349,9 +318,7 @@ impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
             if let Some(proxied) = &mut client.proxied {
                 proxied.certificate = Some(certificate.clone());
             }
-            client
-                .service
-                .on_certificate(&client.connection, certificate);
+            client.service.on_certificate(&client.connection, certificate);
         }
     }
 
@@ -374,8 +341,7 @@ impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
 
     fn close_notice(&mut self, id: ConnectId, ended_by: SocketEndedBy) -> Option<Vec<u8>> {
         let mut notice = Vec::new();
-        self.find(id)?
-            .go_away(Closing::Ended(ended_by), &mut notice);
+        self.find(id)?.go_away(Closing::Ended(ended_by), &mut notice);
         Some(notice)
     }
 

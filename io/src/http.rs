@@ -216,11 +216,7 @@ impl HttpServer {
     /// server's limits.
     pub fn accept_handoffs(&self, handoff: HandoffChannel, service: impl HttpService) {
         let permits = Rc::clone(&self.shared.permits);
-        spawn(accepting::receive_handoffs(
-            handoff,
-            permits,
-            Rc::new(service),
-        ));
+        spawn(accepting::receive_handoffs(handoff, permits, Rc::new(service)));
     }
 
     /// The listening addresses.
@@ -263,9 +259,7 @@ impl HttpServer {
 
 impl fmt::Debug for HttpServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpServer")
-            .field("listeners", &self.listeners)
-            .finish_non_exhaustive()
+        f.debug_struct("HttpServer").field("listeners", &self.listeners).finish_non_exhaustive()
     }
 }
 

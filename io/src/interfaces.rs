@@ -18,9 +18,8 @@ pub fn addresses_of_interface(ip: IpAddr) -> Vec<IpAddr> {
     let Ok(all) = getifaddrs() else {
         return Vec::new();
     };
-    let all: Vec<(String, IpAddr)> = all
-        .filter_map(|one| Some((one.interface_name, ip_of(&one.address?)?)))
-        .collect();
+    let all: Vec<(String, IpAddr)> =
+        all.filter_map(|one| Some((one.interface_name, ip_of(&one.address?)?))).collect();
     let interfaces: Vec<&str> = all
         .iter()
         .filter(|(_, candidate)| *candidate == ip)
@@ -33,9 +32,7 @@ pub fn addresses_of_interface(ip: IpAddr) -> Vec<IpAddr> {
 }
 
 fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
-    let four = address
-        .as_sockaddr_in()
-        .map(|four| IpAddr::from(four.ip().to_be_bytes()));
+    let four = address.as_sockaddr_in().map(|four| IpAddr::from(four.ip().to_be_bytes()));
     four.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
 }
 
@@ -50,11 +47,7 @@ mod tests {
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
 
         assert!(addresses_of_interface(loopback).contains(&loopback));
-        assert!(
-            addresses_of_interface(loopback)
-                .iter()
-                .all(IpAddr::is_loopback)
-        );
+        assert!(addresses_of_interface(loopback).iter().all(IpAddr::is_loopback));
     }
 
     #[test]

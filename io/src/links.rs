@@ -204,9 +204,7 @@ impl Links {
     /// Closes all links, so that the remaining members must repeat the handshake.
     pub fn reset_all(&self) {
         let up = self.0.up.borrow();
-        up.values()
-            .flatten()
-            .for_each(|link| link.end(LinkEnd::Reset));
+        up.values().flatten().for_each(|link| link.end(LinkEnd::Reset));
     }
 
     /// Signals that the service has stream data for `node`.
@@ -321,11 +319,7 @@ impl Links {
         self.0.observers.iter().for_each(|each| each.on_up(&facts));
         // A node that reaches us is probably reachable, so redial at once.
         if !link.is_dialled() {
-            self.0
-                .dialers
-                .borrow()
-                .values()
-                .for_each(|one| one.retry_now());
+            self.0.dialers.borrow().values().for_each(|one| one.retry_now());
         }
         let end = link.run().await;
         let why = end.to_string();

@@ -127,10 +127,8 @@ impl ListenError {
 /// the others share it.
 pub fn bind_all(address: SocketAddr, cores: usize) -> Result<BoundPort, ListenError> {
     let refused = |error| ListenError::new(address, error);
-    let _lock = (address.port() != 0)
-        .then(|| lock_port(address.port()))
-        .transpose()
-        .map_err(refused)?;
+    let _lock =
+        (address.port() != 0).then(|| lock_port(address.port())).transpose().map_err(refused)?;
     if address.port() != 0 {
         retry_while_in_use(PORT_RELEASE_TIMEOUT, || probe(address)).map_err(refused)?;
     }
@@ -160,11 +158,7 @@ pub fn check(address: SocketAddr) -> Result<(), ListenError> {
 pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket>, ListenError> {
     let refused = |error| ListenError::new(address, error);
     let bind = |is_shared: bool| {
-        let socket = Socket::new(
-            Domain::for_address(address),
-            Type::DGRAM,
-            Some(Protocol::UDP),
-        )?;
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_reuse_port(is_shared)?;
         // The kernel caps this at its own limit.
         socket.set_recv_buffer_size(UDP_RECEIVE_BUFFER_BYTES)?;
@@ -181,11 +175,7 @@ pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket
 
 /// Fails if any socket is already listening on `address`.
 fn probe(address: SocketAddr) -> io::Result<()> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -194,11 +184,7 @@ fn probe(address: SocketAddr) -> io::Result<()> {
 }
 
 fn bind(address: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     if address.is_ipv6() {
@@ -235,9 +221,7 @@ pub(crate) fn spread_keepalive(socket: &impl AsFd, number: usize) -> io::Result<
 
 fn local_address(socket: &Socket) -> io::Result<SocketAddr> {
     let address = socket.local_addr()?;
-    address
-        .as_socket()
-        .ok_or_else(|| ErrorKind::AddrNotAvailable.into())
+    address.as_socket().ok_or_else(|| ErrorKind::AddrNotAvailable.into())
 }
 
 /// Takes a named lock that all Rollcall processes of this network namespace share. Dropping the socket releases it, and so does a crash.
@@ -270,11 +254,7 @@ fn retry_while_in_use<T>(
 /// Binds a single listener that does not share its port.
 pub(crate) fn bind_exclusive(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let attempt = || {
-        let socket = Socket::new(
-            Domain::for_address(address),
-            Type::STREAM,
-            Some(Protocol::TCP),
-        )?;
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.bind(&address.into())?;
         socket.listen(backlog)?;
@@ -313,19 +293,13 @@ mod tests {
         const IN_CHILD: &str = "ROLLCALL_TEST_LISTENS";
         if let Ok(port) = env::var(IN_CHILD) {
             let refused = bind_all(loopback(port.parse().expect("a port")), 1);
-            assert!(
-                matches!(refused, Err(ListenError::InUse { .. })),
-                "{refused:?}"
-            );
+            assert!(matches!(refused, Err(ListenError::InUse { .. })), "{refused:?}");
             return;
         }
         let ours = bind_all(loopback(0), 2).expect("a free port");
 
         let child = Command::new(env::current_exe().expect("this test"))
-            .args([
-                "--exact",
-                "listener::tests::a_port_that_another_process_serves_is_refused",
-            ])
+            .args(["--exact", "listener::tests::a_port_that_another_process_serves_is_refused"])
             .env(IN_CHILD, ours.address.port().to_string())
             .output()
             .expect("a child process");
@@ -347,19 +321,11 @@ mod tests {
     fn two_starts_at_once_never_share_a_port() {
         let free = bind_all(loopback(0), 1).expect("a free port").address;
 
-        let starts: Vec<_> = (0..4)
-            .map(|_| thread::spawn(move || bind_all(free, 2)))
-            .collect();
-        let results: Vec<_> = starts
-            .into_iter()
-            .map(|start| start.join().expect("no panic"))
-            .collect();
+        let starts: Vec<_> = (0..4).map(|_| thread::spawn(move || bind_all(free, 2))).collect();
+        let results: Vec<_> =
+            starts.into_iter().map(|start| start.join().expect("no panic")).collect();
 
-        assert_eq!(
-            results.iter().filter(|result| result.is_ok()).count(),
-            1,
-            "{results:?}"
-        );
+        assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
     }
 
     #[test]
@@ -390,9 +356,7 @@ mod tests {
             let _client = std::net::TcpStream::connect(listening.address).expect("a listener");
             let (accepted, _) = listening.listeners[0].accept().expect("a client");
             spread_keepalive(&accepted, number).expect("an open socket");
-            SockRef::from(&accepted)
-                .tcp_keepalive_time()
-                .expect("an open socket")
+            SockRef::from(&accepted).tcp_keepalive_time().expect("an open socket")
         });
 
         let times: std::collections::BTreeSet<_> = times.collect();
@@ -411,18 +375,9 @@ mod tests {
         let socket = SockRef::from(&accepted);
         assert!(socket.tcp_nodelay().expect("an open socket"));
         assert!(socket.keepalive().expect("an open socket"));
-        assert_eq!(
-            socket.tcp_keepalive_time().expect("an open socket"),
-            KEEPALIVE_IDLE
-        );
-        assert_eq!(
-            socket.tcp_user_timeout().expect("an open socket"),
-            Some(USER_TIMEOUT)
-        );
-        assert_eq!(
-            socket.tcp_notsent_lowat().expect("an open socket"),
-            NOT_SENT_LOW_WATER_BYTES
-        );
+        assert_eq!(socket.tcp_keepalive_time().expect("an open socket"), KEEPALIVE_IDLE);
+        assert_eq!(socket.tcp_user_timeout().expect("an open socket"), Some(USER_TIMEOUT));
+        assert_eq!(socket.tcp_notsent_lowat().expect("an open socket"), NOT_SENT_LOW_WATER_BYTES);
     }
 
     #[test]
@@ -430,9 +385,7 @@ mod tests {
         let error = bind_all("192.0.2.1:0".parse().expect("an address"), 1).expect_err("not ours");
 
         assert!(
-            error
-                .to_string()
-                .starts_with("192.0.2.1:0 is not an address of this host"),
+            error.to_string().starts_with("192.0.2.1:0 is not an address of this host"),
             "{error}"
         );
     }

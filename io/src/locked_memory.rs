@@ -86,18 +86,12 @@ pub(crate) struct Shortage {
 pub(crate) fn fit(cores: usize) -> Result<Fit, Shortage> {
     let (limit_bytes, page_bytes) = (sys::locked_memory_limit(), sys::page_bytes());
     let needed_bytes = RingSizes::SMALLEST.node_bytes(cores, page_bytes);
-    let shortage = Shortage {
-        limit_bytes,
-        needed_bytes,
-    };
+    let shortage = Shortage { limit_bytes, needed_bytes };
     if limit_bytes < LIMIT_BYTES_MIN {
         return Err(shortage);
     }
     if limit_bytes == u64::MAX || !are_rings_charged(limit_bytes) {
-        return Ok(Fit {
-            sizes: RingSizes::FULL,
-            _start_lock: None,
-        });
+        return Ok(Fit { sizes: RingSizes::FULL, _start_lock: None });
     }
     if limit_bytes < needed_bytes {
         return Err(shortage);
@@ -152,10 +146,7 @@ fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
     let entry_bytes = (bytes.div_ceil(1024) as usize).next_multiple_of(REGISTERED_BYTES);
     let pages = MappedPages::new(entry_bytes)?;
     pages.avoid_huge_pages();
-    let entry = libc::iovec {
-        iov_base: pages.start().cast(),
-        iov_len: entry_bytes,
-    };
+    let entry = libc::iovec { iov_base: pages.start().cast(), iov_len: entry_bytes };
     let entries = vec![entry; bytes.div_ceil(entry_bytes as u64) as usize];
     // SAFETY: no operation is ever submitted to this ring, so the kernel does not touch the buffers.
     unsafe { ring.submitter().register_buffers(&entries) }?;

@@ -100,9 +100,7 @@ fn address_at(index: usize, cores: usize) -> MeshAddress {
     if index == cores {
         return MeshAddress::Control;
     }
-    MeshAddress::Core(CoreId(
-        u16::try_from(index).expect("core numbers fit in u16"),
-    ))
+    MeshAddress::Core(CoreId(u16::try_from(index).expect("core numbers fit in u16")))
 }
 
 impl<M: Send> Mesh<M> {
@@ -229,10 +227,7 @@ impl<M> OutChannel<M> {
         let next = self.empty.pop().unwrap_or_default();
         let batch = std::mem::replace(&mut self.outbox, next);
         let pushed = self.full.push(batch);
-        assert!(
-            pushed.is_ok(),
-            "the queue's only producer checked for space"
-        );
+        assert!(pushed.is_ok(), "the queue's only producer checked for space");
         self.sent_batches += 1;
         self.reader.wake_if_asleep();
         true
@@ -291,28 +286,20 @@ mod tests {
 
         for (number, mesh) in meshes.iter_mut().enumerate() {
             assert_eq!(mesh.address(), participants[number]);
-            participants
-                .iter()
-                .for_each(|&to| mesh.send(to, number as u32));
+            participants.iter().for_each(|&to| mesh.send(to, number as u32));
             mesh.flush();
         }
 
         for mesh in &mut meshes {
-            assert_eq!(
-                received(mesh),
-                [(core(0), 0), (core(1), 1), (MeshAddress::Control, 2)]
-            );
+            assert_eq!(received(mesh), [(core(0), 0), (core(1), 1), (MeshAddress::Control, 2)]);
             assert!(mesh.is_quiet());
         }
     }
 
     #[test]
     fn what_finds_no_slot_waits_and_keeps_its_order() {
-        let mut meshes = connect_with::<u32>(
-            &[new_wake_handle(), new_wake_handle()],
-            &new_wake_handle(),
-            1,
-        );
+        let mut meshes =
+            connect_with::<u32>(&[new_wake_handle(), new_wake_handle()], &new_wake_handle(), 1);
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
 
@@ -348,19 +335,13 @@ mod tests {
 
     #[test]
     fn a_core_that_takes_nothing_leaves_no_room_until_it_does() {
-        let mut meshes = connect_with::<u32>(
-            &[new_wake_handle(), new_wake_handle()],
-            &new_wake_handle(),
-            1,
-        );
+        let mut meshes =
+            connect_with::<u32>(&[new_wake_handle(), new_wake_handle()], &new_wake_handle(), 1);
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
         let most = limits::OUTBOX_MESSAGES_MAX as u32;
         (0..=most).for_each(|message| writer.send(MeshAddress::Control, message));
-        assert!(
-            writer.has_room(),
-            "the control executor holds up no clients"
-        );
+        assert!(writer.has_room(), "the control executor holds up no clients");
         writer.send(core(1), 0);
         writer.flush();
 
@@ -376,10 +357,8 @@ mod tests {
     #[test]
     fn cores_that_flood_each_other_through_one_slot_lose_and_reorder_nothing() {
         let assignments = plan_cores(Some(2), &available_cpus()).expect("cores");
-        let wake_handles: Vec<_> = assignments
-            .iter()
-            .map(|assignment| assignment.wake_handle.clone())
-            .collect();
+        let wake_handles: Vec<_> =
+            assignments.iter().map(|assignment| assignment.wake_handle.clone()).collect();
         let mut meshes = connect_with::<u64>(&wake_handles, &new_wake_handle(), 1);
         meshes.pop();
         let (done, ends) = mpsc::channel();
@@ -393,18 +372,12 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(ends.recv_timeout(Duration::from_mins(5)), Ok(MESSAGES));
         }
-        running
-            .into_iter()
-            .for_each(|core| core.join().expect("no panic"));
+        running.into_iter().for_each(|core| core.join().expect("no panic"));
     }
 
     /// Sends to the other core in bursts, sleeps when there is nothing to do, and expects the other's numbers in order.
     async fn flood(mut wakeup: Wakeup, mut mesh: Mesh<u64>, done: mpsc::Sender<u64>) {
-        let other = if mesh.address() == core(0) {
-            core(1)
-        } else {
-            core(0)
-        };
+        let other = if mesh.address() == core(0) { core(1) } else { core(0) };
         let (mut sent, mut expected) = (0, 0);
         while expected < MESSAGES || mesh.queued(other) > 0 || sent < MESSAGES {
             let burst = (sent % 7 + 1).min(MESSAGES - sent);
@@ -428,10 +401,8 @@ mod tests {
     #[test]
     fn a_sleeping_core_is_woken_for_every_message_of_a_ping_pong() {
         let assignments = plan_cores(Some(2), &available_cpus()).expect("cores");
-        let wake_handles: Vec<_> = assignments
-            .iter()
-            .map(|assignment| assignment.wake_handle.clone())
-            .collect();
+        let wake_handles: Vec<_> =
+            assignments.iter().map(|assignment| assignment.wake_handle.clone()).collect();
         let mut meshes = connect_with::<u32>(&wake_handles, &new_wake_handle(), 1);
         meshes.pop();
 
@@ -442,20 +413,15 @@ mod tests {
                 start_core(assignment, move |wakeup| ping_pong(wakeup, mesh)).expect("a core")
             })
             .collect();
-        running
-            .into_iter()
-            .for_each(|core| core.join().expect("no panic"));
+        running.into_iter().for_each(|core| core.join().expect("no panic"));
     }
 
     async fn ping_pong(mut wakeup: Wakeup, mut mesh: Mesh<u32>) {
         const ROUNDS: u32 = 2_000;
         // A lost wake-up costs 100 ms, until the next periodic one. A busy host adds less to each round.
         const SLOW_ROUND: Duration = Duration::from_millis(90);
-        let (other, starts) = if mesh.address() == core(0) {
-            (core(1), true)
-        } else {
-            (core(0), false)
-        };
+        let (other, starts) =
+            if mesh.address() == core(0) { (core(1), true) } else { (core(0), false) };
         if starts {
             mesh.send(other, 0);
         }

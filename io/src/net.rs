@@ -167,11 +167,9 @@ impl<F: Framing> Net<F> {
         settings: NetOptions,
     ) -> io::Result<Self> {
         let mut transport: Box<dyn SocketTransport> = match kind {
-            TransportKind::Ring => Box::new(NetRing::new(
-                listeners,
-                wake_handle.descriptor(),
-                &settings,
-            )?),
+            TransportKind::Ring => {
+                Box::new(NetRing::new(listeners, wake_handle.descriptor(), &settings)?)
+            }
             TransportKind::Plain => Box::new(PlainSockets::new(listeners, wake_handle, &settings)?),
         };
         transport.accept(true);
@@ -213,20 +211,14 @@ impl<F: Framing> Net<F> {
     /// The output queue of a connection. `None` if it is closing or closed.
     pub fn out(&mut self, id: ConnectId) -> Option<&mut Outgoing> {
         let key = self.key(id)?;
-        let connection = self
-            .slots
-            .find(key)
-            .filter(|connection| connection.phase == ConnectionPhase::Open)?;
+        let connection =
+            self.slots.find(key).filter(|connection| connection.phase == ConnectionPhase::Open)?;
         if !std::mem::replace(&mut connection.is_dirty, true) {
             self.dirty.push(key);
         }
         let owed_bytes_max = self.settings.unsent_bytes_max;
         let pool = &mut self.pool;
-        Some(
-            connection
-                .out
-                .get_or_insert_with(|| pool.outgoing(owed_bytes_max)),
-        )
+        Some(connection.out.get_or_insert_with(|| pool.outgoing(owed_bytes_max)))
     }
 
     /// Resumes a paused connection. The next poll offers the declined frame again.
@@ -285,10 +277,8 @@ impl<F: Framing> Net<F> {
 
     /// The bytes of a connection, if it still exists.
     pub fn traffic_of(&mut self, id: ConnectId) -> Option<ClientTraffic> {
-        self.snapshot(id).map(|it| ClientTraffic {
-            received_bytes: it.bytes_in,
-            sent_bytes: it.bytes_out,
-        })
+        self.snapshot(id)
+            .map(|it| ClientTraffic { received_bytes: it.bytes_in, sent_bytes: it.bytes_out })
     }
 
     /// How far the core was behind at its last poll.
@@ -334,10 +324,7 @@ impl<F: Framing> Net<F> {
         stats.refused_draining += traffic.refused_draining;
         stats.refused_without_tls += traffic.refused_plain;
         stats.refused_proxy_header += traffic.refused_proxy_header;
-        stats.add_admission(
-            self.handshakes().counts(),
-            self.handshakes().waiting_count(),
-        );
+        stats.add_admission(self.handshakes().counts(), self.handshakes().waiting_count());
         stats.tls_opened += traffic.tls_opened;
         stats.tls_faults += traffic.tls_faults;
         stats.dropped_stale_completion += errors.stale_completions;
@@ -357,10 +344,7 @@ impl<F: Framing> Net<F> {
 
     /// When to poll if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let others = [
-            self.accepting.retry_at(),
-            self.deferred_closes.caught_up_at(),
-        ];
+        let others = [self.accepting.retry_at(), self.deferred_closes.caught_up_at()];
         let own = self.slots.next_timeout();
         others.into_iter().chain([own]).flatten().min()
     }
@@ -393,18 +377,11 @@ impl<F: Framing> Net<F> {
     }
 
     fn id(&self, key: SocketKey) -> ConnectId {
-        ConnectId {
-            core: self.core,
-            slot: key.slot,
-            generation: key.generation,
-        }
+        ConnectId { core: self.core, slot: key.slot, generation: key.generation }
     }
 
     fn key(&self, id: ConnectId) -> Option<SocketKey> {
-        (id.core == self.core).then_some(SocketKey {
-            slot: id.slot,
-            generation: id.generation,
-        })
+        (id.core == self.core).then_some(SocketKey { slot: id.slot, generation: id.generation })
     }
 
     /// Schedules a connection for the next flush.

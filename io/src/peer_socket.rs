@@ -38,10 +38,7 @@ pub(crate) struct DetachedSocket {
 impl PeerSocket {
     /// Wraps a socket. Every connection starts in plaintext.
     pub(crate) fn new(socket: TcpStream) -> Self {
-        Self {
-            socket: RefCell::new(socket),
-            tls: RefCell::default(),
-        }
+        Self { socket: RefCell::new(socket), tls: RefCell::default() }
     }
 
     /// Whether these first bytes start a TLS handshake. `None` if more bytes are needed.

@@ -130,10 +130,9 @@ pub fn select(
     Ok(RuntimeSelection {
         host: match runtime {
             RuntimeBackend::IoUring(_) => host_with(build_ring(8, 32, true).map(drop)),
-            RuntimeBackend::Epoll => HostCapabilities {
-                transport: TransportKind::Plain,
-                ring_refused: None,
-            },
+            RuntimeBackend::Epoll => {
+                HostCapabilities { transport: TransportKind::Plain, ring_refused: None }
+            }
         },
         fallback_reason,
         fit,
@@ -153,17 +152,12 @@ pub(crate) fn selected() -> RuntimeBackend {
 }
 
 fn runtime_of(fit: Option<&Fit>) -> RuntimeBackend {
-    fit.map_or(RuntimeBackend::Epoll, |fit| {
-        RuntimeBackend::IoUring(fit.sizes)
-    })
+    fit.map_or(RuntimeBackend::Epoll, |fit| RuntimeBackend::IoUring(fit.sizes))
 }
 
 fn host_with(network_ring: io::Result<()>) -> HostCapabilities {
     match network_ring {
-        Ok(()) => HostCapabilities {
-            transport: TransportKind::Ring,
-            ring_refused: None,
-        },
+        Ok(()) => HostCapabilities { transport: TransportKind::Ring, ring_refused: None },
         Err(error) => HostCapabilities {
             transport: TransportKind::Plain,
             ring_refused: Some(format!("the ring transport needs Linux 6.1: {error}")),
@@ -208,11 +202,7 @@ fn explain(error: io::Error, disabled: Option<u32>) -> IoUringError {
 }
 
 fn io_uring_disabled() -> Option<u32> {
-    fs::read_to_string("/proc/sys/kernel/io_uring_disabled")
-        .ok()?
-        .trim()
-        .parse()
-        .ok()
+    fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok()?.trim().parse().ok()
 }
 
 #[cfg(test)]

@@ -24,9 +24,7 @@ impl SignalForwarder {
     /// Starts to catch signals. One that is ignored, as SIGHUP under `nohup`, stays ignored.
     pub fn catch() -> io::Result<Self> {
         let optional = [SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH, SIGTSTP].into_iter();
-        let signals = optional
-            .filter(|it| !is_ignored(*it))
-            .chain([SIGINT, SIGTERM]);
+        let signals = optional.filter(|it| !is_ignored(*it)).chain([SIGINT, SIGTERM]);
         Signals::new(signals).map(Self)
     }
 
@@ -37,10 +35,7 @@ impl SignalForwarder {
             return Ok(ExitStatus::from_raw(signal));
         }
         let mut shell = Command::new("sh");
-        shell
-            .arg("-c")
-            .arg(format!("{TRAP}{command}"))
-            .process_group(0);
+        shell.arg("-c").arg(format!("{TRAP}{command}")).process_group(0);
         let group = shell.spawn()?.id().cast_signed();
         let handle = signals.handle();
         thread::spawn(move || {
@@ -62,11 +57,7 @@ impl SignalForwarder {
 fn supervise(group: pid_t) -> io::Result<ExitStatus> {
     let terminal = File::open("/dev/tty").ok();
     let own = own_group();
-    let pass = |from, to| {
-        terminal
-            .as_ref()
-            .is_some_and(|it| pass_terminal(it, from, to))
-    };
+    let pass = |from, to| terminal.as_ref().is_some_and(|it| pass_terminal(it, from, to));
     loop {
         let status = wait(group)?;
         match status.stopped_signal() {
@@ -77,11 +68,7 @@ fn supervise(group: pid_t) -> io::Result<ExitStatus> {
             Some(SIGTTIN | SIGTTOU) if pass(own, group) => kill(-group, SIGCONT),
             Some(SIGTTIN | SIGTTOU | SIGTSTP) => {
                 // If the group had the terminal, the rest of this job has not seen Ctrl-Z.
-                let job = if pass(group, own) {
-                    -own
-                } else {
-                    std::process::id().cast_signed()
-                };
+                let job = if pass(group, own) { -own } else { std::process::id().cast_signed() };
                 kill(job, SIGSTOP);
                 kill(-group, SIGCONT);
             }
@@ -91,10 +78,7 @@ fn supervise(group: pid_t) -> io::Result<ExitStatus> {
 }
 
 /// Waits until a child has ended or stopped.
-#[expect(
-    unsafe_code,
-    reason = "the standard library does not report a stopped child"
-)]
+#[expect(unsafe_code, reason = "the standard library does not report a stopped child")]
 fn wait(child: pid_t) -> io::Result<ExitStatus> {
     let mut status = 0;
     // SAFETY: `status` is valid for the write.

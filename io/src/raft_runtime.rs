@@ -245,10 +245,7 @@ mod tests {
             let (sender, receiver) = ExecutorRuntime::oneshot();
             let thread = std::thread::spawn(move || sender.send(5));
             let answer = receiver.await;
-            thread
-                .join()
-                .expect("a thread that ended")
-                .expect("somebody waits");
+            thread.join().expect("a thread that ended").expect("somebody waits");
             answer
         });
 

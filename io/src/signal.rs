@@ -39,11 +39,7 @@ impl Signals {
         let received = Arc::new(AtomicU32::new(0));
         let hangups = Arc::new(AtomicU32::new(0));
         let mut registered = Vec::new();
-        for (signal, count) in [
-            (SIGTERM, &received),
-            (SIGINT, &received),
-            (SIGHUP, &hangups),
-        ] {
+        for (signal, count) in [(SIGTERM, &received), (SIGINT, &received), (SIGHUP, &hangups)] {
             let (count, wake_handle) = (Arc::clone(count), wake_handle.clone());
             let on_signal = move || {
                 count.fetch_add(1, Ordering::SeqCst);
@@ -53,13 +49,7 @@ impl Signals {
             // are both async-signal-safe.
             registered.push(unsafe { register(signal, on_signal)? });
         }
-        Ok(Self {
-            received,
-            handled: 0,
-            hangups,
-            hangups_handled: 0,
-            registered,
-        })
+        Ok(Self { received, handled: 0, hangups, hangups_handled: 0, registered })
     }
 
     /// The stop requested since the last call. Call it after each wake-up.
@@ -69,11 +59,7 @@ impl Signals {
             return None;
         }
         let is_first = std::mem::replace(&mut self.handled, received) == 0 && received == 1;
-        Some(if is_first {
-            StopRequest::Graceful
-        } else {
-            StopRequest::Immediate
-        })
+        Some(if is_first { StopRequest::Graceful } else { StopRequest::Immediate })
     }
 
     /// Whether an immediate stop was ever requested, also if [`Self::take`] has reported it.
@@ -142,9 +128,6 @@ mod tests {
             stops
         });
 
-        assert_eq!(
-            stops.expect("an executor"),
-            [StopRequest::Graceful, StopRequest::Immediate]
-        );
+        assert_eq!(stops.expect("an executor"), [StopRequest::Graceful, StopRequest::Immediate]);
     }
 }

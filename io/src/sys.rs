@@ -16,11 +16,7 @@ use std::time::Duration;
 use io_uring::IoUring;
 
 fn check(result: libc::c_int) -> io::Result<libc::c_int> {
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(result)
-    }
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
 fn owned(result: libc::c_int) -> io::Result<OwnedFd> {
@@ -40,20 +36,11 @@ pub(crate) fn clock_is_synchronised() -> Option<bool> {
 
 /// Cryptographically random bytes.
 pub(crate) fn random_bytes<const BYTES: usize>() -> [u8; BYTES] {
-    const {
-        assert!(
-            BYTES <= 256,
-            "getrandom is uninterruptible only up to 256 bytes"
-        )
-    };
+    const { assert!(BYTES <= 256, "getrandom is uninterruptible only up to 256 bytes") };
     let mut bytes = [0; BYTES];
     // SAFETY: the kernel writes at most the given length of `bytes`.
     let written = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), BYTES, 0) };
-    assert_eq!(
-        usize::try_from(written),
-        Ok(BYTES),
-        "getrandom is available since Linux 3.17"
-    );
+    assert_eq!(usize::try_from(written), Ok(BYTES), "getrandom is available since Linux 3.17");
     bytes
 }
 
@@ -183,11 +170,7 @@ impl AsFd for Epoll {
 
 /// Whether a read would return at once. True if the kernel cannot tell.
 pub(crate) fn is_readable(fd: BorrowedFd<'_>) -> bool {
-    let mut entry = libc::pollfd {
-        fd: fd.as_raw_fd(),
-        events: libc::POLLIN,
-        revents: 0,
-    };
+    let mut entry = libc::pollfd { fd: fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };
     // SAFETY: the kernel reads and writes the one entry, which lives across the call.
     unsafe { libc::poll(&raw mut entry, 1, 0) != 0 }
 }
@@ -231,19 +214,13 @@ pub(crate) fn locked_memory_limit() -> u64 {
 
 /// Sets the soft limit of locked memory.
 pub(crate) fn set_locked_memory_limit(bytes: u64) -> io::Result<()> {
-    let limits = libc::rlimit {
-        rlim_cur: bytes,
-        ..locked_memory_limits()
-    };
+    let limits = libc::rlimit { rlim_cur: bytes, ..locked_memory_limits() };
     // SAFETY: `limits` lives across the call.
     check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limits) }).map(drop)
 }
 
 fn locked_memory_limits() -> libc::rlimit {
-    let mut limits = libc::rlimit {
-        rlim_cur: 0,
-        rlim_max: 0,
-    };
+    let mut limits = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the kernel fills in `limits`, which is ours. If it fails, they stay zero.
     unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limits) };
     limits
@@ -279,11 +256,7 @@ impl MappedPages {
             return Err(io::Error::last_os_error());
         }
         let start = NonNull::new(start.cast()).expect("mmap never returns a null address");
-        Ok(Self {
-            start,
-            bytes,
-            is_leaked: false,
-        })
+        Ok(Self { start, bytes, is_leaked: false })
     }
 
     /// The start of the mapping.
@@ -344,10 +317,7 @@ pub(crate) fn silence_of_closed_peer(socket: impl AsFd) -> Option<Duration> {
     const ESTABLISHED: u8 = 1;
     // SAFETY: all fields are integers.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-    let (fd, mut len) = (
-        socket.as_fd().as_raw_fd(),
-        size_of_val(&info) as libc::socklen_t,
-    );
+    let (fd, mut len) = (socket.as_fd().as_raw_fd(), size_of_val(&info) as libc::socklen_t);
     // SAFETY: the kernel writes at most `len` bytes to `info`.
     check(unsafe {
         libc::getsockopt(
@@ -371,9 +341,7 @@ pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
     let most =
         usize::try_from(libc::CPU_SETSIZE).expect("CPU_SETSIZE is a small positive constant");
     // SAFETY: `cpu` is below the size of the set.
-    Ok((0..most)
-        .filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) })
-        .collect())
+    Ok((0..most).filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) }).collect())
 }
 
 /// Creates an io_uring with the flags that the ring transport needs. Fails on kernels before 6.1.

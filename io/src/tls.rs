@@ -123,12 +123,7 @@ impl TlsCredentials {
     /// The modification time of each file, if available. A replaced file may have an earlier time
     /// than before.
     pub fn modified_at(&self) -> Vec<Option<SystemTime>> {
-        let TlsFiles {
-            certificate,
-            key,
-            clients,
-            nodes,
-        } = &self.files;
+        let TlsFiles { certificate, key, clients, nodes } = &self.files;
         let authority = clients.as_ref().map(|clients| &clients.authority);
         let files = [certificate, key].into_iter().chain(authority).chain(nodes);
         let written = files.map(|file| std::fs::metadata(file).ok()?.modified().ok());
@@ -163,9 +158,8 @@ impl LoadedTls {
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
             .expect("the crypto provider supports TLS 1.2 and 1.3");
         let config = builder.with_client_cert_verifier(verifier);
-        let mut config = config
-            .with_single_cert(chain, key)
-            .map_err(|error| file_error(&files.key, error))?;
+        let mut config =
+            config.with_single_cert(chain, key).map_err(|error| file_error(&files.key, error))?;
         config.send_tls13_tickets = TICKETS;
         // Each reload creates new ticket keys, so a client accepted under the old files must
         // present its certificate again.
@@ -177,11 +171,7 @@ impl LoadedTls {
                 config.alpn_protocols = protocol.names();
                 Arc::new(config)
             });
-        Ok(Self {
-            configs,
-            peer,
-            expires_ms,
-        })
+        Ok(Self { configs, peer, expires_ms })
     }
 }
 
@@ -190,11 +180,7 @@ impl LoadedTls {
 /// extra round trip and ten times the work.
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
-        kx_groups: vec![
-            kx_group::X25519MLKEM768,
-            kx_group::X25519,
-            kx_group::SECP256R1,
-        ],
+        kx_groups: vec![kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1],
         ..aws_lc_rs::default_provider()
     })
 }
@@ -222,10 +208,8 @@ fn private_key(
     match CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider()) {
         Ok(_) => Ok(key),
         Err(rustls::Error::InconsistentKeys(_)) => {
-            let why = format!(
-                "is not the key of the first certificate in {}",
-                certificate.display()
-            );
+            let why =
+                format!("is not the key of the first certificate in {}", certificate.display());
             Err(file_error(file, why))
         }
         Err(error) => Err(file_error(file, error)),
@@ -234,18 +218,11 @@ fn private_key(
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let found = sections(file)?;
-    if found.is_empty() {
-        Err(file_error(file, "holds no certificate"))
-    } else {
-        Ok(found)
-    }
+    if found.is_empty() { Err(file_error(file, "holds no certificate")) } else { Ok(found) }
 }
 
 /// Certificate authorities and their revocation lists.
-type Authorities = (
-    Arc<RootCertStore>,
-    Vec<CertificateRevocationListDer<'static>>,
-);
+type Authorities = (Arc<RootCertStore>, Vec<CertificateRevocationListDer<'static>>);
 
 fn authorities(file: &Path) -> Result<Authorities, TlsFileError> {
     let mut roots = RootCertStore::empty();
@@ -268,11 +245,7 @@ fn verifier(
         .only_check_end_entity_revocation()
         // An authority that has revoked nothing needs no list.
         .allow_unknown_revocation_status();
-    let builder = if allows_anonymous {
-        builder.allow_unauthenticated()
-    } else {
-        builder
-    };
+    let builder = if allows_anonymous { builder.allow_unauthenticated() } else { builder };
     let signed = builder.build().map_err(|error| file_error(file, error))?;
     Ok(Arc::new(RevokingVerifier { signed, names }))
 }
@@ -347,10 +320,7 @@ impl IssuedCertificate {
 }
 
 fn file_error(file: &Path, why: impl fmt::Display) -> TlsFileError {
-    TlsFileError {
-        file: file.to_owned(),
-        why: why.to_string(),
-    }
+    TlsFileError { file: file.to_owned(), why: why.to_string() }
 }
 
 /// The TLS settings of a client port.

@@ -41,10 +41,7 @@ impl WakeHandle {
     /// Creates the waking end. The sleeping end is created on the executor's own thread.
     pub fn new() -> io::Result<Self> {
         let eventfd = sys::eventfd()?;
-        Ok(Self(Arc::new(WakeState {
-            eventfd,
-            is_asleep: AtomicBool::new(false),
-        })))
+        Ok(Self(Arc::new(WakeState { eventfd, is_asleep: AtomicBool::new(false) })))
     }
 
     /// Wakes the executor if it sleeps. The caller must have published the work first.

@@ -54,11 +54,7 @@ pub fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     VERSION.get_or_init(|| {
         use std::env::consts::{ARCH, OS};
-        let kind = if cfg!(debug_assertions) {
-            "debug"
-        } else {
-            "release"
-        };
+        let kind = if cfg!(debug_assertions) { "debug" } else { "release" };
         let release = release();
         format!("{release} ({OS} {ARCH}, {kind})")
     })

@@ -75,11 +75,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
     match args.command.unwrap_or_default() {
         Command::Serve => serve(flags),
         Command::CheckConfig { json, strict } => print(check_config::run(flags, json, strict)?),
-        Command::Journal {
-            directory,
-            verify,
-            json,
-        } => inspect_journal(&directory, verify, json),
+        Command::Journal { directory, verify, json } => inspect_journal(&directory, verify, json),
         Command::Status { admin, json, wait } => show_status(&open(flags, admin)?, json, wait),
         Command::Ready { json, node } => print(open_session(flags, node)?.ready(json)?),
         Command::Top { once, json, admin } => top::show(open(flags, admin)?, once, json),
@@ -92,11 +88,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             let client = connect::open(flags, subcommand.http(), Listener::Meta)?;
             print(subcommand.run(&client)?)
         }
-        Command::Drain {
-            node,
-            cancel,
-            admin,
-        } => drain(&open(flags, admin)?, &node, cancel),
+        Command::Drain { node, cancel, admin } => drain(&open(flags, admin)?, &node, cancel),
         Command::Forget { node, admin } => print(open(flags, admin)?.forget(&node)?),
         Command::Copies { count, admin } => print(open(flags, admin)?.set_replica_count(count)?),
         Command::Meta { subcommand } => print(change_meta(flags, subcommand)?),
@@ -108,29 +100,22 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             print(open(flags, admin)?.last_ref_time(scale, json)?)
         }
         Command::Backup(args) => back_up(flags, args),
-        Command::Restore {
-            file,
-            without_configs,
-            admin,
-        } => {
+        Command::Restore { file, without_configs, admin } => {
             let client = open(flags, admin)?;
             print(backup::restore(&client, &file, !without_configs)?)
         }
-        Command::ExportSofaregistry {
-            servers,
-            ids,
-            output,
-            ..
-        } => export_sofaregistry(&servers, &ids, output.as_deref()),
+        Command::ExportSofaregistry { servers, ids, output, .. } => {
+            export_sofaregistry(&servers, &ids, output.as_deref())
+        }
         Command::ImportNacos(args) => import_nacos::run(flags, &args),
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(change_access(flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(flags, subcommand),
         Command::Demo { nodes } => demo::run(demo::requested_address(flags)?, nodes),
         Command::Version => print(Output::line(format!("rollcall {}", rollcall::version()))),
-        Command::Completions { shell } => print(Output::local_text(
-            &completion::script(shell).map_err(Error::Output)?,
-        )),
+        Command::Completions { shell } => {
+            print(Output::local_text(&completion::script(shell).map_err(Error::Output)?))
+        }
         Command::Man { out_dir } => write_manual(out_dir.as_deref()),
     }
 }
@@ -140,19 +125,12 @@ fn write_manual(directory: Option<&Path>) -> Result<(), Error> {
         return print(Output::local_text(&manual::main_page()?));
     };
     manual::write_pages(directory)?;
-    report(&format!(
-        "wrote the manual pages to {}",
-        directory.display()
-    ));
+    report(&format!("wrote the manual pages to {}", directory.display()));
     Ok(())
 }
 
 fn drain(admin: &CommandClient, node: &str, cancel: bool) -> Result<(), Error> {
-    if cancel {
-        print(admin.undrain(node)?)
-    } else {
-        admin.drain(node)
-    }
+    if cancel { print(admin.undrain(node)?) } else { admin.drain(node) }
 }
 
 fn inspect_journal(directory: &Path, verify: bool, json: bool) -> Result<(), Error> {
@@ -187,62 +165,42 @@ fn show_status(admin: &CommandClient, json: bool, timeout: Option<Duration>) -> 
 
 fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Error> {
     match subcommand {
-        ClientCommand::Publish {
-            service,
-            provider,
-            command,
-            node,
-        } => match shell::publish(open_all(flags, node)?, &service, &provider, command)? {
-            0 => Ok(()),
-            code => std::process::exit(code),
-        },
-        ClientCommand::Subscribe {
-            service,
-            once,
-            json,
-            node,
-        } => shell::subscribe(open_all(flags, node)?, &service, once, json),
-        ClientCommand::Show {
-            service,
-            json,
-            node,
-        } => print(open_session(flags, node)?.show(&service, json)?),
+        ClientCommand::Publish { service, provider, command, node } => {
+            match shell::publish(open_all(flags, node)?, &service, &provider, command)? {
+                0 => Ok(()),
+                code => std::process::exit(code),
+            }
+        }
+        ClientCommand::Subscribe { service, once, json, node } => {
+            shell::subscribe(open_all(flags, node)?, &service, once, json)
+        }
+        ClientCommand::Show { service, json, node } => {
+            print(open_session(flags, node)?.show(&service, json)?)
+        }
         ClientCommand::Clients { json, node } => print(open_session(flags, node)?.clients(json)?),
-        ClientCommand::Who {
-            address,
-            scope,
-            json,
-            node,
-        } => print(open_session(flags, node)?.who(&address, &scope, json)?),
+        ClientCommand::Who { address, scope, json, node } => {
+            print(open_session(flags, node)?.who(&address, &scope, json)?)
+        }
         ClientCommand::List { search, node } => print(open_session(flags, node)?.list(&search)?),
     }
 }
 
 fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Error> {
     Ok(match subcommand {
-        AccessCommand::AddKey {
-            name,
-            permissions,
-            password_file,
-            anyway,
-            admin,
-        } => match password_file {
-            Some(file) => {
-                open(flags, admin)?.add_key_with_password(&name, &permissions, anyway, &file)?
+        AccessCommand::AddKey { name, permissions, password_file, anyway, admin } => {
+            match password_file {
+                Some(file) => {
+                    open(flags, admin)?.add_key_with_password(&name, &permissions, anyway, &file)?
+                }
+                None => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
             }
-            None => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
-        },
-        AccessCommand::RotateKey {
-            name,
-            overlap,
-            password_file,
-            admin,
-        } => open(flags, admin)?.rotate_key(&name, overlap, password_file.as_deref())?,
-        AccessCommand::AcceptNacosTokens {
-            key_file,
-            until,
-            admin,
-        } => open(flags, admin)?.accept_nacos_tokens(&key_file, until)?,
+        }
+        AccessCommand::RotateKey { name, overlap, password_file, admin } => {
+            open(flags, admin)?.rotate_key(&name, overlap, password_file.as_deref())?
+        }
+        AccessCommand::AcceptNacosTokens { key_file, until, admin } => {
+            open(flags, admin)?.accept_nacos_tokens(&key_file, until)?
+        }
         AccessCommand::RefuseNacosTokens { admin } => open(flags, admin)?.refuse_nacos_tokens()?,
         AccessCommand::RemoveKey { name, admin } => open(flags, admin)?.remove_key(&name)?,
         AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
@@ -251,11 +209,9 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
 
 fn change_centers(flags: Flags, subcommand: CenterCommand) -> Result<Output, Error> {
     Ok(match subcommand {
-        CenterCommand::Add {
-            name,
-            servers,
-            admin,
-        } => open(flags, admin)?.add_center(&name, &servers)?,
+        CenterCommand::Add { name, servers, admin } => {
+            open(flags, admin)?.add_center(&name, &servers)?
+        }
         CenterCommand::Remove { name, admin } => open(flags, admin)?.remove_center(&name)?,
     })
 }
@@ -318,26 +274,17 @@ fn export_sofaregistry(
 
 fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {
     Ok(match subcommand {
-        TlsCommand::Init {
-            name,
-            hosts,
-            folder,
-        } => CertificateFolder::at(folder).init(&name, &hosts)?,
-        TlsCommand::Sign {
-            name,
-            holder,
-            hosts,
-            folder,
-        } => CertificateFolder::at(folder).sign(
+        TlsCommand::Init { name, hosts, folder } => {
+            CertificateFolder::at(folder).init(&name, &hosts)?
+        }
+        TlsCommand::Sign { name, holder, hosts, folder } => CertificateFolder::at(folder).sign(
             &name,
             holder.unwrap_or(CertificateKind::Client),
             &hosts,
         )?,
-        TlsCommand::Revoke {
-            name,
-            anyway,
-            folder,
-        } => CertificateFolder::at(folder).revoke(&name, anyway)?,
+        TlsCommand::Revoke { name, anyway, folder } => {
+            CertificateFolder::at(folder).revoke(&name, anyway)?
+        }
     })
 }
 
@@ -364,10 +311,7 @@ fn print(output: Output) -> Result<(), Error> {
 /// inconsistent.
 fn install_panic_hook() {
     std::panic::set_hook(Box::new(|panic| {
-        let message = panic
-            .payload_as_str()
-            .unwrap_or("no reason given")
-            .replace('\n', " ");
+        let message = panic.payload_as_str().unwrap_or("no reason given").replace('\n', " ");
         let location = panic
             .location()
             .map(|at| format!(" at {}:{}", at.file(), at.line()))

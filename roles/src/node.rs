@@ -196,8 +196,7 @@ fn listening_addresses(ports: &BoundPorts) -> Vec<SocketAddr> {
     let links = ports.links.iter().flatten();
     let all = ports.bolt.iter().copied().chain(others);
     let all = all.chain(http.map(HttpListener::local_addr));
-    all.chain(links.filter_map(|it| it.local_addr().ok()))
-        .collect()
+    all.chain(links.filter_map(|it| it.local_addr().ok())).collect()
 }
 
 /// Connects the cores and the control executor. Returns the cores' meshes, then the control
@@ -206,14 +205,10 @@ fn connect_meshes(
     assignments: &[CoreAssignment],
     control: &WakeHandle,
 ) -> (Vec<Mesh<MeshMessage>>, Mesh<MeshMessage>) {
-    let wake_handles: Vec<_> = assignments
-        .iter()
-        .map(|assignment| assignment.wake_handle.clone())
-        .collect();
+    let wake_handles: Vec<_> =
+        assignments.iter().map(|assignment| assignment.wake_handle.clone()).collect();
     let mut meshes = mesh::connect(&wake_handles, control);
-    let control_mesh = meshes
-        .pop()
-        .expect("the last mesh is the control executor's");
+    let control_mesh = meshes.pop().expect("the last mesh is the control executor's");
     (meshes, control_mesh)
 }
 
@@ -236,11 +231,7 @@ fn prepare_cluster(
     bolt: SocketAddr,
 ) -> Result<ClusterSetup, StartError> {
     let tls = plan.links_tls.take();
-    let endpoints = ClusterEndpoints {
-        listeners,
-        tls,
-        bolt,
-    };
+    let endpoints = ClusterEndpoints { listeners, tls, bolt };
     let cluster = ClusterSetup::new(config, data, plan.incarnation, plan.cores, endpoints);
     let cluster = cluster.map_err(StartError::unavailable)?;
     plan.node = cluster.local().identity().node;
@@ -293,9 +284,7 @@ fn find_journals(
     cores: usize,
 ) -> Result<Journals, StartError> {
     let journals = inspect_journals(config, directory.path(), cores)?;
-    journals
-        .clear_migration_target()
-        .map_err(StartError::unavailable)?;
+    journals.clear_migration_target().map_err(StartError::unavailable)?;
     if !journals.has_previous_run() {
         clock::warn_if_unreliable();
     }
@@ -446,10 +435,8 @@ impl CorePlan {
         nacos: Option<SocketAddr>,
     ) -> admin::NodeFacts {
         let (local, history) = (self.local.clone(), self.history.clone());
-        let listings = ListingMemory::new(
-            &self.setup.session_options.memory,
-            &self.nacos.transfer_memory,
-        );
+        let listings =
+            ListingMemory::new(&self.setup.session_options.memory, &self.nacos.transfer_memory);
         control::initial_facts(config, self.cores, bolt, nacos, local, history, listings)
     }
 
@@ -458,10 +445,7 @@ impl CorePlan {
         assignment: &CoreAssignment,
         requests: SharedAdmission,
     ) -> Result<ClientHandler, RecoveryError> {
-        let me = NodeCore {
-            node: self.node,
-            core: assignment.core,
-        };
+        let me = NodeCore { node: self.node, core: assignment.core };
         let identity = SessionIdentity::new(me, self.incarnation, self.cores);
         self.setup.recover(identity, self.seed, requests)
     }
@@ -541,23 +525,10 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
-    let settings = AdminSettings::new(
-        Rc::clone(&cores),
-        config_feeds,
-        store,
-        admin_state,
-        budget,
-        &config,
-    );
-    let control = Control::new(
-        cores,
-        settings,
-        facts,
-        config.session.drain,
-        tls,
-        addresses.into(),
-        pressure,
-    );
+    let settings =
+        AdminSettings::new(Rc::clone(&cores), config_feeds, store, admin_state, budget, &config);
+    let control =
+        Control::new(cores, settings, facts, config.session.drain, tls, addresses.into(), pressure);
     let member =
         cluster.map(|cluster| cluster.start(control.local_node(), standalone.unwrap_or_default()));
     let member = member.transpose().map_err(StartError::unavailable)?;

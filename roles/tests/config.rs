@@ -29,9 +29,8 @@ fn crate_folder() -> &'static Path {
 fn toml_files(folder: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(crate_folder().join(folder)).expect("a folder of the repository");
     let paths = entries.map(|entry| entry.expect("a readable entry").path());
-    let files: Vec<_> = paths
-        .filter(|path| path.extension().is_some_and(|end| end == "toml"))
-        .collect();
+    let files: Vec<_> =
+        paths.filter(|path| path.extension().is_some_and(|end| end == "toml")).collect();
     assert!(!files.is_empty(), "{folder} holds no configuration");
     files
 }
@@ -52,12 +51,7 @@ fn every_valid_file_and_every_profile_is_taken() {
         for file in toml_files(folder) {
             let loaded = Config::load(Some(&file), [], []);
 
-            assert!(
-                loaded.is_ok(),
-                "{}: {}",
-                file.display(),
-                loaded.expect_err("checked")
-            );
+            assert!(loaded.is_ok(), "{}: {}", file.display(), loaded.expect_err("checked"));
         }
     }
 }
@@ -80,15 +74,9 @@ fn the_profiles_serve_the_clients_that_they_describe() {
 fn every_invalid_file_is_refused_with_the_lines_it_expects() {
     for file in toml_files("tests/config/invalid") {
         let text = fs::read_to_string(&file).expect("a readable file");
-        let name = file
-            .file_name()
-            .expect("a file")
-            .to_string_lossy()
-            .into_owned();
-        let expected: Vec<_> = text
-            .lines()
-            .filter_map(|line| line.strip_prefix("# expect: "))
-            .collect();
+        let name = file.file_name().expect("a file").to_string_lossy().into_owned();
+        let expected: Vec<_> =
+            text.lines().filter_map(|line| line.strip_prefix("# expect: ")).collect();
 
         let reported = parse(&name, &text).expect_err(&name);
 
@@ -97,10 +85,7 @@ fn every_invalid_file_is_refused_with_the_lines_it_expects() {
             // For TOML syntax errors, check only the location. The wording belongs to the parser.
             let as_expected =
                 reported == expected || expected.ends_with(": ") && reported.starts_with(expected);
-            assert!(
-                as_expected,
-                "{name}\n  says     {reported}\n  expected {expected}"
-            );
+            assert!(as_expected, "{name}\n  says     {reported}\n  expected {expected}");
         }
     }
 }
@@ -147,23 +132,14 @@ fn a_secret_is_neither_printed_nor_told_in_an_error() {
 
     assert!(!config.to_string().contains(token) && !format!("{config:?}").contains(token));
     assert!(config.to_string().contains("token = \"***\""));
-    assert!(
-        config
-            .admin
-            .token
-            .as_ref()
-            .is_some_and(|masked: &MaskedString| masked.matches(token))
-    );
+    assert!(config.admin.token.as_ref().is_some_and(|masked: &MaskedString| masked.matches(token)));
     assert!(!refused[0].contains("short secret"));
 }
 
 #[test]
 fn flags_win_over_the_environment_and_the_environment_over_the_file() {
     let mut settings = RawSettings::default();
-    settings.add_text(
-        "file",
-        "[session]\nidle_close_ms = 1001\ngrace_ms = 1001\ndrain_ms = 1001",
-    );
+    settings.add_text("file", "[session]\nidle_close_ms = 1001\ngrace_ms = 1001\ndrain_ms = 1001");
     settings.add_environment([
         variable("ROLLCALL__SESSION__GRACE_MS", "1002"),
         variable("ROLLCALL__SESSION__DRAIN_MS", "1002"),
@@ -193,16 +169,9 @@ fn an_error_names_the_variable_or_flag_it_comes_from() {
         variable("ROLLCALL__DATA__HTTP", "nowhere"),
     ]);
     let value = "none".to_owned();
-    settings.add_flags([FlagValue {
-        flag: "--cores",
-        section: "node",
-        key: "cores",
-        value,
-    }]);
+    settings.add_flags([FlagValue { flag: "--cores", section: "node", key: "cores", value }]);
 
-    let reported = Config::read(settings)
-        .expect_err("nothing of it is valid")
-        .to_string();
+    let reported = Config::read(settings).expect_err("nothing of it is valid").to_string();
 
     let expected = [
         "config command line: --cores = none: must be \"all\" or a number from 1 to 256",
@@ -237,10 +206,7 @@ fn a_session_that_clients_cannot_be_told_is_warned_of() {
     for (text, setting) in [
         (hidden.to_owned(), "[session] listen"),
         (six.to_owned(), "[node] advertise"),
-        (
-            format!("{six}[node]\nadvertise = \"2001:db8::5\"\n"),
-            "[node] advertise",
-        ),
+        (format!("{six}[node]\nadvertise = \"2001:db8::5\"\n"), "[node] advertise"),
     ] {
         let warned = warnings(&text);
         assert_eq!(warned.len(), 1, "{text}: {warned:?}");
@@ -299,10 +265,7 @@ fn a_secret_that_others_can_read_or_that_is_guessed_is_refused_and_a_good_one_is
     let config = write("correct-horse-battery\n", 0o640).expect("valid");
 
     let printed = format!("{config}{config:?}");
-    assert!(
-        config.cluster.secret.is_some() && !printed.contains("horse"),
-        "{printed}"
-    );
+    assert!(config.cluster.secret.is_some() && !printed.contains("horse"), "{printed}");
 }
 
 #[test]
@@ -317,10 +280,7 @@ fn check_config_says_what_a_node_would_be_in_which_cluster() {
                    # listens for other nodes on 127.0.0.2:9614, advertised as 127.0.0.2:9614, no shared secret\n\
                    # other meta nodes: 127.0.0.3:9614, 127.0.0.4:9614\n";
     assert!(named.starts_with(summary), "{named}");
-    assert!(
-        alone.starts_with("# standalone node: [cluster] meta is not set\n"),
-        "{alone}"
-    );
+    assert!(alone.starts_with("# standalone node: [cluster] meta is not set\n"), "{alone}");
 }
 
 #[test]
@@ -328,28 +288,16 @@ fn one_address_is_that_of_all_ports_which_are_not_told_another() {
     let text = "[node]\nbind = \"127.0.0.2\"\n[data]\nhttp = \"localhost:7\"\n";
     let config = parse("file", text).expect("valid");
 
-    let listens = [
-        config.session.listen,
-        config.session.http,
-        config.meta.http,
-        config.data.http,
-    ];
+    let listens = [config.session.listen, config.session.http, config.meta.http, config.data.http];
     let listens = listens.map(|listen| listen.to_string());
-    let bound = [
-        "127.0.0.2:9600",
-        "127.0.0.2:9603",
-        "127.0.0.2:9615",
-        "localhost:7",
-    ];
+    let bound = ["127.0.0.2:9600", "127.0.0.2:9603", "127.0.0.2:9615", "localhost:7"];
     assert_eq!(listens, bound);
     assert_eq!(config.cluster.listen.to_string(), "127.0.0.2:9614");
 }
 
 #[test]
 fn a_cluster_without_a_list_is_warned_of() {
-    let warnings = parse("file", "[cluster]\nname = \"prod\"\n")
-        .expect("valid")
-        .warnings();
+    let warnings = parse("file", "[cluster]\nname = \"prod\"\n").expect("valid").warnings();
 
     assert_eq!(warnings.len(), 1, "{warnings:?}");
 }

@@ -18,11 +18,7 @@ fn rollcall(arguments: &[&str]) -> Command {
 }
 
 fn output(command: &mut Command) -> (Option<i32>, String, String) {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command.output().expect("the binary runs");
+    let Output { status, stdout, stderr } = command.output().expect("the binary runs");
     (status.code(), text(stdout), text(stderr))
 }
 
@@ -32,13 +28,9 @@ fn text(bytes: Vec<u8>) -> String {
 
 #[test]
 fn bad_usage_ends_with_64_and_one_line() {
-    for arguments in [
-        &["--coers", "2"][..],
-        &["frobnicate"],
-        &["--cores"],
-        &["--cores", "0"],
-        &["completions"],
-    ] {
+    for arguments in
+        [&["--coers", "2"][..], &["frobnicate"], &["--cores"], &["--cores", "0"], &["completions"]]
+    {
         let (code, printed, stderr) = output(&mut rollcall(arguments));
 
         assert_eq!(code, Some(64), "{arguments:?}");
@@ -50,10 +42,7 @@ fn bad_usage_ends_with_64_and_one_line() {
 
 #[test]
 fn a_bad_configuration_ends_with_64_and_a_line_per_fault() {
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/config/invalid/several_faults.toml"
-    );
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/config/invalid/several_faults.toml");
 
     for command in ["serve", "check-config"] {
         let (code, printed, stderr) = output(&mut rollcall(&[command, "--config", file]));
@@ -77,22 +66,13 @@ fn check_config_prints_what_is_in_effect_and_hides_the_token() {
     let (code, printed, stderr) = output(&mut command);
 
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
-    assert!(
-        printed.contains("cores = 3\n") && printed.contains("grace_ms = 7\n"),
-        "{printed}"
-    );
-    assert!(
-        printed.contains("token = \"***\"\n") && !printed.contains("nobody"),
-        "{printed}"
-    );
+    assert!(printed.contains("cores = 3\n") && printed.contains("grace_ms = 7\n"), "{printed}");
+    assert!(printed.contains("token = \"***\"\n") && !printed.contains("nobody"), "{printed}");
 }
 
 #[test]
 fn the_file_can_be_named_by_the_environment() {
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/config/valid/one_core.toml"
-    );
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/config/valid/one_core.toml");
 
     let (code, printed, _) = output(rollcall(&["check-config"]).env("ROLLCALL_CONFIG", file));
 
@@ -135,11 +115,7 @@ fn a_reader_that_leaves_early_is_no_fault() {
 #[test]
 fn too_few_descriptors_end_with_69_and_what_to_do() {
     let mut command = Command::new("sh");
-    command.args([
-        "-c",
-        "ulimit -n 100 && exec \"$0\"",
-        env!("CARGO_BIN_EXE_rollcall"),
-    ]);
+    command.args(["-c", "ulimit -n 100 && exec \"$0\"", env!("CARGO_BIN_EXE_rollcall")]);
 
     let (code, _, stderr) = output(&mut command);
 
@@ -160,11 +136,7 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
 
     let journal = data.path().join("journal");
     std::fs::create_dir_all(journal.join("0/0")).expect("a directory");
-    let current = CurrentGeneration {
-        generation: 0,
-        cores: 1,
-    }
-    .encode();
+    let current = CurrentGeneration { generation: 0, cores: 1 }.encode();
     std::fs::write(journal.join("current"), &current).expect("written");
     let (code, printed, stderr) = output(&mut rollcall(&["journal", directory, "--verify"]));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
@@ -217,18 +189,9 @@ fn a_completion_request_without_words_is_no_internal_error() {
 fn a_certificate_cannot_overwrite_an_authority() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let tls = |arguments: &[&str]| {
-        output(
-            rollcall(&["tls"])
-                .args(arguments)
-                .arg("--folder")
-                .arg(folder.path()),
-        )
-        .0
+        output(rollcall(&["tls"]).args(arguments).arg("--folder").arg(folder.path())).0
     };
-    assert_eq!(
-        tls(&["init", "--name", "prod", "--hosts", "localhost"]),
-        Some(0)
-    );
+    assert_eq!(tls(&["init", "--name", "prod", "--hosts", "localhost"]), Some(0));
     let key = || std::fs::read(folder.path().join("clients-ca.key")).expect("a key");
     let before = key();
 

@@ -26,10 +26,7 @@ fn listed(node: &Rollcall, key: &Key, service: &str) -> Vec<String> {
         let reply = send(node, key, "GET", &format!("/v1/services/{service}"));
         if reply.status != 503 {
             let list = reply.json();
-            return values(&list["providers"])
-                .into_iter()
-                .map(str::to_owned)
-                .collect();
+            return values(&list["providers"]).into_iter().map(str::to_owned).collect();
         }
     }
 }
@@ -83,10 +80,7 @@ fn admin_commands_need_the_token_or_a_key_with_an_admin_role() {
 
     // If clients need a key, reading their data needs one too. Probes and metrics scrapers need
     // none.
-    assert_eq!(
-        ["/api/access", "/livez", "/metrics"].map(read),
-        [401, 200, 200]
-    );
+    assert_eq!(["/api/access", "/livez", "/metrics"].map(read), [401, 200, 200]);
 
     // A key that may only publish cannot run admin commands, and a key name with another key's
     // secret is rejected.

@@ -17,23 +17,11 @@ fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
 
     for (line, expected) in [
         ("add-key orders --publish orders.*", ""),
-        (
-            "add-key orders --publish orders.a",
-            "key orders had the permission to publish orders.*",
-        ),
+        ("add-key orders --publish orders.a", "key orders had the permission to publish orders.*"),
         ("add-key orders --publish orders.a", ""),
-        (
-            "add-key orders --publish orders.*",
-            "key orders may now publish orders.*",
-        ),
-        (
-            "add-key orders --may read",
-            "key orders now has the admin role read",
-        ),
-        (
-            "add-key anonymous --subscribe *",
-            "even without a key, may subscribe to *",
-        ),
+        ("add-key orders --publish orders.*", "key orders may now publish orders.*"),
+        ("add-key orders --may read", "key orders now has the admin role read"),
+        ("add-key anonymous --subscribe *", "even without a key, may subscribe to *"),
         ("remove-key anonymous", ""),
         ("remove-key orders", "the registry is open"),
     ] {
@@ -53,9 +41,7 @@ fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
         "{page}"
     );
     eventually("the warning is logged", || {
-        node.log()
-            .iter()
-            .any(|line| line.contains("the last access key is gone"))
+        node.log().iter().any(|line| line.contains("the last access key is gone"))
     });
 }
 
@@ -65,12 +51,7 @@ fn removing_the_last_key_as_a_stored_value_warns_too() {
     warnings(&node, "add-key orders");
     let key = json!({"dataId": "orders", "instanceId": "DEFAULT_INSTANCE_ID", "group": "ACCESS_KEY", "version": i64::MAX});
 
-    let reply = http::post(
-        node.addresses.meta,
-        "/persistentData/remove",
-        &key.to_string(),
-    )
-    .json();
+    let reply = http::post(node.addresses.meta, "/persistentData/remove", &key.to_string()).json();
 
     let warning = reply["warnings"][0].as_str().unwrap_or_default();
     assert!(warning.contains("the registry is open"), "{reply}");
@@ -82,11 +63,8 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
     warnings(&node, "add-key billing --publish billing");
     warnings(&node, "add-key orders --publish orders");
     let backup = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(
-        &backup,
-        http::get(node.addresses.meta, "/api/operators").body,
-    )
-    .expect("a writable file");
+    std::fs::write(&backup, http::get(node.addresses.meta, "/api/operators").body)
+        .expect("a writable file");
     warnings(&node, "remove-key orders");
     let restore = |node: &Rollcall| {
         let restore = Cli::line("restore").arg(backup.path());

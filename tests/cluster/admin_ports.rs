@@ -16,10 +16,7 @@ const HELD: usize = 300;
 
 /// Sends a GET request with custom headers.
 fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
-    http::exchange(
-        server,
-        &format!("GET {path} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n"),
-    )
+    http::exchange(server, &format!("GET {path} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n"))
 }
 
 /// Opens a connection that stays idle, either after one request or without sending anything.
@@ -53,9 +50,7 @@ fn new_requests_are_served_while_many_connections_are_held_open(cores: usize) {
     let node = Rollcall::start(cores);
     let session = node.addresses.session;
 
-    let _held: Vec<_> = (0..HELD)
-        .map(|number| hold(session, number % 2 == 0))
-        .collect();
+    let _held: Vec<_> = (0..HELD).map(|number| hold(session, number % 2 == 0)).collect();
 
     for path in [
         "/livez",
@@ -82,28 +77,17 @@ fn a_token_is_required_on_loopback_too(cores: usize) {
     );
     assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
     assert!(!cancels(&mut node.client()), "Bolt needs the token too");
-    assert_eq!(
-        get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status,
-        200
-    );
-    assert_eq!(
-        get(meta, "/digest/pushSwitch").json()["pushSwitch"],
-        "closed"
-    );
+    assert_eq!(get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status, 200);
+    assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "closed");
 }
 on_one_and_two_cores!(a_token_is_required_on_loopback_too);
 
 fn trust_loopback_exempts_local_requests_from_the_token(cores: usize) {
     let node = Rollcall::with(
-        Options::cores(cores)
-            .set("admin.token", TOKEN)
-            .set("admin.trust_loopback", true),
+        Options::cores(cores).set("admin.token", TOKEN).set("admin.trust_loopback", true),
     );
 
-    assert_eq!(
-        get(node.addresses.meta, "/stopPushDataSwitch/open").status,
-        200
-    );
+    assert_eq!(get(node.addresses.meta, "/stopPushDataSwitch/open").status, 200);
     assert!(cancels(&mut node.client()));
 }
 on_one_and_two_cores!(trust_loopback_exempts_local_requests_from_the_token);
@@ -131,20 +115,11 @@ fn a_web_page_can_neither_read_nor_change_settings(cores: usize) {
     );
     assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
     for reply in [rebound, page, get(meta, "/livez")] {
-        assert_eq!(
-            reply.header("x-content-type-options"),
-            Some("nosniff"),
-            "{reply:?}"
-        );
+        assert_eq!(reply.header("x-content-type-options"), Some("nosniff"), "{reply:?}");
     }
-    eventually("each refusal is logged", || {
-        node.logged("HTTP request refused").len() >= 3
-    });
-    let whys: Vec<_> = node
-        .logged("HTTP request refused")
-        .iter()
-        .map(|line| line["why"].clone())
-        .collect();
+    eventually("each refusal is logged", || node.logged("HTTP request refused").len() >= 3);
+    let whys: Vec<_> =
+        node.logged("HTTP request refused").iter().map(|line| line["why"].clone()).collect();
     assert!(whys[0] != whys[1] && whys[1] == whys[2], "{whys:?}");
 }
 on_one_and_two_cores!(a_web_page_can_neither_read_nor_change_settings);
@@ -155,10 +130,7 @@ fn an_admin_change_is_audited_with_its_outcome_and_match_count(cores: usize) {
     client.register_ok(&Registration::new("audited", "p").publish(Some(&["value".into()])));
     let asked = format!(r#"{{"connectIds":["{}"]}}"#, client.address());
 
-    assert_eq!(
-        post(node.addresses.session, "/api/clients/off", &asked).status,
-        200
-    );
+    assert_eq!(post(node.addresses.session, "/api/clients/off", &asked).status, 200);
     let line = change(&node, 1);
     assert_eq!(
         (&line["met"], &line["applied"], &line["right"]),
@@ -166,24 +138,16 @@ fn an_admin_change_is_audited_with_its_outcome_and_match_count(cores: usize) {
         "{line}"
     );
     assert!(
-        line["asked"]
-            .as_str()
-            .is_some_and(|told| told.contains(&client.address().to_string())),
+        line["asked"].as_str().is_some_and(|told| told.contains(&client.address().to_string())),
         "{line}"
     );
 
     node.put_config("audited", 2, "what-nobody-should-read");
     let line = change(&node, 2).to_string();
-    assert!(
-        line.contains("audited") && !line.contains("nobody-should-read"),
-        "{line}"
-    );
+    assert!(line.contains("audited") && !line.contains("nobody-should-read"), "{line}");
 
     let older = r#"{"dataId":"audited","group":"DEFAULT_GROUP","instanceId":"DEFAULT_INSTANCE_ID","version":1,"data":"x"}"#;
-    assert_eq!(
-        post(node.addresses.meta, "/persistentData/put", older).json()["success"],
-        false
-    );
+    assert_eq!(post(node.addresses.meta, "/persistentData/put", older).json()["success"], false);
     let line = change(&node, 3);
     assert_eq!(line["applied"], false, "{line}");
     assert!(line["why"].is_string(), "{line}");

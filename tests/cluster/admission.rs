@@ -19,10 +19,7 @@ const BOLT_PUBLISHERS: usize = 3 * limits::ADMISSION_WAITING_PER_CONNECTION_MAX;
 /// Returns once the node has accepted the client's stream.
 fn connect(node: &Rollcall, sdk: &str) -> NacosGrpcClient {
     let mut client = NacosGrpcClient::connect_with_sdk(node.nacos_grpc(), sdk);
-    assert_eq!(
-        client.call("HealthCheckRequest", &json!({}))["resultCode"],
-        200
-    );
+    assert_eq!(client.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
     client
 }
 
@@ -39,14 +36,8 @@ fn writes_behind_a_stalled_disk_are_refused_without_effect_while_other_calls_are
             json!({"requestId": name, "dataId": name, "group": config::GROUP, "content": "new"});
         writer.start_call("ConfigPublishRequest", &write);
     }
-    assert_eq!(
-        other.call("HealthCheckRequest", &json!({}))["resultCode"],
-        200
-    );
-    assert_eq!(
-        other.call("ConfigQueryRequest", &config::name("entry"))["content"],
-        "saved"
-    );
+    assert_eq!(other.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
+    assert_eq!(other.call("ConfigQueryRequest", &config::name("entry"))["content"], "saved");
     // No write can succeed yet, so this is a refusal.
     let mut responses = vec![writer.typed_response()];
     drop(disk);
@@ -69,10 +60,7 @@ fn writes_behind_a_stalled_disk_are_refused_without_effect_while_other_calls_are
     eventually("each refusal is counted once", || {
         node.metric_sum("rollcall_requests_shed_total") == refused
     });
-    assert_eq!(
-        writer.call("HealthCheckRequest", &json!({}))["resultCode"],
-        200
-    );
+    assert_eq!(writer.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
 }
 
 /// Changes one instance of each service twice. It ends registered in the odd services, and would in the even ones if the calls were swapped.
@@ -124,10 +112,7 @@ fn a_burst_of_registrations_and_deregistrations_keeps_its_order(cores: usize) {
         assert!(response.success && !response.refused, "{response:?}");
     }
     writing.join().expect("all was written");
-    for response in clients
-        .iter()
-        .flat_map(|it| (0..CALLS).map(|_| it.response()))
-    {
+    for response in clients.iter().flat_map(|it| (0..CALLS).map(|_| it.response())) {
         assert_eq!(response["resultCode"], 200, "{response}");
     }
     bolt.register_ok(&Registration::new("bolt", "s").subscribe("global"));

@@ -19,11 +19,7 @@ fn closes(cores: usize, bytes: &[u8]) {
         assert!(heard.is_empty(), "{heard:?}");
     }
     neighbour.assert_unaffected();
-    assert!(
-        node.resident_kib() < 200 * 1024,
-        "{} KiB",
-        node.resident_kib()
-    );
+    assert!(node.resident_kib() < 200 * 1024, "{} KiB", node.resident_kib());
 }
 
 /// Sends a modified request and asserts that the session responds with this status and keeps the
@@ -47,11 +43,7 @@ fn is_answered(cores: usize, status: u16, change: impl Fn(&mut Frame)) {
     }
     client.register_ok(&Registration::new("good", "p").publish(Some(&["value".into()])));
     neighbour.assert_unaffected();
-    assert!(
-        node.resident_kib() < 200 * 1024,
-        "{} KiB",
-        node.resident_kib()
-    );
+    assert!(node.resident_kib() < 200 * 1024, "{} KiB", node.resident_kib());
 }
 
 fn heartbeat_with(at: usize, bytes: &[u8]) -> Vec<u8> {
@@ -63,11 +55,7 @@ fn heartbeat_with(at: usize, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn v2_with(at: usize, byte: u8) -> Vec<u8> {
-    let mut frame = Frame {
-        layout: Layout::V2Crc,
-        ..Frame::heartbeat(1)
-    }
-    .encode();
+    let mut frame = Frame { layout: Layout::V2Crc, ..Frame::heartbeat(1) }.encode();
     frame[at] = byte;
     frame.extend([0; 64]);
     frame
@@ -123,11 +111,8 @@ fn a_negative_switch_is_closed(cores: usize) {
 on_one_and_two_cores!(a_negative_switch_is_closed);
 
 fn a_wrong_checksum_is_closed(cores: usize) {
-    let mut frame = Frame {
-        layout: Layout::V2Crc,
-        ..Frame::request(1, "a.Class", vec![b'N'; 40])
-    }
-    .encode();
+    let mut frame =
+        Frame { layout: Layout::V2Crc, ..Frame::request(1, "a.Class", vec![b'N'; 40]) }.encode();
     let last = frame.len() - 1;
     frame[last] ^= 1;
     closes(cores, &frame);
@@ -141,23 +126,16 @@ fn a_declared_frame_length_reserves_no_memory(cores: usize) {
     let before = node.resident_kib();
 
     let mut clients: Vec<_> = (0..200).map(|_| node.client()).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| client.send_bytes(&frame[..100]));
+    clients.iter_mut().for_each(|client| client.send_bytes(&frame[..100]));
     neighbour.assert_unaffected();
 
     let grown = node.resident_kib().saturating_sub(before);
-    assert!(
-        grown < 50 * 1024,
-        "200 announced frames of 6 MiB took {grown} KiB"
-    );
+    assert!(grown < 50 * 1024, "200 announced frames of 6 MiB took {grown} KiB");
 }
 on_one_and_two_cores!(a_declared_frame_length_reserves_no_memory);
 
 fn an_unknown_class_is_a_server_exception(cores: usize) {
-    is_answered(cores, SERVER_EXCEPTION, |frame| {
-        frame.class = "com.example.Unknown".into()
-    });
+    is_answered(cores, SERVER_EXCEPTION, |frame| frame.class = "com.example.Unknown".into());
 }
 on_one_and_two_cores!(an_unknown_class_is_a_server_exception);
 
@@ -202,9 +180,7 @@ fn too_many_class_definitions_are_a_deserialize_exception(cores: usize) {
 on_one_and_two_cores!(too_many_class_definitions_are_a_deserialize_exception);
 
 fn a_reference_to_nothing_is_a_deserialize_exception(cores: usize) {
-    is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
-        frame.content = b"J\x07".to_vec()
-    });
+    is_answered(cores, DESERIALIZE_EXCEPTION, |frame| frame.content = b"J\x07".to_vec());
 }
 on_one_and_two_cores!(a_reference_to_nothing_is_a_deserialize_exception);
 
@@ -212,14 +188,9 @@ fn a_list_that_holds_itself_where_strings_belong_is_a_deserialize_exception(core
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
         // Replace the publisher's data list with a list that contains only itself. The
         // reference numbers follow the order of appearance.
-        let list = frame
-            .content
-            .windows(2)
-            .position(|bytes| bytes == b"Vl")
-            .expect("there is a list");
-        frame
-            .content
-            .splice(list.., b"Vl\x00\x00\x00\x01J\x02z".iter().copied());
+        let list =
+            frame.content.windows(2).position(|bytes| bytes == b"Vl").expect("there is a list");
+        frame.content.splice(list.., b"Vl\x00\x00\x00\x01J\x02z".iter().copied());
     });
 }
 on_one_and_two_cores!(a_list_that_holds_itself_where_strings_belong_is_a_deserialize_exception);
@@ -231,9 +202,7 @@ fn four_bytes_for_one_character_are_a_deserialize_exception(cores: usize) {
             .windows(6)
             .position(|bytes| bytes == b"\x05value")
             .expect("the encoded string");
-        frame
-            .content
-            .splice(value..value + 6, b"\x02\xf0\x9f\x98\x80".iter().copied());
+        frame.content.splice(value..value + 6, b"\x02\xf0\x9f\x98\x80".iter().copied());
     });
 }
 on_one_and_two_cores!(four_bytes_for_one_character_are_a_deserialize_exception);
@@ -241,26 +210,17 @@ on_one_and_two_cores!(four_bytes_for_one_character_are_a_deserialize_exception);
 fn a_registration_without_a_version_is_refused_permanently(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
-    let mut request = client.request(
-        &Registration::new("bad", "p")
-            .version(0x0102_0304_0506_0708)
-            .publish(Some(&[])),
-    );
+    let mut request = client
+        .request(&Registration::new("bad", "p").version(0x0102_0304_0506_0708).publish(Some(&[])));
     let version = b"L\x01\x02\x03\x04\x05\x06\x07\x08";
-    let at = request
-        .content
-        .windows(9)
-        .position(|bytes| bytes == version)
-        .expect("the encoded version");
+    let at =
+        request.content.windows(9).position(|bytes| bytes == version).expect("the encoded version");
     request.content.splice(at..at + 9, [b'N']);
 
     client.send_bytes(&request.encode());
 
     let answer = client.registered(request.id);
-    assert!(
-        answer.success && answer.refused && answer.message.is_some(),
-        "{answer:?}"
-    );
+    assert!(answer.success && answer.refused && answer.message.is_some(), "{answer:?}");
 }
 on_one_and_two_cores!(a_registration_without_a_version_is_refused_permanently);
 
@@ -273,9 +233,7 @@ fn an_unknown_event_type_is_refused_permanently(cores: usize) {
         .windows(8)
         .position(|bytes| bytes == b"REGISTER")
         .expect("the encoded type");
-    request
-        .content
-        .splice(at..at + 8, b"DISTURBS".iter().copied());
+    request.content.splice(at..at + 8, b"DISTURBS".iter().copied());
 
     client.send_bytes(&request.encode());
 
@@ -289,9 +247,7 @@ fn unknown_fields_of_unknown_classes_are_skipped(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let mut message = Registration::new("newer", "p").publish(Some(&["value".into()]));
-    let Value::Object(_, fields) = &mut message else {
-        unreachable!("a message is an object")
-    };
+    let Value::Object(_, fields) = &mut message else { unreachable!("a message is an object") };
     let nested = Value::Object(
         "com.example.Newer".into(),
         vec![("deep".into(), Value::List(vec![Value::Map(Vec::new())]))],
@@ -311,13 +267,7 @@ fn an_unsolicited_response_is_ignored(cores: usize) {
     let unasked = Frame::request(4_711, "", Vec::new());
 
     client.send_bytes(
-        &unasked
-            .response(
-                0,
-                "com.alipay.sofa.registry.core.model.Result",
-                b"N".to_vec(),
-            )
-            .encode(),
+        &unasked.response(0, "com.alipay.sofa.registry.core.model.Result", b"N".to_vec()).encode(),
     );
     client.send_bytes(&unasked.response(0, "", vec![0xff; 100]).encode());
 
@@ -347,19 +297,10 @@ fn repeated_oversized_frames_are_logged_once_and_use_little_cpu() {
     let told = node.logged(message);
     assert_eq!(told.len(), 1, "{told:?}");
     let line = told[0].to_string();
-    assert!(
-        line.contains("frame of 9437206 bytes: limit is 8388608"),
-        "{line}"
-    );
+    assert!(line.contains("frame of 9437206 bytes: limit is 8388608"), "{line}");
     assert!(line.contains("127.0.0.1:"), "{line}");
-    assert!(
-        node.logged("client connection closed by the server")
-            .is_empty()
-    );
-    assert_eq!(
-        node.metric("rollcall_frames_bad_total{reason=\"length\"}"),
-        50
-    );
+    assert!(node.logged("client connection closed by the server").is_empty());
+    assert_eq!(node.metric("rollcall_frames_bad_total{reason=\"length\"}"), 50);
     // At 327 reconnects a minute, 50 take 9 s, and 1 % of that is 9 ticks. An unoptimized build
     // takes several times as long.
     assert!(ticks < 100, "{ticks} ticks of 10 ms");

@@ -71,9 +71,8 @@ fn a_new_node_gets_its_share_of_clients_with_one_move_each_and_no_list_shrinks()
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let mut nodes = cluster.start_all();
     let server = |number: usize| nodes[number % 3].addresses.bolt;
-    let mut providers: Vec<_> = (0..CLIENTS)
-        .map(|number| Provider::new(number, server(number)))
-        .collect();
+    let mut providers: Vec<_> =
+        (0..CLIENTS).map(|number| Provider::new(number, server(number))).collect();
     // The watcher connects last, so the providers are moved before it.
     let mut watcher = nodes[0].client();
     watcher.register_ok(&Registration::new(SERVICE, "watcher").subscribe("global"));
@@ -170,10 +169,7 @@ fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
     };
     let smart_reload = "/nacos/v2/core/loader/smartReloadCluster";
 
-    assert_eq!(
-        ask(1, "GET", &format!("{smart_reload}?loaderFactor=1")),
-        "Ok"
-    );
+    assert_eq!(ask(1, "GET", &format!("{smart_reload}?loaderFactor=1")), "Ok");
     assert_eq!(ask(1, "GET", smart_reload), "Ok");
     clients.follow_until(&nodes, |counts| counts == [10, 10, 10]);
     assert_eq!(clients.moves, 10);
@@ -196,8 +192,6 @@ fn a_small_cluster_balances_its_connections_automatically() {
     let mut clients = NacosClients::connect(&nodes, [0, 10, 20]);
     cpu::release();
 
-    clients.follow_until(&nodes, |counts| {
-        counts.iter().all(|it| (8..=12).contains(it))
-    });
+    clients.follow_until(&nodes, |counts| counts.iter().all(|it| (8..=12).contains(it)));
     assert!(clients.moves <= 15, "{} moves", clients.moves);
 }

@@ -65,10 +65,7 @@ fn a_list_of_21_mib_reaches_a_slow_reader_without_a_disconnect(cores: usize) {
     for reader in &mut readers {
         wait_for_pushes(reader, [longer.clone(), change.len()..MIB]);
     }
-    assert_eq!(
-        node.metric("rollcall_connections_closed_total{reason=\"slow_reader\"}"),
-        0
-    );
+    assert_eq!(node.metric("rollcall_connections_closed_total{reason=\"slow_reader\"}"), 0);
 }
 on_one_and_two_cores!(a_list_of_21_mib_reaches_a_slow_reader_without_a_disconnect);
 
@@ -117,10 +114,7 @@ fn a_list_is_full_when_its_largest_encoding_is() {
         });
         let [json, nacos] = text_lists(&node, service).map(|reply| reply.body.len());
         let largest = json.max(nacos);
-        assert!(
-            (SMALL_LIMIT * 3 / 4..=SMALL_LIMIT).contains(&largest),
-            "{largest}"
-        );
+        assert!((SMALL_LIMIT * 3 / 4..=SMALL_LIMIT).contains(&largest), "{largest}");
     }
 }
 
@@ -156,9 +150,7 @@ fn metadata_that_a_full_list_has_no_room_for_is_refused() {
 #[test]
 fn a_stored_list_above_the_limit_is_refused_and_never_cut() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let values: Vec<_> = (0..2_000)
-        .map(|port| Text::from(format!("10.0.0.1:{port}")))
-        .collect();
+    let values: Vec<_> = (0..2_000).map(|port| Text::from(format!("10.0.0.1:{port}"))).collect();
     let registration = Registration::new("shop", "p");
     let mut node = Rollcall::on(Options::cores(1), folder.path());
     let mut client = node.client();
@@ -172,17 +164,12 @@ fn a_stored_list_above_the_limit_is_refused_and_never_cut() {
     client.register_ok(&registration.publish(Some(&values)));
 
     for reply in text_lists(&node, "shop") {
-        assert!(
-            reply.status >= 400 && reply.body.contains("list_bytes_max"),
-            "{reply:?}"
-        );
+        assert!(reply.status >= 400 && reply.body.contains("list_bytes_max"), "{reply:?}");
     }
     client.register_ok(&Registration::new("shop", "s").subscribe("zone"));
     assert_eq!(client.list().strings().len(), values.len());
     client.register_ok(&registration.version(2).publish(Some(&values[..10])));
     eventually("the shorter list is served", || {
-        text_lists(&node, "shop")
-            .iter()
-            .all(|reply| reply.status == 200)
+        text_lists(&node, "shop").iter().all(|reply| reply.status == 200)
     });
 }

@@ -32,17 +32,13 @@ fn the_close_of_a_newer_connection_does_not_hide_a_publisher_on_an_older_one(cor
         let mut second = node.client_on_core(cores - 1);
         publish(&mut second, "claims", &name, "old");
         second.close();
-        eventually("the close is handled", || {
-            node.metric("rollcall_connections") == 2 + number
-        });
+        eventually("the close is handled", || node.metric("rollcall_connections") == 2 + number);
 
         publish(&mut first, "claims", &name, &format!("new {number}"));
         living.push(first);
     }
 
-    let all: Vec<Text> = (0..8)
-        .map(|number| format!("new {number}").into())
-        .collect();
+    let all: Vec<Text> = (0..8).map(|number| format!("new {number}").into()).collect();
     observer.list_until(|list| list.strings() == all);
 }
 on_one_and_two_cores!(the_close_of_a_newer_connection_does_not_hide_a_publisher_on_an_older_one);
@@ -59,9 +55,6 @@ fn a_publisher_that_returns_with_a_new_id_after_a_crash_is_listed_once(cores: us
     let mut provider = node.client();
     publish(&mut provider, "site", "second life", "10.0.0.1:12200");
 
-    assert_eq!(
-        listed(&node, "site", 2),
-        ["10.0.0.1:12200", "10.0.0.1:12201"]
-    );
+    assert_eq!(listed(&node, "site", 2), ["10.0.0.1:12200", "10.0.0.1:12201"]);
 }
 on_one_and_two_cores!(a_publisher_that_returns_with_a_new_id_after_a_crash_is_listed_once);

@@ -58,10 +58,7 @@ impl TlsIdentity {
                     .expect("a key pair"),
             })
         };
-        Self {
-            what,
-            configs: [config(&version::TLS12), config(&version::TLS13)],
-        }
+        Self { what, configs: [config(&version::TLS12), config(&version::TLS13)] }
     }
 
     /// Whether the port responds to its request when it comes from this identity.
@@ -72,9 +69,7 @@ impl TlsIdentity {
         let socket = TcpStream::connect(port.address).expect("an open port");
         // A flipped bit in a length makes both sides wait for more, so use a short timeout.
         let timeout = bit_flip.map_or(10_000, |_| 100);
-        socket
-            .set_read_timeout(Some(Duration::from_millis(timeout)))
-            .expect("a time");
+        socket.set_read_timeout(Some(Duration::from_millis(timeout))).expect("a time");
         let mut wire = CorruptingSocket { socket, bit_flip };
         let mut stream = rustls::Stream::new(&mut tls, &mut wire);
         let said = stream.write_all(&port.request);
@@ -164,26 +159,11 @@ fn ports(node: &Rollcall, links: SocketAddr) -> Vec<Port> {
     let settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     let nacos = node.nacos();
     let grpc = SocketAddr::new(nacos.ip(), nacos.port() + 1_000);
-    let port = |what, address, request, authority| Port {
-        what,
-        address,
-        request,
-        authority,
-    };
+    let port = |what, address, request, authority| Port { what, address, request, authority };
     vec![
-        port(
-            "bolt",
-            node.addresses.bolt,
-            Frame::heartbeat(1).encode(),
-            "clients-ca",
-        ),
+        port("bolt", node.addresses.bolt, Frame::heartbeat(1).encode(), "clients-ca"),
         port("http", node.addresses.meta, get("/livez"), "clients-ca"),
-        port(
-            "nacos http",
-            nacos,
-            get("/nacos/v1/ns/operator/metrics"),
-            "clients-ca",
-        ),
+        port("nacos http", nacos, get("/nacos/v1/ns/operator/metrics"), "clients-ca"),
         port("nacos grpc", grpc, settings, "clients-ca"),
         port("links", links, hello(), "nodes-ca"),
     ]
@@ -261,14 +241,10 @@ fn every_port_rejects_peers_without_a_valid_certificate() {
     assert!(lost.is_served(1, &ports[0], None));
     certificates.run_tls("revoke", &["lost"]);
     signal(node.pid(), "HUP");
-    rollcall_tests::eventually("the revocation applies", || {
-        !lost.is_served(1, &ports[0], None)
-    });
+    rollcall_tests::eventually("the revocation applies", || !lost.is_served(1, &ports[0], None));
 
     let asked = std::env::var("ROLLCALL_STRANGERS").ok();
-    let count = asked
-        .and_then(|count| count.parse().ok())
-        .unwrap_or(ATTEMPTS);
+    let count = asked.and_then(|count| count.parse().ok()).unwrap_or(ATTEMPTS);
     std::thread::scope(|scope| {
         for port in &ports {
             scope.spawn(|| assert_rejects(port, &certificates, count));

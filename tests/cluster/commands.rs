@@ -33,16 +33,11 @@ fn stdout(command: &mut Command) -> String {
 fn assert_fails(command: &mut Command, cause: &str) {
     let output = command.output().expect("the binary runs");
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && error.contains(cause),
-        "{command:?}: {output:?}"
-    );
+    assert!(!output.status.success() && error.contains(cause), "{command:?}: {output:?}");
 }
 
 fn lines(stream: Option<impl Read>) -> impl Iterator<Item = String> {
-    BufReader::new(stream.expect("piped"))
-        .lines()
-        .map_while(Result::ok)
+    BufReader::new(stream.expect("piped")).lines().map_while(Result::ok)
 }
 
 /// A command that is killed when the test ends.
@@ -73,19 +68,9 @@ fn every_reading_command_prints_json_at_every_http_port() {
     fs::write(&token, format!("\u{feff}{TOKEN}\r\n")).expect("a writable file");
     fs::write(&large, "a".repeat(900_000)).expect("a writable file");
     let addresses = node.addresses;
-    http::request(
-        addresses.session,
-        "PUT",
-        "/v1/services/shop/10.0.0.1:80?ttl=600",
-        None,
-    );
+    http::request(addresses.session, "PUT", "/v1/services/shop/10.0.0.1:80?ttl=600", None);
 
-    for port in [
-        node.nacos(),
-        addresses.session,
-        addresses.meta,
-        addresses.data,
-    ] {
+    for port in [node.nacos(), addresses.session, addresses.meta, addresses.data] {
         let run = |line: &str| stdout(at(line, port).arg("--token-file").arg(&token));
         run(&format!("config set a --file {}", large.display()));
         run("instance weight shop 10.0.0.1:80 2");
@@ -109,10 +94,7 @@ fn every_reading_command_prints_json_at_every_http_port() {
         ] {
             let printed = run(&format!("{line} --json"));
 
-            assert!(
-                serde_json::from_str::<Json>(&printed).is_ok(),
-                "{line} at {port}: {printed}"
-            );
+            assert!(serde_json::from_str::<Json>(&printed).is_ok(), "{line} at {port}: {printed}");
         }
     }
 }
@@ -156,28 +138,16 @@ fn a_command_finds_the_node_in_its_configuration_from_any_directory() {
 fn changes_are_confirmed_and_the_shell_clients_outlast_their_node() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    let all: Vec<_> = nodes
-        .iter()
-        .map(|it| it.addresses.session.to_string())
-        .collect();
+    let all: Vec<_> = nodes.iter().map(|it| it.addresses.session.to_string()).collect();
     let (all, last) = (all.join(","), nodes[2].addresses.session);
     for (line, confirmation) in [
         ("copies 3", "replicas to 3"),
         ("moves pause", "Paused"),
         ("moves resume", "Resumed"),
-        (
-            &format!("center add west {}", nodes[2].addresses.data),
-            "data center west",
-        ),
+        (&format!("center add west {}", nodes[2].addresses.data), "data center west"),
         ("center remove west", "Removed data center west"),
-        (
-            "access add-key anonymous --publish * --subscribe * --may read",
-            "anonymous",
-        ),
-        (
-            "access remove-key anonymous",
-            "Removed access key anonymous",
-        ),
+        ("access add-key anonymous --publish * --subscribe * --may read", "anonymous"),
+        ("access remove-key anonymous", "Removed access key anonymous"),
     ] {
         let printed = stdout(&mut at(line, &all));
         assert!(printed.contains(confirmation), "{line}: {printed}");
@@ -197,9 +167,7 @@ fn changes_are_confirmed_and_the_shell_clients_outlast_their_node() {
         http::request(last, "PUT", path, None).status == 200
     });
     assert!(changes.any(|line| line == "+ 10.0.0.2:80"));
-    eventually("the first provider is listed", || {
-        is_listed(last, "10.0.0.1:80")
-    });
+    eventually("the first provider is listed", || is_listed(last, "10.0.0.1:80"));
     stdout(&mut at("access list", &all));
 }
 
@@ -223,15 +191,9 @@ fn signals_reach_all_processes_of_the_command_and_its_exit_code_is_returned() {
 
         signal(publish.0.id(), name);
 
-        assert_eq!(
-            wait(&mut publish.0, WAIT_TIMEOUT).code(),
-            Some(code),
-            "{name} to {command}"
-        );
+        assert_eq!(wait(&mut publish.0, WAIT_TIMEOUT).code(), Some(code), "{name} to {command}");
         // The pipe closes only when the last process of the command has ended.
         assert_eq!(printed.next(), None);
-        eventually("the provider is removed", || {
-            !is_listed(session, "10.0.0.1:80")
-        });
+        eventually("the provider is removed", || !is_listed(session, "10.0.0.1:80"));
     }
 }

@@ -157,15 +157,9 @@ fn bad_input_is_refused_with_its_cause_and_changes_nothing() {
     for (path, body) in [
         ("config/set", json!({"content": "1"})),
         ("config/set?dataId=a&tenant=dev", json!({"content": "1"})),
-        (
-            "config/set?dataId=a",
-            json!({"content": "1", "casMd5": "0"}),
-        ),
+        ("config/set?dataId=a", json!({"content": "1", "casMd5": "0"})),
         ("configs/import", json!({"configs": [entry, entry]})),
-        (
-            "configs/import",
-            json!({"configs": [entry, {"dataId": ""}]}),
-        ),
+        ("configs/import", json!({"configs": [entry, {"dataId": ""}]})),
         ("configs/import?onConflict=x", json!({"configs": [entry]})),
     ] {
         let path = format!("/api/{path}");

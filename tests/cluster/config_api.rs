@@ -65,55 +65,30 @@ fn codes(reply: &Reply) -> (u16, Json) {
 fn every_path_has_the_fields_and_codes_of_nacos() {
     let mut api = Api::start(Options::cores(2));
     let reply = api.get(V1, "a");
-    assert_eq!(
-        (reply.status, reply.body.trim()),
-        (404, "config data not exist")
-    );
+    assert_eq!((reply.status, reply.body.trim()), (404, "config data not exist"));
     for (path, status) in [(V2, 404), (V3_CLIENT, 200), (V3_ADMIN, 404)] {
-        assert_eq!(
-            codes(&api.get(path, "a")),
-            (status, json!(20_004)),
-            "{path}"
-        );
+        assert_eq!(codes(&api.get(path, "a")), (status, json!(20_004)), "{path}");
         assert_eq!(codes(&api.get(path, "")), (400, json!(10_000)), "{path}");
         assert_eq!(codes(&api.get(path, "a/b")), (400, json!(20_002)), "{path}");
     }
     let missing = api.call("ConfigQueryRequest", "a", json!({}));
-    assert_eq!(
-        (&missing["errorCode"], &missing["beta"]),
-        (&json!(300), &json!(false))
-    );
+    assert_eq!((&missing["errorCode"], &missing["beta"]), (&json!(300), &json!(false)));
 
     let form = "content=a%3D1&type=properties&appName=shop&desc=about&tenant=public&tag=";
     assert_eq!(api.send("POST", V1, "a", "", form).body, "true");
 
     let reply = api.get(V1, "a");
     let headers = ["content-md5", "config-type", "content-type"].map(|it| reply.header(it));
-    assert_eq!(
-        headers,
-        [MD5, "properties", "text/plain;charset=UTF-8"].map(Some)
-    );
+    assert_eq!(headers, [MD5, "properties", "text/plain;charset=UTF-8"].map(Some));
     let queried = api.call("ConfigQueryRequest", "a", json!({"tenant": "public"}));
-    assert_eq!(
-        [&queried["md5"], &queried["contentType"]],
-        [MD5, "properties"]
-    );
-    assert!(
-        queried["lastModified"].as_u64() > Some(1_700_000_000_000),
-        "{queried}"
-    );
+    assert_eq!([&queried["md5"], &queried["contentType"]], [MD5, "properties"]);
+    assert!(queried["lastModified"].as_u64() > Some(1_700_000_000_000), "{queried}");
     let detail = api.get(V3_ADMIN, "a").json()["data"].take();
     let fields = ["namespaceId", "groupName", "appName", "desc"].map(|it| &detail[it]);
     assert_eq!(fields, ["public", GROUP, "shop", "about"]);
-    assert_eq!(
-        api.call("ConfigQueryRequest", "a", json!({"tenant": "dev"}))["errorCode"],
-        300
-    );
+    assert_eq!(api.call("ConfigQueryRequest", "a", json!({"tenant": "dev"}))["errorCode"], 300);
     assert_eq!(api.send("POST", V1, "a", "", "content=+").status, 400);
-    assert_eq!(
-        http::get(api.node.nacos(), "/nacos/v1/cs/health").body,
-        "UP"
-    );
+    assert_eq!(http::get(api.node.nacos(), "/nacos/v1/cs/health").body, "UP");
     assert_every_path_removes(&mut api);
 }
 
@@ -122,18 +97,11 @@ fn assert_every_path_removes(api: &mut Api) {
         config::publish(&api.node, "gone", "x");
         // Removing nothing succeeds too.
         for _ in 0..2 {
-            assert!(
-                api.send("DELETE", path, "gone", "", "")
-                    .body
-                    .contains("true")
-            );
+            assert!(api.send("DELETE", path, "gone", "", "").body.contains("true"));
             assert_eq!(api.get(V1, "gone").status, 404, "{path}");
         }
     }
-    assert_eq!(
-        api.call("ConfigRemoveRequest", "a", json!({}))["resultCode"],
-        200
-    );
+    assert_eq!(api.call("ConfigRemoveRequest", "a", json!({}))["resultCode"], 200);
     assert_eq!(api.get(V1, "a").status, 404);
 }
 
@@ -141,20 +109,12 @@ fn assert_every_path_removes(api: &mut Api) {
 fn compare_and_set_creates_an_entry_or_replaces_the_expected_content() {
     let mut api = Api::start(Options::cores(1));
     let publish = |api: &mut Api, content, md5| {
-        api.call(
-            "ConfigPublishRequest",
-            "a",
-            json!({"content": content, "casMd5": md5}),
-        )
+        api.call("ConfigPublishRequest", "a", json!({"content": content, "casMd5": md5}))
     };
 
     assert_eq!(publish(&mut api, "a=1", "0")["resultCode"], 200);
     assert_eq!(publish(&mut api, "a=2", "0")["errorCode"], 500);
-    assert_eq!(
-        api.send("POST", V1, "a", "casMd5: 0\r\n", "content=2")
-            .status,
-        500
-    );
+    assert_eq!(api.send("POST", V1, "a", "casMd5: 0\r\n", "content=2").status, 500);
     let refused = api.send("POST", V2, "a", "casMd5: 0\r\n", "content=2");
     assert_eq!(codes(&refused), (500, json!(20_005)));
     assert_eq!(api.get(V1, "a").body, "a=1");
@@ -172,23 +132,12 @@ fn content_of_any_kind_comes_back_byte_for_byte() {
     let escaped = "\u{1}".repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX);
     let unusual = " a=%41+b&c\r\n\t\"\\\0é你😀\u{2028} \n";
 
-    for (data_id, path, content) in [
-        ("v1", V1, unusual),
-        ("v2", V2, "None"),
-        ("v3", V3_ADMIN, &escaped),
-    ] {
-        let reply = api.send(
-            "POST",
-            path,
-            data_id,
-            "",
-            &format!("content={}", encode(content)),
-        );
+    for (data_id, path, content) in
+        [("v1", V1, unusual), ("v2", V2, "None"), ("v3", V3_ADMIN, &escaped)]
+    {
+        let reply = api.send("POST", path, data_id, "", &format!("content={}", encode(content)));
         assert_eq!(reply.status, 200, "{path}: {}", reply.body);
-        assert!(
-            api.read_everywhere(data_id).iter().all(|it| it == content),
-            "{path}"
-        );
+        assert!(api.read_everywhere(data_id).iter().all(|it| it == content), "{path}");
     }
     config::publish(&api.node, "v1", &escaped);
     let response = api.call("ConfigPublishRequest", "grpc", json!({"content": escaped}));
@@ -197,16 +146,8 @@ fn content_of_any_kind_comes_back_byte_for_byte() {
 
     let too_large = "x".repeat(limits::CONFIG_CONTENT_BYTES_MAX + 1);
     let reply = api.send("POST", V1, "v1", "", &format!("content={too_large}"));
-    assert!(
-        reply.status == 413 && reply.body.contains("limit is 8388608"),
-        "{}",
-        reply.body
-    );
-    let response = api.call(
-        "ConfigPublishRequest",
-        "grpc",
-        json!({"content": too_large}),
-    );
+    assert!(reply.status == 413 && reply.body.contains("limit is 8388608"), "{}", reply.body);
+    let response = api.call("ConfigPublishRequest", "grpc", json!({"content": too_large}));
     assert_eq!(response["errorCode"], 400);
 }
 
@@ -239,46 +180,28 @@ fn a_search_selects_and_pages_entries() {
         ("search=blur&tenant=dev", "4"),
         ("search=blur&tenant=*", "4123"),
     ] {
-        assert_eq!(
-            numbers(&get(&format!("{V1}?{query}"))["pageItems"]),
-            expected,
-            "{query}"
-        );
+        assert_eq!(numbers(&get(&format!("{V1}?{query}"))["pageItems"]), expected, "{query}");
     }
     let page = get(&format!("{V1}?search=blur&pageNo=2&pageSize=2"));
     let counts = ["totalCount", "pageNumber", "pagesAvailable"].map(|it| &page[it]);
     assert_eq!(counts, [3, 2, 2]);
-    assert_eq!(
-        page["pageItems"][0]["content"],
-        format!("of app-3.json{padding}")
-    );
+    assert_eq!(page["pageItems"][0]["content"], format!("of app-3.json{padding}"));
     assert_eq!(
         numbers(&get(&format!("{V2}/searchDetail?config_detail=*app-1*"))["pageItems"]),
         "1"
     );
-    assert_eq!(
-        numbers(&get(&format!("{V3_ADMIN}/list?type=yaml"))["data"]["pageItems"]),
-        "12"
-    );
-    assert_eq!(
-        numbers(&get("/nacos/v2/cs/history/configs?namespaceId=dev")["data"]),
-        "4"
-    );
+    assert_eq!(numbers(&get(&format!("{V3_ADMIN}/list?type=yaml"))["data"]["pageItems"]), "12");
+    assert_eq!(numbers(&get("/nacos/v2/cs/history/configs?namespaceId=dev")["data"]), "4");
     assert_eq!(get(&format!("{V3_ADMIN}/list?pageSize=0"))["code"], 20_002);
 }
 
 #[test]
 fn unsupported_features_are_refused_by_name_and_content_reaches_no_log_or_configurator() {
-    let options = Options::cores(1)
-        .set("log.filter", "trace")
-        .set("nacos.traced", "127.0.0.1");
+    let options = Options::cores(1).set("log.filter", "trace").set("nacos.traced", "127.0.0.1");
     let mut api = Api::start(options);
     let empty = json!({"tag": "", "betaIps": null, "config_tags": "", "encryptedDataKey": ""});
     let published = json!({"content": "hunter2", "additionMap": empty});
-    assert_eq!(
-        api.call("ConfigPublishRequest", "a", published)["resultCode"],
-        200
-    );
+    assert_eq!(api.call("ConfigPublishRequest", "a", published)["resultCode"], 200);
 
     assert_unsupported_features_are_refused(&mut api);
 
@@ -293,38 +216,18 @@ fn unsupported_features_are_refused_by_name_and_content_reaches_no_log_or_config
 
 fn assert_unsupported_features_are_refused(api: &mut Api) {
     for (method, path, data_id, headers, more, feature) in [
-        (
-            "POST",
-            V1,
-            "a",
-            "betaIps: 10.0.0.1\r\n",
-            "",
-            "beta releases",
-        ),
+        ("POST", V1, "a", "betaIps: 10.0.0.1\r\n", "", "beta releases"),
         ("DELETE", V1, "a", "", "beta=true", "beta releases"),
         ("DELETE", V2, "a", "", "tag=blue", "tags"),
         ("POST", V1, "a", "", "clone=true", "clone"),
         ("POST", V1, "a", "", "hunter4%", "percent escape"),
     ] {
-        let reply = api.send(
-            method,
-            path,
-            data_id,
-            headers,
-            &format!("content=hunter3&{more}"),
-        );
-        assert!(
-            reply.status == 400 && reply.body.contains(feature),
-            "{reply:?}"
-        );
+        let reply = api.send(method, path, data_id, headers, &format!("content=hunter3&{more}"));
+        assert!(reply.status == 400 && reply.body.contains(feature), "{reply:?}");
     }
     let beta = json!({"content": "hunter3", "additionMap": {"betaIps": "10.0.0.1"}});
     for (kind, fields, feature) in [
-        (
-            "ConfigPublishRequest",
-            json!({"additionMap": "hunter3"}),
-            "malformed",
-        ),
+        ("ConfigPublishRequest", json!({"additionMap": "hunter3"}), "malformed"),
         ("ConfigPublishRequest", beta, "beta releases"),
         ("ConfigFuzzyWatchRequest", json!({}), "FuzzyWatch"),
         ("ConfigRemoveRequest", json!({"tag": "blue"}), "tags"),

@@ -31,9 +31,7 @@ fn try_set(node: &Rollcall, data_id: &str, content: &str) -> Reply {
 
 /// Writes an entry, and tries again if a loaded machine has caused an election.
 fn set(node: &Rollcall, data_id: &str, content: &str) {
-    eventually("the entry is stored", || {
-        try_set(node, data_id, content).status == 200
-    });
+    eventually("the entry is stored", || try_set(node, data_id, content).status == 200);
 }
 
 fn read(at: SocketAddr, data_id: &str) -> Json {
@@ -45,11 +43,7 @@ fn content(node: &Rollcall, data_id: &str) -> Json {
 }
 
 fn session_node(cluster: &Cluster) -> Rollcall {
-    Rollcall::with(
-        cluster
-            .non_meta_options("session")
-            .set("node.roles", "session"),
-    )
+    Rollcall::with(cluster.non_meta_options("session").set("node.roles", "session"))
 }
 
 #[test]
@@ -57,10 +51,7 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
     let cluster = Cluster::new();
     let directory = cluster.data_dir(0);
     let mut node = Rollcall::on(Options::cores(1), &directory);
-    let (at, large) = (
-        node.addresses.meta,
-        "x".repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX),
-    );
+    let (at, large) = (node.addresses.meta, "x".repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX));
     set(&node, "large", &large);
     thread::scope(|scope| {
         for number in 0..32 {
@@ -68,10 +59,7 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
             scope.spawn(move || assert_eq!(write(at, &format!("e{number}"), &body).status, 200));
         }
     });
-    assert_eq!(
-        http::post(at, "/api/config/delete?dataId=e0", "{}").status,
-        200
-    );
+    assert_eq!(http::post(at, "/api/config/delete?dataId=e0", "{}").status, 200);
     node.kill_now();
 
     node.restart();
@@ -83,19 +71,14 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
     assert!(!node.log().concat().contains("secret-"));
     node.stop();
 
-    let options = cluster
-        .options(0)
-        .set("cluster.meta", cluster.peer_addresses[0]);
+    let options = cluster.options(0).set("cluster.meta", cluster.peer_addresses[0]);
     let founder = Rollcall::on(options.set("nacos.config_api", false), &directory);
     assert_eq!(founder.metric("rollcall_config_entries"), 32);
     assert!(content(&founder, "large") == *large);
     assert_eq!(content(&founder, "e31"), "secret-31");
     assert_eq!(history::actions(&founder, "e0"), ["delete", "create"]);
     let refused = try_set(&founder, "e31", "other");
-    assert!(
-        refused.body.contains("[nacos] config_api is false"),
-        "{refused:?}"
-    );
+    assert!(refused.body.contains("[nacos] config_api is false"), "{refused:?}");
 }
 
 /// The words that clients have tried to append to one entry with compare-and-set.
@@ -160,25 +143,17 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
         first_leader.kill_now();
         race.wait_for_more();
         drop(finish);
-        clients
-            .into_iter()
-            .flat_map(|it| it.join().expect("a client"))
-            .collect()
+        clients.into_iter().flat_map(|it| it.join().expect("a client")).collect()
     });
     nodes.iter().for_each(|node| set(node, "end", "reached"));
     let last = content(&nodes[2], "shared");
     let words: BTreeSet<_> = last.as_str().expect("the entry").split(' ').collect();
-    for (word, status) in attempts
-        .iter()
-        .filter(|(_, it)| [200, CONFLICT].contains(it))
-    {
+    for (word, status) in attempts.iter().filter(|(_, it)| [200, CONFLICT].contains(it)) {
         assert_eq!(words.contains(word.as_str()), *status == 200, "{word}");
     }
 
     nodes[0].kill_now();
-    eventually("there is no leader", || {
-        nodes[1].metric("rollcall_raft_has_leader") == 0
-    });
+    eventually("there is no leader", || nodes[1].metric("rollcall_raft_has_leader") == 0);
     assert_eq!(
         [&nodes[1], &nodes[2]].map(|it| content(it, "shared")),
         [last.clone(), last.clone()]
@@ -186,9 +161,7 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
     // Not even an unchanged value is acknowledged, because this replica may be behind.
     assert_eq!(try_set(&nodes[1], "end", "reached").status, 503);
     nodes[2].kill_now();
-    let options = cluster
-        .non_meta_options("session")
-        .set("node.roles", "session");
+    let options = cluster.non_meta_options("session").set("node.roles", "session");
     let restarted = Rollcall::start_unjoined_on(options, nodes[2].data_dir());
     assert_eq!(content(&restarted, "shared"), last);
 }
@@ -198,9 +171,7 @@ fn an_unchanged_value_costs_no_log_entry_and_a_stale_node_loses_no_write() {
     let cluster = Cluster::new();
     let meta_list = |options: Options| options.set("cluster.meta", cluster.peer_addresses[0]);
     let meta = Rollcall::with(meta_list(cluster.options(0)));
-    let options = cluster
-        .non_meta_options("session")
-        .set("node.roles", "session");
+    let options = cluster.non_meta_options("session").set("node.roles", "session");
     let session = Rollcall::with(meta_list(options));
     set(&session, "a", "one");
     let md5 = read(session.addresses.meta, "a")["md5"].take();
@@ -213,11 +184,7 @@ fn an_unchanged_value_costs_no_log_entry_and_a_stale_node_loses_no_write() {
         while started_at.elapsed() < Duration::from_millis(1_500) {
             set(&meta, "a", "one");
             set(&session, "large", &"x".repeat(limits::COMMAND_PIECE_BYTES));
-            write(
-                session.addresses.meta,
-                "a",
-                &json!({ "content": "one", "ifMd5": md5 }),
-            );
+            write(session.addresses.meta, "a", &json!({ "content": "one", "ifMd5": md5 }));
         }
         meta.metric("rollcall_raft_written") == before
     });
@@ -254,10 +221,7 @@ fn nodes_catch_up_with_a_large_store_whose_log_was_compacted_by_size() {
 
     for node in &nodes {
         set(node, "end", "reached");
-        assert_eq!(
-            node.metric("rollcall_config_bytes"),
-            (ENTRIES << 20) as u64 + 7
-        );
+        assert_eq!(node.metric("rollcall_config_bytes"), (ENTRIES << 20) as u64 + 7);
         let last = WRITES - 1;
         assert!(content(node, &format!("e{}", last % ENTRIES)) == *value(last));
         eventually("the node has fetched the versions that it missed", || {

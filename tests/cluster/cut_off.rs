@@ -21,26 +21,13 @@ fn listeners_and_backups_get_nothing_from_a_node_without_a_leader() {
 
     // These clients may have seen the entry's removal.
     let mut client = NacosGrpcClient::connect(nodes[0].nacos_grpc());
-    assert_eq!(
-        config::listen(&mut client, &["entry"])["changedConfigs"],
-        json!([])
-    );
+    assert_eq!(config::listen(&mut client, &["entry"])["changedConfigs"], json!([]));
     let poll = LongPoll::begin(nodes[0].nacos(), &poll_form(&["entry"]));
-    eventually("the poll waits", || {
-        nodes[0].metric("rollcall_config_long_polls") == 1
-    });
+    eventually("the poll waits", || nodes[0].metric("rollcall_config_long_polls") == 1);
     assert_eq!(config::get(&nodes[0], "entry").body, "saved content");
     let backup = |line| Cli::line(line).at(nodes[0].addresses.meta).result();
-    assert!(
-        backup("backup")
-            .expect_err("it may be stale")
-            .contains("--allow-stale")
-    );
-    assert!(
-        backup("backup --allow-stale")
-            .expect("a backup")
-            .contains("saved content")
-    );
+    assert!(backup("backup").expect_err("it may be stale").contains("--allow-stale"));
+    assert!(backup("backup --allow-stale").expect("a backup").contains("saved content"));
 
     nodes[1].restart();
     assert!(poll.finish().1.starts_with("entry"));
@@ -57,12 +44,8 @@ fn heartbeats_are_sent_on_for_as_long_as_other_nodes_may_be_up() {
         http::request(nacos, method, &path, None).status
     };
     isolate_first(&mut nodes, |node| freeze(node.pid()));
-    eventually("all clients are asked to move", || {
-        send("PUT", "/beat", 81) == 503
-    });
-    eventually("an unknown instance may register", || {
-        send("PUT", "/beat", 81) == 200
-    });
+    eventually("all clients are asked to move", || send("PUT", "/beat", 81) == 503);
+    eventually("an unknown instance may register", || send("PUT", "/beat", 81) == 200);
     eventually("it is accepted", || send("POST", "", 80) == 200);
 
     assert_eq!(send("PUT", "/beat", 80), 503);

@@ -84,9 +84,7 @@ fn every_data_center_is_listed_and_an_unreachable_one_keeps_its_last_list(cores:
     west.kill();
 
     let health = || http::get(east.addresses.meta, "/readyz").body;
-    eventually("the unreachable data center is reported", || {
-        health().contains("data center west")
-    });
+    eventually("the unreachable data center is reported", || health().contains("data center west"));
     let _one_more = publish(&south, "more in south");
     subscriber.sees("south", &["in south", "more in south"]);
     // An unreachable data center causes no push.
@@ -139,16 +137,11 @@ fn a_data_center_that_requires_certificates_is_followed_over_tls() {
     let east = of_east.with_peer_tls("node", options("east"));
     let east = east.set("tls.authority", bundle(&of_east, "nodes-ca.pem", &of_west));
     let known = bundle(&of_west, "clients-ca.pem", &of_east);
-    let west = of_west
-        .with_client_tls(options("west"))
-        .set("tls.client_authority", known);
+    let west = of_west.with_client_tls(options("west")).set("tls.client_authority", known);
     let [east, west] = [east, west.set("tls.bolt", "require")].map(Rollcall::with);
     let there = format!("https%3A%2F%2F{}", west.addresses.session);
     let path = format!("/api/centers/add?name=west&servers={there}");
-    assert_eq!(
-        http::post(east.addresses.meta, &path, "").json()["success"],
-        true
-    );
+    assert_eq!(http::post(east.addresses.meta, &path, "").json()["success"], true);
     let mut subscriber = Observer::at(&east);
 
     let put = format!("/v1/services/{SERVICE}/there");
@@ -167,9 +160,7 @@ fn a_configured_data_center_is_followed_through_a_failover_until_it_is_removed()
     let mut east =
         Rollcall::with(options.set("cluster.data_centers", format!("west=http://{tells}")));
     let mut subscriber = Observer::at(&east);
-    eventually("east connects to a node of west", || {
-        nodes.iter().any(has_east)
-    });
+    eventually("east connects to a node of west", || nodes.iter().any(has_east));
     let taken = nodes.iter().position(has_east).expect("a connected node");
     let other = (taken + 1) % nodes.len();
     let _there = publish(&nodes[other], "in west");
@@ -197,9 +188,7 @@ fn a_remote_data_center_is_followed_through_the_kill_of_a_server() {
     let servers: Vec<_> = nodes.iter().map(|node| node.addresses.bolt).collect();
     name(&east, "west", &servers);
     let mut subscriber = Observer::at(&east);
-    eventually("east connects to a node of west", || {
-        nodes.iter().any(has_east)
-    });
+    eventually("east connects to a node of west", || nodes.iter().any(has_east));
     let taken = nodes.iter().position(has_east).expect("a connected node");
     let other = (taken + 1) % nodes.len();
     let _there = publish(&nodes[other], "in west");

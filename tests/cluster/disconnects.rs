@@ -21,9 +21,8 @@ fn other_core(core: usize, cores: usize) -> usize {
 
 fn closing_a_connection_removes_all_its_publishers(cores: usize) {
     let node = Rollcall::start(cores);
-    let mut observers: Vec<_> = (0..20)
-        .map(|number| observer_of(&node, &format!("owned {number}")))
-        .collect();
+    let mut observers: Vec<_> =
+        (0..20).map(|number| observer_of(&node, &format!("owned {number}"))).collect();
     let mut owner = node.client();
     for (number, observer) in observers.iter_mut().enumerate() {
         publish(
@@ -53,10 +52,7 @@ fn a_reconnect_is_not_removed_by_the_late_close_of_its_old_connection(cores: usi
     let mut new = node.client_on_core(other_core(0, cores));
     publish(
         &mut new,
-        &Registration {
-            timestamp: service.timestamp + 50,
-            ..service.clone()
-        },
+        &Registration { timestamp: service.timestamp + 50, ..service.clone() },
         &["mine"],
     );
     old.close();
@@ -90,21 +86,11 @@ fn an_unregister_over_the_new_connection_is_not_undone_by_the_old(cores: usize) 
     new.register_ok(&service.clone().version(2).publish(None));
     assert!(observer.list().zones.is_empty());
     let late = old.register(&service.publish(Some(&["value".into()])));
-    let message = late
-        .message
-        .map(|message| message.to_string())
-        .unwrap_or_default();
-    assert!(
-        !late.success && message.contains("unregistered at version 2"),
-        "{message}"
-    );
+    let message = late.message.map(|message| message.to_string()).unwrap_or_default();
+    assert!(!late.success && message.contains("unregistered at version 2"), "{message}");
     publish(&mut new, &Registration::new("gone", "q"), &["another"]);
 
-    assert_eq!(
-        observer.list().strings(),
-        ["another"],
-        "an older record revives nothing"
-    );
+    assert_eq!(observer.list().strings(), ["another"], "an older record revives nothing");
 }
 on_one_and_two_cores!(an_unregister_over_the_new_connection_is_not_undone_by_the_old);
 
@@ -119,11 +105,7 @@ fn client_off_removes_publishers_and_leaves_the_connection_usable(cores: usize) 
     let body = format!(r#"{{"connectIds":["{}"]}}"#, client.address());
     let reply = rollcall_tests::http::post(node.addresses.session, "/api/clients/off", &body);
 
-    assert_eq!(
-        (reply.status, reply.json()["success"].as_bool()),
-        (200, Some(true)),
-        "{reply:?}"
-    );
+    assert_eq!((reply.status, reply.json()["success"].as_bool()), (200, Some(true)), "{reply:?}");
     assert!(observer.list().zones.is_empty());
     publish(&mut client, &service.version(2), &["value again"]);
     observer.list_of(&["value again"]);

@@ -23,9 +23,7 @@ fn addresses(count: usize) -> Vec<String> {
 }
 
 fn refusals(node: &Rollcall, kind: &str) -> u64 {
-    node.metric(&format!(
-        "rollcall_requests_refused_total{{protocol=\"dns\",kind=\"{kind}\"}}"
-    ))
+    node.metric(&format!("rollcall_requests_refused_total{{protocol=\"dns\",kind=\"{kind}\"}}"))
 }
 
 #[test]
@@ -34,12 +32,8 @@ fn a_response_preserves_the_case_of_the_question() {
     let mut client = node.client();
     publish(&mut client, "shop", &["10.0.0.1:80"]);
 
-    for name in [
-        "SHOP.rollcall",
-        "sHOp.RollCall",
-        "10-0-0-1--IP.rollcall",
-        "10-0-0-1--ip.rollcall",
-    ] {
+    for name in ["SHOP.rollcall", "sHOp.RollCall", "10-0-0-1--IP.rollcall", "10-0-0-1--ip.rollcall"]
+    {
         let query = encode_query(name, A);
 
         let response = dns.exchange(&query);
@@ -82,12 +76,8 @@ fn a_cluster_resolves_every_spelling_and_keeps_similar_names_apart() {
     ] {
         eventually(name, || dns.records(name, A) == [address]);
     }
-    eventually("the ancestor exists", || {
-        dns.code("EXAMPLE.echo.rollcall") == NoError
-    });
-    eventually("another name does not exist", || {
-        dns.code("xample.echo.rollcall") == NXDomain
-    });
+    eventually("the ancestor exists", || dns.code("EXAMPLE.echo.rollcall") == NoError);
+    eventually("another name does not exist", || dns.code("xample.echo.rollcall") == NXDomain);
 }
 
 #[test]
@@ -99,11 +89,7 @@ fn srv_names_resolve_and_carry_the_addresses_of_their_targets() {
     for name in ["_shop._tcp", "_shop._tcp.service", "_http._tcp.shop"] {
         let response = dns.ask(&format!("{name}.rollcall"), SRV);
 
-        assert_eq!(
-            sorted_answers(&response),
-            ["0 20 8080 10-0-0-1--ip.rollcall."],
-            "{name}"
-        );
+        assert_eq!(sorted_answers(&response), ["0 20 8080 10-0-0-1--ip.rollcall."], "{name}");
         assert_eq!(response.additionals[0].data.to_string(), "10.0.0.1");
     }
     assert_eq!(dns.code("_other._tcp.rollcall"), NXDomain);
@@ -136,11 +122,8 @@ fn the_name_server_of_a_wildcard_listener_is_the_queried_address() {
     for wildcard in ["0.0.0.0", "[::]"] {
         let port = free_port(Ipv4Addr::UNSPECIFIED).port();
         let listen = format!("{wildcard}:{port}");
-        let _node = Rollcall::with(
-            Options::cores(1)
-                .set("dns.listen", listen)
-                .set("access.open", "dns"),
-        );
+        let _node =
+            Rollcall::with(Options::cores(1).set("dns.listen", listen).set("access.open", "dns"));
         let dns = DnsPort(SocketAddr::from(([127, 0, 0, 9], port)));
 
         for response in [dns.ask("rollcall", NS), dns.ask_over_tcp("rollcall", NS)] {
@@ -164,10 +147,7 @@ fn pipelined_queries_are_all_answered_after_the_client_stops_sending() {
     let mut stream = dns.connect();
 
     stream.send(&(0..200).map(query).collect::<Vec<_>>());
-    stream
-        .0
-        .shutdown(Shutdown::Write)
-        .expect("an open connection");
+    stream.0.shutdown(Shutdown::Write).expect("an open connection");
 
     let responses = std::iter::from_fn(|| stream.receive());
     assert!(responses.map(|it| it.metadata.id).eq(0..200));
@@ -183,19 +163,13 @@ fn a_name_stops_resolving_without_permission_and_hidden_services_do_not_leak() {
     let names = ["shop.rollcall", "SHOP.rollcall", "_shop._tcp.rollcall"];
     assert_eq!(names.map(|it| dns.records(it, A).len()), [1; 3]);
     let allow = |patterns: &str| {
-        add_key(
-            &node,
-            "anonymous",
-            &["--subscribe", patterns, "--publish", "*"],
-        );
+        add_key(&node, "anonymous", &["--subscribe", patterns, "--publish", "*"]);
     };
 
     allow("com.*,end");
 
     assert_eq!(names.map(|it| dns.code(it)), [Refused; 3]);
-    eventually("the refusals are counted", || {
-        refusals(&node, "denied") >= 3
-    });
+    eventually("the refusals are counted", || refusals(&node, "denied") >= 3);
     assert_eq!(dns.code("missing.rollcall"), Refused);
     assert_eq!(dns.code("end.rollcall"), NXDomain);
     assert_eq!(dns.code("echo.rollcall"), NoError);
@@ -217,11 +191,7 @@ fn answers_obey_overrides_weights_and_the_protect_threshold() {
     publish(
         &mut client,
         "shop",
-        &[
-            "10.0.0.1:80",
-            "10.0.0.2:80",
-            "10.0.0.3:80?nacos.healthy=false",
-        ],
+        &["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80?nacos.healthy=false"],
     );
     let put = |path: &str| {
         let reply = http::request(
@@ -233,9 +203,7 @@ fn answers_obey_overrides_weights_and_the_protect_threshold() {
         assert_eq!(reply.status, 200, "{reply:?}");
     };
     let expect = |kind, records: &[&str]| {
-        eventually(&format!("{records:?}"), || {
-            dns.records("shop.rollcall", kind) == records
-        });
+        eventually(&format!("{records:?}"), || dns.records("shop.rollcall", kind) == records);
     };
     expect(A, &["10.0.0.1", "10.0.0.2"]);
 
@@ -260,10 +228,7 @@ fn a_flood_of_unknown_names_does_not_block_other_queries() {
             flooder.send_to(&query, dns.0).expect("the query is sent");
         }
 
-        assert_eq!(
-            dns.records(&format!("shop{round}.rollcall"), A),
-            ["10.0.0.1"]
-        );
+        assert_eq!(dns.records(&format!("shop{round}.rollcall"), A), ["10.0.0.1"]);
     }
     assert!(node.metric("rollcall_dns_names") <= limits::DNS_UNKNOWN_NAMES_MAX as u64 + 5);
 }
@@ -279,9 +244,7 @@ fn clients_that_do_not_read_use_little_memory_and_block_no_others() {
 
     // Each of the first connections asks for 65 MB.
     let queries = vec![encode_query("large.rollcall", TXT); 1_000];
-    let mut streams: Vec<_> = (0..limits::DNS_STREAMS_MAX)
-        .map(|_| dns.connect())
-        .collect();
+    let mut streams: Vec<_> = (0..limits::DNS_STREAMS_MAX).map(|_| dns.connect()).collect();
     streams[..20].iter_mut().for_each(|it| it.send(&queries));
 
     assert_eq!(dns.ask_over_tcp("rollcall", NS).answers.len(), 1);
@@ -304,19 +267,12 @@ fn connections_and_queries_beyond_a_limit_are_refused_and_counted() {
     assert_eq!(served, [true, true, false]);
     assert_eq!(refusals(&node, "busy"), 1);
 
-    streams[1]
-        .0
-        .write_all(&[0xFF; 2])
-        .expect("an open connection");
+    streams[1].0.write_all(&[0xFF; 2]).expect("an open connection");
     assert!(streams[1].receive().is_none());
     assert_eq!(refusals(&node, "too_large"), 1);
-    eventually("the connection is free again", || {
-        is_served(&mut dns.connect())
-    });
+    eventually("the connection is free again", || is_served(&mut dns.connect()));
 
     let padded = [&query[..], &[0; 2_000]].concat();
     assert_eq!(dns.exchange(&padded)[3], 1, "FORMERR");
-    eventually("the refusal is counted", || {
-        refusals(&node, "malformed") > 0
-    });
+    eventually("the refusal is counted", || refusals(&node, "malformed") > 0);
 }

@@ -33,28 +33,15 @@ fn a_drain_pushes_nothing_and_exits_with_code_0(cores: usize) {
     }
 
     let started = Instant::now();
-    let ends: Vec<_> = subscribers
-        .into_iter()
-        .chain(publishers)
-        .map(closed_without_a_push)
-        .collect();
+    let ends: Vec<_> =
+        subscribers.into_iter().chain(publishers).map(closed_without_a_push).collect();
 
     node.terminate();
 
-    let ends: Vec<_> = ends
-        .into_iter()
-        .map(|end| end.join().expect("no push, and a close in time"))
-        .collect();
-    let first = ends
-        .iter()
-        .min()
-        .expect("a close time")
-        .duration_since(started);
-    let last = ends
-        .iter()
-        .max()
-        .expect("a close time")
-        .duration_since(started);
+    let ends: Vec<_> =
+        ends.into_iter().map(|end| end.join().expect("no push, and a close in time")).collect();
+    let first = ends.iter().min().expect("a close time").duration_since(started);
+    let last = ends.iter().max().expect("a close time").duration_since(started);
     assert!(
         last - first > Duration::from_millis(500),
         "the closes are spread: {first:?} to {last:?}"
@@ -70,20 +57,14 @@ fn a_node_without_clients_exits_immediately(cores: usize) {
 
     assert_eq!(node.stop().code(), Some(0));
 
-    timing::report(
-        "a node without clients stops",
-        started.elapsed(),
-        Duration::from_secs(2),
-    );
+    timing::report("a node without clients stops", started.elapsed(), Duration::from_secs(2));
 }
 on_one_and_two_cores!(a_node_without_clients_exits_immediately);
 
 fn a_second_signal_stops_the_node_immediately(cores: usize) {
     let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
     let mut clients: Vec<_> = (0..10).map(|_| node.client()).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.heartbeat()));
+    clients.iter_mut().for_each(|client| drop(client.heartbeat()));
     node.terminate();
     wait_until_unlisted(&node);
 
@@ -102,9 +83,7 @@ on_one_and_two_cores!(a_second_signal_stops_the_node_immediately);
 fn a_draining_node_leaves_the_server_list_and_refuses_connections(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 10_000));
     let mut clients: Vec<_> = (0..20).map(|_| node.client()).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.heartbeat()));
+    clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
     node.terminate();
     cpu::release();
@@ -113,17 +92,13 @@ fn a_draining_node_leaves_the_server_list_and_refuses_connections(cores: usize) 
     eventually("the draining node refuses connections", || {
         TcpStream::connect(node.addresses.bolt).is_err()
     });
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
+    clients.iter_mut().for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
 }
 on_one_and_two_cores!(a_draining_node_leaves_the_server_list_and_refuses_connections);
 
 fn wait_until_unlisted(node: &Rollcall) {
     eventually("the draining node is unlisted", || {
-        http::get(node.addresses.session, "/api/servers/query")
-            .body
-            .is_empty()
+        http::get(node.addresses.session, "/api/servers/query").body.is_empty()
     });
 }
 
@@ -133,10 +108,8 @@ fn closed_without_a_push(mut client: RawClient) -> std::thread::JoinHandle<Insta
     std::thread::spawn(move || {
         let heard = client.until_closed(CLOSE_TIMEOUT);
         let end = Instant::now();
-        let pushes: Vec<_> = heard
-            .iter()
-            .filter(|frame| frame.kind == FrameKind::Request)
-            .collect();
+        let pushes: Vec<_> =
+            heard.iter().filter(|frame| frame.kind == FrameKind::Request).collect();
         assert!(pushes.is_empty(), "pushed while draining: {pushes:?}");
         end
     })
@@ -203,15 +176,8 @@ fn a_stopping_node_is_not_offered_to_clients_and_is_no_home_for_nacos_instances(
 
     begin_drain(&stopping);
 
-    let servers = || {
-        http::get(
-            nodes[0].addresses.session,
-            "/digest/session/serverList/query",
-        )
-    };
-    eventually("two servers are listed", || {
-        servers().json().as_array().map(Vec::len) == Some(2)
-    });
+    let servers = || http::get(nodes[0].addresses.session, "/digest/session/serverList/query");
+    eventually("two servers are listed", || servers().json().as_array().map(Vec::len) == Some(2));
     let instances = "/nacos/v1/ns/instance";
     for port in 1..=16 {
         // A host name gets no health checks.
@@ -239,9 +205,7 @@ fn the_last_of_two_nodes_serves_every_slot() {
 
         assert_eq!(stopping.stop().code(), Some(0));
 
-        eventually("the node has left", || {
-            entry_of(&nodes[0], &stopping).is_none()
-        });
+        eventually("the node has left", || entry_of(&nodes[0], &stopping).is_none());
         client.publish_all(&services(), "before", 2, "after");
         watching.extend(subscribers(&nodes));
         assert_all_receive(&mut watching, &["after"]);

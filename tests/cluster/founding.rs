@@ -40,10 +40,7 @@ fn an_empty_cluster_is_replicated_within_20_epochs_and_before_it_is_ready() {
         for unsettled in ["moving", "incomplete", "notLevel", "short"] {
             assert_eq!(status["slots"][unsettled], 0, "{status}");
         }
-        assert!(
-            status["epoch"].as_u64().is_some_and(|it| it <= 20),
-            "{status}"
-        );
+        assert!(status["epoch"].as_u64().is_some_and(|it| it <= 20), "{status}");
     }
 }
 
@@ -67,10 +64,7 @@ fn the_lists_of_a_standalone_node_seed_the_cluster_that_it_founds() {
         let cluster = Cluster::new().set("data.return_grace_ms", 600_000);
         let mut alone = Rollcall::on(Options::cores(1), &cluster.data_dir(index));
         let _provider = publisher(&alone, "provider");
-        assert_all_receive(
-            &mut subscribers(std::slice::from_ref(&alone)),
-            &["provider"],
-        );
+        assert_all_receive(&mut subscribers(std::slice::from_ref(&alone)), &["provider"]);
         alone.stop();
 
         let nodes = cluster.start_unsettled(|_, options| options);
@@ -96,10 +90,7 @@ fn a_leader_with_another_replica_count_keeps_that_of_the_cluster_and_reports_it(
         nodes[2].restart();
     }
 
-    wait_for_fault(
-        &nodes[2],
-        "[cluster] copies is 1 on this node, but the cluster uses 3",
-    );
+    wait_for_fault(&nodes[2], "[cluster] copies is 1 on this node, but the cluster uses 3");
     wait_until_settled(&nodes);
     for node in &nodes {
         assert_eq!(cluster_of(node)["slots"]["copies"], 3);
@@ -118,9 +109,7 @@ fn a_node_whose_meta_nodes_founded_another_cluster_is_unready_until_it_is_restar
     let cluster = Cluster::new();
     let start_metas = || -> Vec<_> {
         let options = |index| cluster.options(index).set("node.roles", "meta");
-        (0..3)
-            .map(|index| Rollcall::start_unjoined(options(index)))
-            .collect()
+        (0..3).map(|index| Rollcall::start_unjoined(options(index))).collect()
     };
     let metas = start_metas();
     let mut nodes = ["d", "e"].map(|name| Rollcall::with(cluster.non_meta_options(name)));

@@ -65,9 +65,7 @@ fn a_protocol_error_gets_goaway_with_its_code_and_is_logged() {
 
     assert_eq!(client.go_away(), Some((last_call, FRAME_SIZE_ERROR)));
     eventually("the refusal is counted", || node.metric(REFUSED) == 1);
-    eventually("the refusal is logged", || {
-        lines_with(&node, "invalid HTTP/2 frame size") > 0
-    });
+    eventually("the refusal is logged", || lines_with(&node, "invalid HTTP/2 frame size") > 0);
 }
 
 #[test]
@@ -103,20 +101,8 @@ fn a_call_that_is_not_served_gets_the_status_of_the_specification() {
     let cases = [
         ("POST", UNARY, "text/plain", &health, (":status", "415")),
         ("PUT", UNARY, GRPC, &health, (":status", "405")),
-        (
-            "POST",
-            "/Other/method",
-            GRPC,
-            &health,
-            ("grpc-status", "12"),
-        ),
-        (
-            "POST",
-            UNARY,
-            GRPC,
-            &compressed,
-            ("grpc-accept-encoding", "identity"),
-        ),
+        ("POST", "/Other/method", GRPC, &health, ("grpc-status", "12")),
+        ("POST", UNARY, GRPC, &compressed, ("grpc-accept-encoding", "identity")),
         ("POST", UNARY, GRPC, &too_large, ("grpc-status", "8")),
     ];
 
@@ -134,9 +120,7 @@ fn a_call_that_is_not_served_gets_the_status_of_the_specification() {
     }
 
     client.check_health();
-    eventually("all refusals are counted", || {
-        node.metric(REFUSED) == cases.len() as u64
-    });
+    eventually("all refusals are counted", || node.metric(REFUSED) == cases.len() as u64);
 }
 
 #[test]
@@ -147,13 +131,7 @@ fn a_flood_of_control_frames_or_resets_closes_only_its_connection() {
         |_| grpc::frame(PING, 0, 0, &[0; 8]),
         |_| grpc::frame(SETTINGS, 0, 0, &[]),
         |_| grpc::frame(DATA, 0, 1, &[]),
-        |id| {
-            [
-                grpc::head(id, UNARY),
-                grpc::frame(RST_STREAM, 0, id, &[0, 0, 0, 8]),
-            ]
-            .concat()
-        },
+        |id| [grpc::head(id, UNARY), grpc::frame(RST_STREAM, 0, id, &[0, 0, 0, 8])].concat(),
     ];
 
     for flood in floods {
@@ -164,18 +142,11 @@ fn a_flood_of_control_frames_or_resets_closes_only_its_connection() {
             client.ping().go_away()
         });
         assert_eq!(go_away.map(|(_, code)| code), Some(ENHANCE_YOUR_CALM));
-        assert_eq!(
-            bystander.call("HealthCheckRequest", &json!({}))["resultCode"],
-            200
-        );
+        assert_eq!(bystander.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
     }
 
-    eventually("the refusal is logged", || {
-        lines_with(&node, "too many HTTP/2 control frames") > 0
-    });
-    eventually("all refusals are counted", || {
-        node.metric(REFUSED) == floods.len() as u64
-    });
+    eventually("the refusal is logged", || lines_with(&node, "too many HTTP/2 control frames") > 0);
+    eventually("all refusals are counted", || node.metric(REFUSED) == floods.len() as u64);
 }
 
 #[test]
@@ -184,9 +155,7 @@ fn incomplete_messages_count_against_the_limit_of_the_core() {
     let mut client = FrameClient::connect(node.nacos_grpc(), &[]);
     let calls: Vec<_> = (0..20).map(|_| client.open()).collect();
     // Each call announces 8 MiB.
-    calls
-        .iter()
-        .for_each(|&id| client.send(DATA, 0, id, &[0, 0, 0x80, 0, 0]));
+    calls.iter().for_each(|&id| client.send(DATA, 0, id, &[0, 0, 0x80, 0, 0]));
     let part = [0; 16 << 10];
     let rounds = limits::PARTIAL_BYTES_PER_CORE_MAX / part.len() / calls.len() + 1;
 
@@ -223,9 +192,7 @@ fn a_client_that_reads_nothing_holds_one_list_however_often_it_queries() {
     eventually("the list is sent", || node.metric(UNSENT) == 0);
     let mut client = FrameClient::connect(node.nacos_grpc(), ZERO_WINDOW);
     let first = client.start_call("ServiceQueryRequest", &query);
-    eventually("the unread list is counted", || {
-        node.metric(UNSENT) > LIST_BYTES
-    });
+    eventually("the unread list is counted", || node.metric(UNSENT) > LIST_BYTES);
 
     for _ in 0..20 {
         client.start_call("ServiceQueryRequest", &query);
@@ -234,9 +201,7 @@ fn a_client_that_reads_nothing_holds_one_list_however_often_it_queries() {
     let last = client.start_call("ServiceQueryRequest", &query);
     client.send(WINDOW_UPDATE, 0, last, &1_000_u32.to_be_bytes());
 
-    let response = client
-        .until(|it| it.stream == last && it.kind == DATA)
-        .payload;
+    let response = client.until(|it| it.stream == last && it.kind == DATA).payload;
     assert!(String::from_utf8_lossy(&response).contains("\"resultCode\":500"));
     assert!(node.metric(UNSENT) < 2 * LIST_BYTES);
     for stream in [0, first] {
@@ -252,10 +217,7 @@ fn unread_pushes_do_not_hold_up_lookups() {
     let node = Rollcall::with(options());
     let mut provider = NacosGrpcClient::connect(node.nacos_grpc());
     let metadata = json!({"text": "x".repeat(limits::SEND_QUEUE_BYTES_MAX)});
-    provider.register(
-        "long",
-        &json!({"ip": "10.0.0.1", "port": 80, "metadata": metadata}),
-    );
+    provider.register("long", &json!({"ip": "10.0.0.1", "port": 80, "metadata": metadata}));
     provider.subscribe("long");
     while provider.next_push().expect("a push")["hosts"] == json!([]) {}
     let mut client = FrameClient::connect(node.nacos_grpc(), ZERO_WINDOW);
@@ -267,9 +229,7 @@ fn unread_pushes_do_not_hold_up_lookups() {
             let call = client.start_call(kind, &json!({"serviceName": service, "subscribe": true}));
             client.send(WINDOW_UPDATE, 0, call, &window);
 
-            let response = client
-                .until(|it| it.stream == call && it.kind == DATA)
-                .payload;
+            let response = client.until(|it| it.stream == call && it.kind == DATA).payload;
             let response = String::from_utf8_lossy(&response);
             assert!(
                 response.contains("\"resultCode\":200"),
@@ -298,7 +258,5 @@ fn grpc_connections_on_both_ports_share_the_connection_limit_of_bolt() {
 
     let counter = "rollcall_connections_refused_total{reason=\"total_limit\"}";
     eventually("the refusal is counted", || node.metric(counter) == 1);
-    eventually("the refusal is logged", || {
-        lines_with(&node, "3 connections are open") > 0
-    });
+    eventually("the refusal is logged", || lines_with(&node, "3 connections are open") > 0);
 }

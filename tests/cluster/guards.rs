@@ -29,12 +29,8 @@ struct Registry {
 impl Registry {
     fn start(options: Options) -> Self {
         let dns = free_port(Ipv4Addr::LOCALHOST);
-        let node = Rollcall::with(
-            options
-                .with_nacos()
-                .set("dns.listen", dns)
-                .set("admin.token", TOKEN),
-        );
+        let node =
+            Rollcall::with(options.with_nacos().set("dns.listen", dns).set("admin.token", TOKEN));
         let ports = Ports {
             bolt: node.addresses.bolt,
             grpc: node.nacos_grpc(),
@@ -42,16 +38,8 @@ impl Registry {
             admin: node.addresses.session,
             dns,
         };
-        let observer = Key {
-            name: String::new(),
-            secret: String::new(),
-        };
-        let mut registry = Self {
-            node,
-            ports,
-            observer,
-            providers: Vec::new(),
-        };
+        let observer = Key { name: String::new(), secret: String::new() };
+        let mut registry = Self { node, ports, observer, providers: Vec::new() };
         registry.observer = registry.add_key("observer", "publish=*&subscribe=*");
         registry
     }
@@ -69,14 +57,10 @@ impl Registry {
 
     /// Creates or changes a key. The response comes after all cores have the change.
     fn add_key(&self, name: &str, permissions: &str) -> Key {
-        let added = self.administer(&format!(
-            "/api/access/add?name={name}&anyway=true&{permissions}"
-        ));
+        let added =
+            self.administer(&format!("/api/access/add?name={name}&anyway=true&{permissions}"));
         let secret = added["data"]["secretKey"].as_str().unwrap_or_default();
-        Key {
-            name: name.to_owned(),
-            secret: secret.to_owned(),
-        }
+        Key { name: name.to_owned(), secret: secret.to_owned() }
     }
 
     fn client(&self, entry: Entry, key: Option<&Key>) -> Client {
@@ -93,14 +77,9 @@ impl Registry {
 
     /// Whether a Bolt consumer and a Nacos consumer get the provider with its own weight.
     fn listings(&self, target: Target<'_>) -> [bool; 2] {
-        let read = |entry| {
-            self.client(entry, Some(&self.observer))
-                .perform_ok(Action::Read, target)
-        };
-        let nacos = read(Entry::NacosHttp {
-            prefix: "/nacos/v1/ns",
-            is_persistent: false,
-        });
+        let read =
+            |entry| self.client(entry, Some(&self.observer)).perform_ok(Action::Read, target);
+        let nacos = read(Entry::NacosHttp { prefix: "/nacos/v1/ns", is_persistent: false });
         let nacos: Json = serde_json::from_str(&nacos).expect("JSON");
         let mut hosts = nacos["hosts"].as_array().into_iter().flatten();
         [
@@ -118,13 +97,8 @@ impl Registry {
     /// Waits until consumers have all earlier changes of a service, by publishing after them.
     fn settle(&mut self, service: &str) {
         let marker = Target::new(service, self.provider());
-        self.client(
-            Entry::V1 {
-                on_admin_port: false,
-            },
-            Some(&self.observer),
-        )
-        .perform_ok(Action::Publish, marker);
+        self.client(Entry::V1 { on_admin_port: false }, Some(&self.observer))
+            .perform_ok(Action::Publish, marker);
         self.wait_until_listed(marker, true);
     }
 
@@ -134,9 +108,7 @@ impl Registry {
         let lines = metrics.lines().filter(|line| {
             line.starts_with("rollcall_requests_refused_total{") && line.contains(label)
         });
-        lines
-            .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
-            .sum()
+        lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
     }
 
     /// Asserts that an action is refused, and that the refusal is counted for its protocol.
@@ -152,9 +124,7 @@ impl Registry {
         let before = self.refusals(&label);
         let outcome = client.perform(action, target);
         assert!(outcome.is_err(), "{case}, {action:?}: {outcome:?}");
-        eventually(&format!("{case}, {action:?} is counted"), || {
-            self.refusals(&label) > before
-        });
+        eventually(&format!("{case}, {action:?} is counted"), || self.refusals(&label) > before);
     }
 }
 
@@ -179,19 +149,13 @@ fn check_permissions(
         (Action::Read, other, reads),
         (Action::Disable, other, false),
     ];
-    for (action, target, is_allowed) in steps
-        .into_iter()
-        .filter(|(action, ..)| entry.supports(*action))
+    for (action, target, is_allowed) in
+        steps.into_iter().filter(|(action, ..)| entry.supports(*action))
     {
         if !is_allowed {
             registry.assert_refused(protocol, &mut client, action, target, &case);
         } else if action == Action::Read {
-            assert!(
-                client
-                    .perform_ok(action, target)
-                    .contains(&target.port.to_string()),
-                "{case}"
-            );
+            assert!(client.perform_ok(action, target).contains(&target.port.to_string()), "{case}");
         } else {
             client.perform_ok(action, target);
             registry.wait_until_listed(target, action == Action::Publish);
@@ -221,10 +185,7 @@ fn every_action_needs_its_permission_whatever_the_credential() {
     let keys = [
         (registry.add_key("writer", "publish=shop"), [true, false]),
         (registry.add_key("reader", "subscribe=shop"), [false, true]),
-        (
-            registry.add_key("stranger", "publish=other&subscribe=other"),
-            [false, false],
-        ),
+        (registry.add_key("stranger", "publish=other&subscribe=other"), [false, false]),
     ];
     let [shop, open] = ["shop", "open"].map(|service| Target::new(service, registry.provider()));
     let mut provider = registry.client(Entry::Bolt, Some(&registry.observer));
@@ -235,44 +196,18 @@ fn every_action_needs_its_permission_whatever_the_credential() {
     let plain = registry.ports;
     let [bolt, grpc, http, admin] = [plain.bolt, plain.grpc, plain.http, plain.admin]
         .map(|port| tunnel::open(port, &certificates, "writer"));
-    let certified = Ports {
-        bolt,
-        grpc,
-        http,
-        admin,
-        ..plain
-    };
+    let certified = Ports { bolt, grpc, http, admin, ..plain };
 
     for row @ (_, entry) in Entry::all() {
         let mut cases = vec![
-            (
-                "no key",
-                Client::new(entry, plain, None),
-                shop,
-                [false, false],
-            ),
-            (
-                "no key",
-                Client::new(entry, plain, None),
-                open,
-                [false, true],
-            ),
+            ("no key", Client::new(entry, plain, None), shop, [false, false]),
+            ("no key", Client::new(entry, plain, None), open, [false, true]),
         ];
         // DNS has no credentials.
         if entry != Entry::Dns {
-            cases.push((
-                "a certificate",
-                Client::new(entry, certified, None),
-                shop,
-                [true, false],
-            ));
+            cases.push(("a certificate", Client::new(entry, certified, None), shop, [true, false]));
             cases.extend(keys.iter().map(|(key, allowed)| {
-                (
-                    &*key.name,
-                    Client::new(entry, plain, Some(key)),
-                    shop,
-                    *allowed,
-                )
+                (&*key.name, Client::new(entry, plain, Some(key)), shop, *allowed)
             }));
         }
         for (case, client, target, allowed) in cases {
@@ -298,12 +233,8 @@ fn only_its_own_key_and_operators_can_change_a_registration() {
         for ((_, other), key) in Entry::all().flat_map(|row| [(row, Some(&rival)), (row, None)]) {
             let mut client = registry.client(other, key);
             // A rival may register the same address, and override that. It must not affect the owner's registration.
-            let actions = [
-                Action::Disable,
-                Action::Unpublish,
-                Action::PublishDisabled,
-                Action::Disable,
-            ];
+            let actions =
+                [Action::Disable, Action::Unpublish, Action::PublishDisabled, Action::Disable];
             for action in actions.into_iter().filter(|action| other.supports(*action)) {
                 drop(client.perform(action, target));
             }
@@ -322,11 +253,7 @@ fn only_its_own_key_and_operators_can_change_a_registration() {
             entries_with(Action::Disable).flat_map(|row| [(row, &owner), (row, &operator)])
         {
             // The admin API is for operators only.
-            let key = if other == Entry::Admin {
-                &operator
-            } else {
-                key
-            };
+            let key = if other == Entry::Admin { &operator } else { key };
             let mut client = registry.client(other, Some(key));
             for action in [Action::Disable, Action::Enable] {
                 client.perform_ok(action, target);
@@ -397,18 +324,14 @@ fn narrowing_a_key_ends_exactly_the_watches_that_it_no_longer_allows() {
     });
     let has = |received: &Received, note| received.lock().expect("no panic").contains(note);
     for (entry, received) in lost.iter().chain(&kept) {
-        eventually(&format!("{entry:?} has a list"), || {
-            has(received, "earlier")
-        });
+        eventually(&format!("{entry:?} has a list"), || has(received, "earlier"));
     }
 
     registry.add_key("team", "subscribe=kept");
 
     publish(&mut registry, "later");
     for (entry, received) in &kept {
-        eventually(&format!("{entry:?} gets changes"), || {
-            has(received, "later")
-        });
+        eventually(&format!("{entry:?} gets changes"), || has(received, "later"));
     }
     for (entry, received) in &lost {
         assert!(!has(received, "later"), "{entry:?}");
@@ -427,20 +350,15 @@ fn names_and_lists_have_the_same_limits() {
         filler
             .perform(
                 Action::Publish,
-                Target {
-                    note: &note,
-                    ..Target::new("full", registry.provider())
-                },
+                Target { note: &note, ..Target::new("full", registry.provider()) },
             )
             .is_err()
     };
     assert!((0..=LIST_BYTES_MAX / note.len()).any(|_| is_full()));
 
     for (protocol, entry) in entries_with(Action::Publish) {
-        let (mut client, port) = (
-            registry.client(entry, Some(&registry.observer)),
-            registry.provider(),
-        );
+        let (mut client, port) =
+            (registry.client(entry, Some(&registry.observer)), registry.provider());
         for action in [Action::Publish, Action::Read] {
             client.perform_ok(action, Target::new(&longest, port));
             registry.assert_refused(
@@ -451,10 +369,7 @@ fn names_and_lists_have_the_same_limits() {
                 &format!("{entry:?} with a long name"),
             );
         }
-        let large = Target {
-            note: &note,
-            ..Target::new("full", port)
-        };
+        let large = Target { note: &note, ..Target::new("full", port) };
         registry.assert_refused(
             protocol,
             &mut client,
@@ -472,22 +387,13 @@ fn wrong_secrets_slow_the_next_guess() {
     for (_, entry) in Entry::all().filter(|(_, entry)| *entry != Entry::Dns) {
         let mut registry = Registry::start(Options::cores(2));
         let target = Target::new("shop", registry.provider());
-        let action = if entry.supports(Action::Publish) {
-            Action::Publish
-        } else {
-            Action::Disable
-        };
+        let action =
+            if entry.supports(Action::Publish) { Action::Publish } else { Action::Disable };
 
         let is_throttled = (0..200).any(|guess| {
-            let key = Key {
-                secret: format!("guess-{guess:020}"),
-                ..registry.observer.clone()
-            };
+            let key = Key { secret: format!("guess-{guess:020}"), ..registry.observer.clone() };
             assert!(
-                registry
-                    .client(entry, Some(&key))
-                    .perform(action, target)
-                    .is_err(),
+                registry.client(entry, Some(&key)).perform(action, target).is_err(),
                 "{entry:?}"
             );
             registry.refusals("kind=\"throttled\"") > 0
@@ -500,9 +406,7 @@ fn wrong_secrets_slow_the_next_guess() {
 #[test]
 fn a_tls_requirement_applies_to_every_port() {
     let certificates = Certificates::new();
-    let options = Options::cores(2)
-        .set("tls.bolt", "require")
-        .set("tls.nacos", "require");
+    let options = Options::cores(2).set("tls.bolt", "require").set("tls.nacos", "require");
     let mut registry = Registry::start(certificates.with_client_tls(options));
     let target = Target::new("shop", registry.provider());
     let closed = r#"rollcall_connections_refused_total{reason="without_tls"}"#;
@@ -511,17 +415,13 @@ fn a_tls_requirement_applies_to_every_port() {
     for port in [registry.ports.bolt, registry.ports.grpc] {
         let before = registry.node.metric(closed);
         assert!(clients::send(port, "GET", "/", "", "").is_err());
-        eventually("the refusal is counted", || {
-            registry.node.metric(closed) > before
-        });
+        eventually("the refusal is counted", || registry.node.metric(closed) > before);
     }
     for (_, entry) in Entry::all()
         .filter(|(_, entry)| matches!(entry, Entry::NacosHttp { .. } | Entry::V1 { .. }))
     {
         for action in [Action::Publish, Action::Read, Action::List] {
-            let outcome = registry
-                .client(entry, Some(&registry.observer))
-                .perform(action, target);
+            let outcome = registry.client(entry, Some(&registry.observer)).perform(action, target);
             assert!(outcome.is_err(), "{entry:?}, {action:?}: {outcome:?}");
         }
     }

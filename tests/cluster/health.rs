@@ -105,9 +105,7 @@ fn an_unreachable_node_is_never_ready_and_does_not_affect_its_peers() {
     let astray = Rollcall::launch(options.set("cluster.advertise", nowhere));
     cpu::release();
 
-    eventually("the node listens", || {
-        TcpStream::connect(astray.addresses.session).is_ok()
-    });
+    eventually("the node listens", || TcpStream::connect(astray.addresses.session).is_ok());
     let label = format!("astray ({nowhere}) is unready");
     eventually("a peer reports the unready node", || {
         assert!(!is_ready(&astray), "no peer can reach it");
@@ -207,12 +205,8 @@ fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
         let beat = send("PUT", &format!("/nacos/v1/ns/instance/beat?{instance}"));
         assert_eq!(beat.json()["code"], 10_200);
     }
-    eventually("the new instances are listed", || {
-        healthy("fresh") == Some(12)
-    });
+    eventually("the new instances are listed", || healthy("fresh") == Some(12));
     let names = send("GET", "/v1/services").json();
     assert_eq!(names, serde_json::json!(["fresh", "stored"]));
-    eventually("the closed ports are unhealthy", || {
-        healthy("stored") == Some(1)
-    });
+    eventually("the closed ports are unhealthy", || healthy("stored") == Some(1));
 }

@@ -41,11 +41,7 @@ fn wait_for(node: &Rollcall, query: &str, expected: &[&str]) -> Vec<Json> {
     });
     let found = found.into_inner();
     let line = |it: &Json| format!("{}: {}", text(&it["change"]), text(&it["cause"]));
-    assert_eq!(
-        found.iter().map(line).collect::<Vec<_>>(),
-        expected,
-        "{query}"
-    );
+    assert_eq!(found.iter().map(line).collect::<Vec<_>>(), expected, "{query}");
     found
 }
 
@@ -72,9 +68,7 @@ const CLOSED: [&str; 2] = [ADDED, "removed: connection closed"];
 #[test]
 fn every_protocol_gives_its_causes_and_they_survive_a_restart() {
     let options = Options::cores(2).with_nacos().set("data.protect_ms", 100);
-    let options = options
-        .set("data.history_log", true)
-        .set("node.name", "solo");
+    let options = options.set("data.history_log", true).set("node.name", "solo");
     let mut node = Rollcall::with(options.set("data.return_grace_ms", 0));
     let instance = "/nacos/v1/ns/instance?serviceName=beats&ip=10.0.0.3&port=80";
     let timers = "preserved.heart.beat.interval%3D100%2Cpreserved.heart.beat.timeout%3D500%2Cpreserved.ip.delete.timeout%3D4000";
@@ -98,28 +92,15 @@ fn every_protocol_gives_its_causes_and_they_survive_a_restart() {
     let bolt = wait_for(&node, "service=bolt", &CLOSED);
     wait_for(&node, "app=till", &[ADDED, "removed: deregistered"]);
     wait_for(&node, "address=10.0.0.5", &[ADDED, "removed: deregistered"]);
-    wait_for(
-        &node,
-        "address=10.0.0.4:80",
-        &[ADDED, "removed: heartbeat timeout"],
-    );
+    wait_for(&node, "address=10.0.0.4:80", &[ADDED, "removed: heartbeat timeout"]);
     wait_for(&node, "service=probed", &[ADDED, "unhealthy: probe failed"]);
-    let silent = [
-        ADDED,
-        "unhealthy: heartbeat timeout",
-        "removed: heartbeat timeout",
-    ];
+    let silent = [ADDED, "unhealthy: heartbeat timeout", "removed: heartbeat timeout"];
     wait_for(&node, "service=beats", &silent);
-    assert_eq!(
-        [&bolt[1]["address"], &bolt[1]["node"]],
-        ["10.0.0.1:12200", "solo"]
-    );
+    assert_eq!([&bolt[1]["address"], &bolt[1]["node"]], ["10.0.0.1:12200", "solo"]);
     assert!(bolt[0]["version"].as_i64() < bolt[1]["version"].as_i64());
     eventually("the removal is logged", || {
         let lines = node.logged("instance changed");
-        lines
-            .iter()
-            .any(|it| it.to_string().contains("connection closed"))
+        lines.iter().any(|it| it.to_string().contains("connection closed"))
     });
     check_operators(&node);
     check_command(&node, &bolt);
@@ -128,11 +109,7 @@ fn every_protocol_gives_its_causes_and_they_survive_a_restart() {
     wait_for(&node, "service=restored", &[ADDED]);
     node.stop();
     node.restart();
-    wait_for(
-        &node,
-        "service=restored",
-        &[ADDED, "removed: grace expired"],
-    );
+    wait_for(&node, "service=restored", &[ADDED, "removed: grace expired"]);
     node.kill_now();
     node.restart();
     assert_eq!(wait_for(&node, "service=bolt", &CLOSED), bolt);
@@ -157,35 +134,17 @@ fn check_command(node: &Rollcall, bolt: &[Json]) {
     let at = node.addresses.session;
     let table = printed(at, "history bolt --since 10m", None);
     let last = table.lines().nth(2).unwrap_or_default();
-    let cells = [
-        text(&bolt[1]["time"]),
-        "10.0.0.1:12200",
-        "solo",
-        "connection closed",
-    ];
+    let cells = [text(&bolt[1]["time"]), "10.0.0.1:12200", "solo", "connection closed"];
     assert!(cells.iter().all(|cell| last.contains(cell)), "{table}");
     let json = printed(at, "history --address 10.0.0.1 --json", None);
-    assert_eq!(
-        serde_json::from_str::<Json>(&json).expect("JSON")["entries"],
-        json!(bolt)
-    );
-    assert_eq!(
-        printed(at, "history bolt --until 1h", None),
-        "No changes found\n"
-    );
-    assert_eq!(
-        run(at, "history bolt --since soon", None).status.code(),
-        Some(64)
-    );
+    assert_eq!(serde_json::from_str::<Json>(&json).expect("JSON")["entries"], json!(bolt));
+    assert_eq!(printed(at, "history bolt --until 1h", None), "No changes found\n");
+    assert_eq!(run(at, "history bolt --since soon", None).status.code(), Some(64));
     assert_eq!(http::get(at, "/api/history?limit=0").status, 400);
 }
 
 fn check_permissions(node: &Rollcall) {
-    let key = Key::add(
-        node,
-        "reader",
-        &["--subscribe", "bolt", "--publish", "mine", "--anyway"],
-    );
+    let key = Key::add(node, "reader", &["--subscribe", "bolt", "--publish", "mine", "--anyway"]);
     let request = |method, path| http::request_with(node.nacos(), method, path, &key.bearer());
 
     let own = request("GET", "/v1/history/bolt").json();
@@ -195,10 +154,7 @@ fn check_permissions(node: &Rollcall) {
     assert_eq!(http::get(node.nacos(), "/v1/history/bolt").status, 403);
     assert!(printed(node.nacos(), "history bolt", Some(&key)).contains("connection closed"));
 
-    assert_eq!(
-        request("PUT", "/v1/services/mine/10.0.0.9:80?ttl=600").status,
-        200
-    );
+    assert_eq!(request("PUT", "/v1/services/mine/10.0.0.9:80?ttl=600").status, 200);
     run_access_ok(node, &["add-key", "reader", "--subscribe", "bolt"]);
     let revoked = wait_for(node, "service=mine", &[ADDED, "removed: access revoked"]);
     assert_eq!(revoked[1]["detail"], "/api/access/add");
@@ -213,26 +169,14 @@ fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
     let services: Vec<_> = (0..12).map(|number| format!("s{number}")).collect();
     for service in &services {
         drop(publish(&nodes[0], service, "10.0.0.1:80"));
-        send(
-            &nodes[1],
-            "PUT",
-            &format!("/v1/services/{service}/10.0.0.2:80?ttl=1"),
-        );
+        send(&nodes[1], "PUT", &format!("/v1/services/{service}/10.0.0.2:80?ttl=1"));
     }
     let check = |node: &Rollcall| {
         for service in &services {
-            let closed = wait_for(
-                node,
-                &format!("service={service}&address=10.0.0.1"),
-                &CLOSED,
-            );
+            let closed = wait_for(node, &format!("service={service}&address=10.0.0.1"), &CLOSED);
             assert_eq!(closed[1]["node"], "n0");
             let expired = [ADDED, "removed: heartbeat timeout"];
-            wait_for(
-                node,
-                &format!("service={service}&address=10.0.0.2"),
-                &expired,
-            );
+            wait_for(node, &format!("service={service}&address=10.0.0.2"), &expired);
         }
     };
     check(&nodes[2]);
@@ -246,10 +190,7 @@ fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
     });
     check(&nodes[1]);
     let kept = entries(&nodes[1], "service=shop");
-    assert_eq!(
-        [&kept[1]["by"], &kept[1]["node"]],
-        ["loopback from 127.0.0.1", "n0"]
-    );
+    assert_eq!([&kept[1]["by"], &kept[1]["node"]], ["loopback from 127.0.0.1", "n0"]);
 }
 
 /// Also leaves an override of `shop` that the first node took.
@@ -263,29 +204,14 @@ fn check_acknowledgements(nodes: &[Rollcall]) {
         let reply = http::get(nodes[2].addresses.data, "/api/subscribers?service=shop");
         reply.json()["subscribers"][0].take()
     };
-    eventually("the acknowledgement shows", || {
-        subscriber()["isCurrent"] == true
-    });
+    eventually("the acknowledgement shows", || subscriber()["isCurrent"] == true);
     let before = subscriber();
-    assert!(
-        before["node"] == "n1" && before["acknowledgedAtMs"].is_u64(),
-        "{before}"
-    );
+    assert!(before["node"] == "n1" && before["acknowledgedAtMs"].is_u64(), "{before}");
     // The consumer reads no further push.
-    printed(
-        nodes[0].addresses.meta,
-        "instance offline shop 10.0.0.3:80",
-        None,
-    );
+    printed(nodes[0].addresses.meta, "instance offline shop 10.0.0.3:80", None);
     eventually("the subscriber lags", || subscriber()["isCurrent"] == false);
-    assert_eq!(
-        subscriber()["acknowledgedVersion"],
-        before["acknowledgedVersion"]
-    );
+    assert_eq!(subscriber()["acknowledgedVersion"], before["acknowledgedVersion"]);
     wait_for(&nodes[2], "service=shop", &[ADDED, "offline: operator"]);
     let shown = printed(nodes[2].addresses.session, "show shop", None);
-    assert!(
-        shown.contains(&before["acknowledgedVersion"].to_string()),
-        "{shown}"
-    );
+    assert!(shown.contains(&before["acknowledgedVersion"].to_string()), "{shown}");
 }

@@ -36,9 +36,7 @@ fn the_server_list_has_the_format_that_clients_parse(cores: usize) {
         "no trailing newline, no parameters"
     );
     assert!(
-        reply
-            .header("content-type")
-            .is_some_and(|kind| kind.starts_with("text/plain")),
+        reply.header("content-type").is_some_and(|kind| kind.starts_with("text/plain")),
         "{reply:?}"
     );
     assert_eq!(reply.header("content-encoding"), None);
@@ -53,10 +51,7 @@ fn the_server_list_has_the_format_that_clients_parse(cores: usize) {
     weight.parse::<u32>().expect("a number");
     let _one = node.client();
     node.client().heartbeat();
-    get(session, "/api/servers/connectionNum")
-        .body
-        .parse::<u32>()
-        .expect("a number");
+    get(session, "/api/servers/connectionNum").body.parse::<u32>().expect("a number");
 }
 on_one_and_two_cores!(the_server_list_has_the_format_that_clients_parse);
 
@@ -68,11 +63,7 @@ fn a_zone_without_servers_gets_all_nodes(cores: usize) {
             node.addresses.session,
             &format!("/api/servers/query?zone={zone}&env=&instanceId="),
         );
-        assert_eq!(
-            (reply.status, reply.body),
-            (200, bolt_of(&node)),
-            "zone {zone:?}"
-        );
+        assert_eq!((reply.status, reply.body), (200, bolt_of(&node)), "zone {zone:?}");
     }
 }
 on_one_and_two_cores!(a_zone_without_servers_gets_all_nodes);
@@ -80,11 +71,7 @@ on_one_and_two_cores!(a_zone_without_servers_gets_all_nodes);
 fn every_role_is_healthy_once_the_node_is_ready(cores: usize) {
     let node = Rollcall::start(cores);
 
-    for server in [
-        node.addresses.session,
-        node.addresses.meta,
-        node.addresses.data,
-    ] {
+    for server in [node.addresses.session, node.addresses.meta, node.addresses.data] {
         assert_eq!(get_json_ok(server, "/health/check")["success"], true);
     }
     assert_eq!(
@@ -106,14 +93,8 @@ fn the_digests_count_what_is_registered(cores: usize) {
     client.config();
     let counted = "counted%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
 
-    assert_eq!(
-        node.counts(),
-        "Subscriber count: 1, Publisher count: 1, Watcher count: 1"
-    );
-    let of_service = get_json_ok(
-        session,
-        &format!("/digest/all/data/query?dataInfoId={counted}"),
-    );
+    assert_eq!(node.counts(), "Subscriber count: 1, Publisher count: 1, Watcher count: 1");
+    let of_service = get_json_ok(session, &format!("/digest/all/data/query?dataInfoId={counted}"));
     assert_eq!(of_service["PUB"][0]["registerId"], "p");
     assert_eq!(of_service["SUB"][0]["registerId"], "s");
     let asked = format!(r#"["{}"]"#, client.address());
@@ -130,15 +111,9 @@ fn the_digests_count_what_is_registered(cores: usize) {
     let datum =
         "/digest/datum/query?dataId=counted&group=DEFAULT_GROUP&instanceId=DEFAULT_INSTANCE_ID";
     let datum = get_json_ok(data, datum);
-    assert_eq!(
-        datum["DefaultDataCenter"]["pubMap"]["p"]["dataId"],
-        "counted"
-    );
+    assert_eq!(datum["DefaultDataCenter"]["pubMap"]["p"]["dataId"], "counted");
     let count = get(data, "/digest/datum/count").body;
-    assert!(
-        count.contains("[Publisher] size of publisher in DefaultDataCenter is 1"),
-        "{count}"
-    );
+    assert!(count.contains("[Publisher] size of publisher in DefaultDataCenter is 1"), "{count}");
 
     drop(client);
     eventually("all registrations are removed", || {
@@ -172,10 +147,7 @@ fn the_session_and_meta_ports_report_the_push_switch(cores: usize) {
     for (stop, word) in [(true, "closed"), (false, "open")] {
         node.stop_pushes(stop);
         for server in [node.addresses.session, node.addresses.meta] {
-            assert_eq!(
-                get_json_ok(server, "/digest/pushSwitch")["pushSwitch"],
-                word
-            );
+            assert_eq!(get_json_ok(server, "/digest/pushSwitch")["pushSwitch"], word);
         }
     }
 }
@@ -185,10 +157,7 @@ fn a_blacklisted_publisher_gets_success_but_is_not_stored(cores: usize) {
     let node = Rollcall::start(cores);
     let list =
         r#"{"FORBIDDEN_PUB":{"IP_FULL":["127.0.0.1"]},"FORBIDDEN_SUB_BY_PREFIX":{"IP_FULL":[]}}"#;
-    assert_eq!(
-        post(node.addresses.meta, "/blacklist/update", list).json()["success"],
-        true
-    );
+    assert_eq!(post(node.addresses.meta, "/blacklist/update", list).json()["success"], true);
     let mut client = node.client();
 
     client.register_ok(&Registration::new("black", "p").publish(Some(&["value".into()])));
@@ -207,24 +176,14 @@ fn an_invalid_request_is_refused_with_a_reason(cores: usize) {
         (404, get(session, "/no/such/page")),
         (404, get(meta, "/no/such/page")),
         (405, http::request(meta, "PUT", put, Some("{}"))),
-        (
-            405,
-            http::request(session, "DELETE", "/api/servers/query", None),
-        ),
+        (405, http::request(session, "DELETE", "/api/servers/query", None)),
         (400, post(meta, put, "no json")),
         (
             400,
-            post(
-                meta,
-                put,
-                r#"{"dataId":"a","group":"b","instanceId":"c","data":"no version"}"#,
-            ),
+            post(meta, put, r#"{"dataId":"a","group":"b","instanceId":"c","data":"no version"}"#),
         ),
         (400, post(meta, "/blacklist/update", "no json")),
-        (
-            400,
-            post(session, "/digest/all/connect/query", r#"{"not":"a list"}"#),
-        ),
+        (400, post(session, "/digest/all/connect/query", r#"{"not":"a list"}"#)),
     ];
 
     for (status, reply) in refused {
@@ -240,11 +199,7 @@ on_one_and_two_cores!(an_invalid_request_is_refused_with_a_reason);
 fn the_root_of_every_http_port_leads_to_the_console(cores: usize) {
     let node = Rollcall::start(cores);
 
-    for server in [
-        node.addresses.session,
-        node.addresses.meta,
-        node.addresses.data,
-    ] {
+    for server in [node.addresses.session, node.addresses.meta, node.addresses.data] {
         let reply = get(server, "/");
         assert_eq!(
             (reply.status / 100, reply.header("location")),
@@ -265,8 +220,7 @@ fn metrics_count_what_happens(cores: usize) {
     let text = get(node.addresses.session, "/metrics");
 
     assert!(
-        text.header("content-type")
-            .is_some_and(|kind| kind.starts_with("text/plain")),
+        text.header("content-type").is_some_and(|kind| kind.starts_with("text/plain")),
         "{text:?}"
     );
     for line in [
@@ -275,17 +229,9 @@ fn metrics_count_what_happens(cores: usize) {
         "rollcall_datums 1",
         "rollcall_connections 1",
     ] {
-        assert!(
-            text.body.lines().any(|known| known == line),
-            "no line {line:?} in\n{}",
-            text.body
-        );
+        assert!(text.body.lines().any(|known| known == line), "no line {line:?} in\n{}", text.body);
     }
-    assert!(
-        text.body.contains("rollcall_push_latency_seconds_count"),
-        "{}",
-        text.body
-    );
+    assert!(text.body.contains("rollcall_push_latency_seconds_count"), "{}", text.body);
 }
 on_one_and_two_cores!(metrics_count_what_happens);
 
@@ -295,10 +241,8 @@ fn large_digests_are_complete_while_pushes_continue(cores: usize) {
     let node = Rollcall::start(cores);
     let mut provider = node.client();
     for number in 0..PUBLISHERS {
-        let registration = Registration::new(
-            &format!("service {}", number % SERVICES),
-            &format!("p{number}"),
-        );
+        let registration =
+            Registration::new(&format!("service {}", number % SERVICES), &format!("p{number}"));
         provider.register_ok(&registration.publish(Some(&["value".into()])));
     }
     let provided = get_json_ok(node.addresses.session, "/connections/query").to_string();
@@ -310,19 +254,11 @@ fn large_digests_are_complete_while_pushes_continue(cores: usize) {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
                     let ids = get_json_ok(node.addresses.data, "/digest/datum/getDataInfoIdList");
-                    let ids: BTreeSet<_> = ids
-                        .as_array()
-                        .expect("a list")
-                        .iter()
-                        .map(ToString::to_string)
-                        .collect();
+                    let ids: BTreeSet<_> =
+                        ids.as_array().expect("a list").iter().map(ToString::to_string).collect();
                     assert!(ids.len() >= SERVICES, "{}", ids.len());
-                    let all = post(
-                        node.addresses.session,
-                        "/digest/pub/connect/query",
-                        &provided,
-                    )
-                    .json();
+                    let all =
+                        post(node.addresses.session, "/digest/pub/connect/query", &provided).json();
                     assert_eq!(all["PUB"].as_array().map(Vec::len), Some(PUBLISHERS));
                     answers.fetch_add(1, Ordering::Relaxed);
                 }

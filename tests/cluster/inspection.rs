@@ -138,10 +138,7 @@ fn a_dead_node_stays_in_the_tables_of_a_restarted_node_until_it_is_forgotten() {
     let top = wait_for_output(&nodes[1], "top --once", &[]);
     assert!(has_line(&top, &[&row[..], &["–"]].concat()), "{top}");
     let page = http::get(nodes[1].addresses.session, "/console").body;
-    assert!(
-        page.contains("guest <span class=\"badge lacking\">down"),
-        "{page}"
-    );
+    assert!(page.contains("guest <span class=\"badge lacking\">down"), "{page}");
 
     eventually("the node is forgotten", || {
         run(&nodes[1], "forget guest").is_ok() || !status(&nodes[1]).text.contains("guest")

@@ -26,11 +26,7 @@ fn printed(line: &str, at: SocketAddr) -> String {
 #[track_caller]
 fn assert_refused(output: &Output, why: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(
-        (output.status.code(), output.stdout.len()),
-        (Some(1), 0),
-        "{output:?}"
-    );
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0), "{output:?}");
     assert!(stderr.contains(why), "{stderr}");
 }
 
@@ -48,11 +44,7 @@ fn publish(client: &mut RawClient, value: &str) {
 #[test]
 fn an_operator_changes_an_instance_through_any_port_and_sees_the_result() {
     let node = Rollcall::start(2);
-    let (session, meta, data) = (
-        node.addresses.session,
-        node.addresses.meta,
-        node.addresses.data,
-    );
+    let (session, meta, data) = (node.addresses.session, node.addresses.meta, node.addresses.data);
     let (mut provider, mut consumer) = (node.client(), node.client());
     publish(&mut provider, "10.0.0.1:80?debug=1");
     publish(&mut provider, B);
@@ -74,30 +66,16 @@ fn an_operator_changes_an_instance_through_any_port_and_sees_the_result() {
     assert!(services.contains("1 of 2"), "{services}");
 
     printed(&format!("instance weight shop {A} 2.5"), data);
-    printed(
-        &format!("instance metadata shop {A} track=canary --remove debug"),
-        session,
-    );
+    printed(&format!("instance metadata shop {A} track=canary --remove debug"), session);
     printed(&format!("instance online shop {A}"), session);
     let table = printed("instance list shop", session);
-    assert_eq!(
-        row(&table, A),
-        [A, "online", "healthy", "2.5", "yes", "raw", "track=canary"]
-    );
-    assert_eq!(
-        row(&table, B),
-        [B, "online", "healthy", "1", "-", "raw", "-"]
-    );
+    assert_eq!(row(&table, A), [A, "online", "healthy", "2.5", "yes", "raw", "track=canary"]);
+    assert_eq!(row(&table, B), [B, "online", "healthy", "1", "-", "raw", "-"]);
 
     printed(&format!("instance lift shop {A}"), session);
     consumer.list_of(&["10.0.0.1:80?debug=1", B]);
-    assert_eq!(
-        printed("instance overrides --json", meta),
-        "{\"overrides\":[]}\n"
-    );
-    eventually("each change is audited", || {
-        node.logged("admin change").len() == 5
-    });
+    assert_eq!(printed("instance overrides --json", meta), "{\"overrides\":[]}\n");
+    eventually("each change is audited", || node.logged("admin change").len() == 5);
     let first = node.logged("admin change")[0]["asked"].to_string();
     assert!(first.contains(A) && first.contains("enabled"), "{first}");
 }
@@ -124,24 +102,10 @@ fn a_bad_change_is_refused_with_its_reason() {
         let output = run(&format!("instance {line}"), node.addresses.session, None);
         assert_eq!(output.status.code(), Some(64), "{line}");
     }
-    for body in [
-        r#"{"weight":-1}"#,
-        r#"{"enabled":"no"}"#,
-        r#"{"enable":false}"#,
-        "",
-    ] {
-        assert_eq!(
-            http::post(node.addresses.meta, &path, body).status,
-            400,
-            "{body}"
-        );
+    for body in [r#"{"weight":-1}"#, r#"{"enabled":"no"}"#, r#"{"enable":false}"#, ""] {
+        assert_eq!(http::post(node.addresses.meta, &path, body).status, 400, "{body}");
     }
-    assert_eq!(
-        printed("instance overrides", node.addresses.meta)
-            .lines()
-            .count(),
-        1
-    );
+    assert_eq!(printed("instance overrides", node.addresses.meta).lines().count(), 1);
 }
 
 #[test]
@@ -153,9 +117,7 @@ fn a_key_changes_its_own_instances_and_no_others() {
     let operator = Key::add(&node, "operator", &["--may", "operate"]);
     let mut provider = node.client();
     provider.register_ok(
-        &Registration::new("shop", "a")
-            .signed(&owner)
-            .publish(Some(&[Text::from(A)])),
+        &Registration::new("shop", "a").signed(&owner).publish(Some(&[Text::from(A)])),
     );
     let offline = format!("instance offline shop {A}");
     let is_enabled = |key, at| {
@@ -166,25 +128,14 @@ fn a_key_changes_its_own_instances_and_no_others() {
     };
 
     assert_refused(&run(&offline, session, Some(&other)), "permission denied");
-    assert_refused(
-        &run(&format!("{offline} --pin"), session, Some(&owner)),
-        "permission denied",
-    );
+    assert_refused(&run(&format!("{offline} --pin"), session, Some(&owner)), "permission denied");
     assert_eq!(is_enabled(&owner, session), json!(true));
 
-    assert!(
-        run(&offline, node.addresses.meta, Some(&owner))
-            .status
-            .success()
-    );
+    assert!(run(&offline, node.addresses.meta, Some(&owner)).status.success());
     assert_eq!(is_enabled(&owner, node.nacos()), json!(false));
 
     let online = format!("instance online shop {A}");
-    assert!(
-        run(&online, node.addresses.meta, Some(&operator))
-            .status
-            .success()
-    );
+    assert!(run(&online, node.addresses.meta, Some(&operator)).status.success());
     assert_eq!(is_enabled(&operator, session), json!(true));
     let history = http::get(session, "/console/operators").body;
     assert!(history.contains("key owner"), "{history}");
@@ -202,11 +153,7 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
     };
     // A change is refused while the service's slot moves to another node.
     let change = |line: &str, index: usize| {
-        eventually(line, || {
-            run(line, nodes[index].addresses.meta, None)
-                .status
-                .success()
-        });
+        eventually(line, || run(line, nodes[index].addresses.meta, None).status.success());
     };
     eventually("the instance is listed", || !state(1).is_empty());
 
@@ -225,9 +172,7 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
         });
     }
     change(&format!("instance online shop {A}"), 2);
-    eventually("the override has ended", || {
-        overrides().lines().count() == 1
-    });
+    eventually("the override has ended", || overrides().lines().count() == 1);
     find_an_instance_of_a_large_service_in_every_console(&nodes);
 }
 
@@ -242,16 +187,11 @@ fn find_an_instance_of_a_large_service_in_every_console(nodes: &[Rollcall]) {
     }
     for node in nodes {
         for (page, text) in [
-            (
-                "service?id=large%23%40%23%23%40%23&offset=250",
-                "\"row\">10.0.0.9:300<",
-            ),
+            ("service?id=large%23%40%23%23%40%23&offset=250", "\"row\">10.0.0.9:300<"),
             ("services?health=unhealthy&sort=health", "299 of 300"),
         ] {
             let path = format!("/console/{page}");
-            eventually(page, || {
-                http::get(node.addresses.session, &path).body.contains(text)
-            });
+            eventually(page, || http::get(node.addresses.session, &path).body.contains(text));
         }
     }
 }

@@ -61,18 +61,13 @@ impl Segment {
         let mut records = Vec::new();
         let bytes = fs::read(&self.path).expect("a segment that the manifest names");
         let found = |scanned: Scanned<'_>| match scanned {
-            Scanned::Record {
-                offset,
-                record: Record::Put { service, .. },
-            } => {
+            Scanned::Record { offset, record: Record::Put { service, .. } } => {
                 records.push((offset, Some(service.data_id.to_owned())));
             }
             Scanned::Record { offset, .. } => records.push((offset, None)),
             damage @ Scanned::Damage { .. } => panic!("{}: {damage:?}", self.path.display()),
         };
-        scanner
-            .scan(&bytes, found)
-            .expect("a segment of this shard");
+        scanner.scan(&bytes, found).expect("a segment of this shard");
         (records, scanner.finish())
     }
 
@@ -84,9 +79,7 @@ impl Segment {
             let next = begins.range(begin + 1..).next();
             next.copied().unwrap_or_else(|| self.len())
         };
-        let touched = records
-            .iter()
-            .filter(|(begin, _)| *begin < to && end_of(*begin) > from);
+        let touched = records.iter().filter(|(begin, _)| *begin < to && end_of(*begin) > from);
         touched.filter_map(|(_, service)| service.clone()).collect()
     }
 
@@ -103,10 +96,7 @@ fn overwrite(path: &Path, at: u64, bytes: &[u8]) {
 
 /// The total size of the files under a directory. Tolerates files that are deleted concurrently.
 fn bytes_below(path: &Path) -> u64 {
-    let entries = fs::read_dir(path)
-        .into_iter()
-        .flatten()
-        .filter_map(Result::ok);
+    let entries = fs::read_dir(path).into_iter().flatten().filter_map(Result::ok);
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
         metadata => metadata.map_or(0, |metadata| metadata.len()),
@@ -115,9 +105,7 @@ fn bytes_below(path: &Path) -> u64 {
 }
 
 fn services(count: usize) -> Vec<String> {
-    (0..count)
-        .map(|number| format!("service {number}"))
-        .collect()
+    (0..count).map(|number| format!("service {number}")).collect()
 }
 
 fn a_second_node_on_the_same_directory_is_refused_with_the_pid_of_the_first(cores: usize) {
@@ -136,10 +124,7 @@ fn a_second_node_on_the_same_directory_is_refused_with_the_pid_of_the_first(core
         .find(|line| line.starts_with("rollcall: "))
         .unwrap_or_else(|| panic!("no reason: {said}"));
     assert!(line.contains(&format!("process {}", node.pid())), "{line}");
-    assert!(
-        line.contains(&node.data_dir().display().to_string()),
-        "{line}"
-    );
+    assert!(line.contains(&node.data_dir().display().to_string()), "{line}");
 
     // The first node is unaffected, and leaves no lock behind after a kill or a stop.
     node.client().heartbeat();
@@ -193,12 +178,8 @@ fn append_torn_fragment(segment: &Segment) {
 }
 
 fn assert_damage_is_logged(node: &Rollcall, segment: &Segment, damaged: Range<u64>, torn_at: u64) {
-    let [damage] = &node.logged(DAMAGED)[..] else {
-        panic!("{:#?}", node.log())
-    };
-    let [torn] = &node.logged(TORN)[..] else {
-        panic!("{:#?}", node.log())
-    };
+    let [damage] = &node.logged(DAMAGED)[..] else { panic!("{:#?}", node.log()) };
+    let [torn] = &node.logged(TORN)[..] else { panic!("{:#?}", node.log()) };
     for line in [damage, torn] {
         assert_eq!(line["file"], segment.path.display().to_string(), "{line}");
     }
@@ -207,10 +188,7 @@ fn assert_damage_is_logged(node: &Rollcall, segment: &Segment, damaged: Range<u6
     assert!(from.is_some_and(|from| from <= damaged.start), "{damage}");
     // The damaged range ends with the block, or with the batch that continues in the next
     // block.
-    assert!(
-        to.is_some_and(|to| (damaged.end..damaged.end + 1_000).contains(&to)),
-        "{damage}"
-    );
+    assert!(to.is_some_and(|to| (damaged.end..damaged.end + 1_000).contains(&to)), "{damage}");
     assert_eq!(offset, Some(torn_at), "{torn}");
 }
 
@@ -237,22 +215,14 @@ fn damage_and_a_torn_tail_lose_only_their_block_and_are_logged(cores: usize) {
 
     assert_damage_is_logged(&node, &segment, damaged_at..block_end, len);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
-    let (gone, sound): (Vec<_>, Vec<_>) = services
-        .iter()
-        .cloned()
-        .partition(|service| lost.contains(service));
-    assert!(
-        !gone.is_empty() && gone.len() < services.len() / 4,
-        "{gone:?}"
-    );
+    let (gone, sound): (Vec<_>, Vec<_>) =
+        services.iter().cloned().partition(|service| lost.contains(service));
+    assert!(!gone.is_empty() && gone.len() < services.len() / 4, "{gone:?}");
     let mut observer = node.client();
     observer.subscribe_all(&services);
     for list in observer.lists_until(&sound, &[&value]) {
         let is_lost = lost.contains(&list.data_id.to_string()) && list.zones.is_empty();
-        assert!(
-            is_lost || list.strings() == [Text::from(value.as_str())],
-            "{list:#?}"
-        );
+        assert!(is_lost || list.strings() == [Text::from(value.as_str())], "{list:#?}");
     }
 
     // Lost publishers return when their client registers again, and the damage is not read a
@@ -263,17 +233,10 @@ fn damage_and_a_torn_tail_lose_only_their_block_and_are_logged(cores: usize) {
     node.kill();
     node.restart();
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
-    assert_eq!(
-        node.logged(DAMAGED).len(),
-        1,
-        "only the first start logs the damage"
-    );
+    assert_eq!(node.logged(DAMAGED).len(), 1, "only the first start logs the damage");
     let mut observer = node.client();
     observer.subscribe_all(&services);
-    assert_eq!(
-        observer.lists_until(&services, &[&value]).len(),
-        services.len()
-    );
+    assert_eq!(observer.lists_until(&services, &[&value]).len(), services.len());
 }
 on_one_and_two_cores!(damage_and_a_torn_tail_lose_only_their_block_and_are_logged);
 
@@ -291,16 +254,11 @@ fn a_damaged_manifest_header_or_generation_file_loses_no_publisher(cores: usize)
 
     for round in 0..3 {
         // The last segment may not exist yet, because a snapshot starts after each recovery.
-        for segment in segments(node.data_dir())
-            .into_iter()
-            .flatten()
-            .filter(|it| it.path.exists())
+        for segment in segments(node.data_dir()).into_iter().flatten().filter(|it| it.path.exists())
         {
             match round {
                 0 => overwrite(
-                    &segment
-                        .path
-                        .with_file_name(JournalFile::Manifest.to_string()),
+                    &segment.path.with_file_name(JournalFile::Manifest.to_string()),
                     12,
                     &[0x5a],
                 ),
@@ -312,10 +270,7 @@ fn a_damaged_manifest_header_or_generation_file_loses_no_publisher(cores: usize)
 
         let mut observer = node.client();
         observer.subscribe_all(&services);
-        assert_eq!(
-            observer.lists_until(&services, &["a"]).len(),
-            services.len()
-        );
+        assert_eq!(observer.lists_until(&services, &["a"]).len(), services.len());
         node.kill_now();
     }
     assert!(!node.logged(DAMAGED).is_empty());
@@ -327,8 +282,7 @@ on_one_and_two_cores!(a_damaged_manifest_header_or_generation_file_loses_no_publ
 fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     let mut node = Rollcall::start(cores);
     let services = services(50);
-    node.client()
-        .publish_all(&services, "a", 1, "gone with its client");
+    node.client().publish_all(&services, "a", 1, "gone with its client");
     let mut publisher = node.client();
     publisher.publish_all(&services, "b", 1, "b");
     let mut observer = node.client();
@@ -344,8 +298,7 @@ fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     node.restart();
 
     assert_eq!(
-        node.logged("cannot read the journal manifest; replaying all segments found")
-            .len(),
+        node.logged("cannot read the journal manifest; replaying all segments found").len(),
         1
     );
     assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
@@ -354,21 +307,14 @@ fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     assert!(shard.join("manifest.damaged").exists());
     let mut observer = node.client();
     observer.subscribe_all(&services);
-    assert_eq!(
-        observer.lists_until(&services, &["b"]).len(),
-        services.len()
-    );
+    assert_eq!(observer.lists_until(&services, &["b"]).len(), services.len());
 
     // Remove a whole shard.
     node.kill_now();
     fs::remove_dir_all(&shard).expect("the path exists");
     node.restart();
     assert_eq!(node.metric("rollcall_journal_gaps"), 1);
-    assert_eq!(
-        node.metric("rollcall_operators_lost"),
-        0,
-        "the settings file was recreated"
-    );
+    assert_eq!(node.metric("rollcall_operators_lost"), 0, "the settings file was recreated");
 }
 on_one_and_two_cores!(missing_files_are_reported_and_the_remaining_data_is_served);
 
@@ -376,20 +322,14 @@ fn a_data_directory_is_for_its_user_only(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let data_dir = folder.path().join("data");
     let mut node = Rollcall::on(Options::cores(cores), &data_dir);
-    node.client()
-        .publish_all(&["service".to_owned()], "a", 1, "a");
+    node.client().publish_all(&["service".to_owned()], "a", 1, "a");
     // A running node renames files.
     node.kill();
 
     let mut folders = vec![data_dir];
     while let Some(folder) = folders.pop() {
-        let mode = |path: &Path| {
-            fs::metadata(path)
-                .expect("it is there")
-                .permissions()
-                .mode()
-                & 0o777
-        };
+        let mode =
+            |path: &Path| fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
         assert_eq!(mode(&folder), 0o700, "{}", folder.display());
         for entry in fs::read_dir(&folder).expect("a writable folder") {
             let path = entry.expect("an entry").path();
@@ -425,10 +365,7 @@ fn a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher(cores: usize) {
             let before =
                 std::mem::replace(&mut disk, bytes_below(&node.data_dir().join("journal")));
             let live = value.len() * services.len();
-            assert!(
-                disk <= 3 * live as u64 + DISK_SLACK_BYTES,
-                "{disk} bytes for {live}"
-            );
+            assert!(disk <= 3 * live as u64 + DISK_SLACK_BYTES, "{disk} bytes for {live}");
             if disk < before || disk > 40 << 20 {
                 break;
             }
@@ -446,10 +383,7 @@ fn a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher(cores: usize) {
 
         let mut observer = node.client();
         observer.subscribe_all(&services);
-        assert_eq!(
-            observer.lists_until(&services, &[&value]).len(),
-            services.len()
-        );
+        assert_eq!(observer.lists_until(&services, &[&value]).len(), services.len());
     }
     assert!(snapshots > 0, "no log was replaced");
     assert_eq!(node.logged(DAMAGED).len(), 0);
@@ -479,11 +413,7 @@ fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(co
             let value = format!("round {round}");
             publisher.publish_all(&[service.to_owned()], "a", round, &value);
             let list = observer.list_of(&[&value]);
-            assert!(
-                list.version > last,
-                "{service} has {} after {last}",
-                list.version
-            );
+            assert!(list.version > last, "{service} has {} after {last}", list.version);
             last = list.version;
         }
         node.kill_now();
@@ -505,38 +435,23 @@ fn a_list_is_held_after_a_power_loss_until_its_publishers_reconnect(cores: usize
     // Any push so far, even from another core, would arrive before the heartbeat response.
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 1);
     observer.heartbeat();
-    assert_eq!(
-        observer.take_received_lists(),
-        [],
-        "a possibly stale list was pushed"
-    );
+    assert_eq!(observer.take_received_lists(), [], "a possibly stale list was pushed");
 
     let mut publisher = node.client();
     publisher.publish_all(&services, "a", 2, "after");
 
     let list = observer.list();
     assert_eq!(list.strings(), ["after"]);
-    assert!(
-        list.version > version_limit.wire(),
-        "the version must exceed {version_limit:?}"
-    );
+    assert!(list.version > version_limit.wire(), "the version must exceed {version_limit:?}");
 }
 on_one_and_two_cores!(a_list_is_held_after_a_power_loss_until_its_publishers_reconnect);
 
 fn a_run_with_the_journal_off_deletes_the_stale_journal(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    write_journal(
-        folder.path(),
-        boot_id(),
-        clock_version(0),
-        clock_version(60_000),
-    );
+    write_journal(folder.path(), boot_id(), clock_version(0), clock_version(60_000));
     // Even a damaged journal does not prevent the start.
     fs::write(folder.path().join("journal/current"), b"damaged").expect("a writable folder");
-    let mut node = Rollcall::on(
-        Options::cores(cores).set("data.journal", "off"),
-        folder.path(),
-    );
+    let mut node = Rollcall::on(Options::cores(cores).set("data.journal", "off"), folder.path());
     assert!(!folder.path().join("journal").exists());
     assert_eq!(node.stop().code(), Some(0));
 
@@ -545,11 +460,7 @@ fn a_run_with_the_journal_off_deletes_the_stale_journal(cores: usize) {
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 0);
     let mut observer = node.client();
     observer.subscribe_all(&["old".to_owned()]);
-    assert_eq!(
-        observer.list().strings(),
-        [""; 0],
-        "a stale publisher was restored"
-    );
+    assert_eq!(observer.list().strings(), [""; 0], "a stale publisher was restored");
 }
 on_one_and_two_cores!(a_run_with_the_journal_off_deletes_the_stale_journal);
 
@@ -557,18 +468,10 @@ fn a_missing_pending_segment_is_not_an_error(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let version = clock_version(0);
     write_journal(folder.path(), boot_id(), version, clock_version(60_000));
-    let manifest = folder
-        .path()
-        .join("journal/0/0")
-        .join(JournalFile::Manifest.to_string());
+    let manifest = folder.path().join("journal/0/0").join(JournalFile::Manifest.to_string());
     // Simulate a kill after the manifest listed the next segment but before that segment was
     // written.
-    let next = Manifest {
-        key: 1,
-        segments: vec![0, 1],
-        is_last_pending: true,
-        next_segment: 2,
-    };
+    let next = Manifest { key: 1, segments: vec![0, 1], is_last_pending: true, next_segment: 2 };
     fs::write(manifest, next.encode()).expect("a writable folder");
 
     let node = Rollcall::on(Options::cores(cores), folder.path());

@@ -48,9 +48,7 @@ fn wait_for_value(node: &Rollcall, name: &str, version: u64) {
 }
 
 fn wait_until_ready(node: &Rollcall) {
-    eventually("the node is ready", || {
-        http::get(node.addresses.data, "/readyz").status == 200
-    });
+    eventually("the node is ready", || http::get(node.addresses.data, "/readyz").status == 200);
 }
 
 fn command_output(node: &Rollcall, words: &[&str]) -> Vec<u8> {
@@ -72,10 +70,7 @@ struct SlowLinks {
 impl SlowLinks {
     fn to(ports: &[SocketAddr]) -> Self {
         let relays: Vec<_> = ports.iter().copied().map(Relay::to).collect();
-        Self {
-            addresses: relays.iter().map(|it| it.address.to_string()).collect(),
-            relays,
-        }
+        Self { addresses: relays.iter().map(|it| it.address.to_string()).collect(), relays }
     }
 
     fn set_slow(&self, is_slow: bool) {
@@ -95,9 +90,7 @@ impl SlowLinks {
     /// Slows the links down and starts a session node. Returns once its transfer has begun.
     fn start_follower(&self, cluster: &Cluster) -> Rollcall {
         self.set_slow(true);
-        let options = cluster
-            .non_meta_options("late")
-            .set("node.roles", "session");
+        let options = cluster.non_meta_options("late").set("node.roles", "session");
         let node = Rollcall::start_unjoined(options.set("cluster.meta", self.addresses.join(",")));
         eventually("the transfer begins", || !node.logged(RECEIVING).is_empty());
         node
@@ -109,10 +102,7 @@ fn a_session_node_joins_after_persistent_instances_have_grown_the_state_beyond_a
     const WRITERS: usize = 8;
     const INSTANCES: usize = 400;
     let cluster = Cluster::new();
-    let meta = Rollcall::with(with_one_meta_node(
-        &cluster,
-        cluster.options(0).with_nacos(),
-    ));
+    let meta = Rollcall::with(with_one_meta_node(&cluster, cluster.options(0).with_nacos()));
     // These fill most of a frame with far fewer commits than instances would need.
     for number in 0..31 {
         put(&meta, &format!("value-{number}"), 1);
@@ -133,9 +123,7 @@ fn a_session_node_joins_after_persistent_instances_have_grown_the_state_beyond_a
         }
     });
 
-    let options = cluster
-        .non_meta_options("late")
-        .set("node.roles", "session");
+    let options = cluster.non_meta_options("late").set("node.roles", "session");
     let session = Rollcall::with(with_one_meta_node(&cluster, options));
 
     let backup = command_output(&session, &["backup"]);
@@ -158,9 +146,7 @@ fn a_transfer_on_a_slow_link_ends_although_the_state_keeps_changing() {
     wait_until_ready(&follower);
     wait_for_value(&follower, "large", version);
     let transfers = follower.logged(RECEIVING);
-    let is_of_one_snapshot = transfers
-        .iter()
-        .all(|it| it["index"] == transfers[0]["index"]);
+    let is_of_one_snapshot = transfers.iter().all(|it| it["index"] == transfers[0]["index"]);
     assert!(is_of_one_snapshot, "{transfers:?}");
 }
 
@@ -216,10 +202,7 @@ fn the_largest_value_and_many_disabled_clients_are_restored() {
         let reply = http::post(one.addresses.meta, "/api/operators", &body);
         assert_eq!(reply.json()["success"], true, "{reply:?}");
     }
-    let (backup, file) = (
-        command_output(&one, &["backup"]),
-        one.data_dir().join("backup.json"),
-    );
+    let (backup, file) = (command_output(&one, &["backup"]), one.data_dir().join("backup.json"));
     std::fs::write(&file, &backup).expect("a writable folder");
 
     let report = command_output(&other, &["restore", &file.to_string_lossy()]);
@@ -235,10 +218,8 @@ fn an_id_or_an_application_name_beyond_the_limit_is_refused_and_counted() {
     let long = "n".repeat(limits::PROVIDED_ID_BYTES_MAX);
     let value = json!({"dataId": long, "instanceId": "i", "group": "g", "version": 1, "data": ""});
     let client = json!({"ip": "10.0.0.7", "publishers": true, "subscribers": true, "app": long});
-    let requests = [
-        ("/persistentData/put", value),
-        ("/api/operators", json!({"clientsOff": [client]})),
-    ];
+    let requests =
+        [("/persistentData/put", value), ("/api/operators", json!({"clientsOff": [client]}))];
 
     for node in [member, Rollcall::start(1)] {
         for (path, body) in &requests {

@@ -53,10 +53,7 @@ fn assert_versions_grow(lists: &[List]) {
 fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     let cluster = Cluster::new().set("session.grace_ms", 1_000);
     let mut nodes = cluster.start_all();
-    let (stays, leaves) = (
-        publisher(&nodes[0], "stays"),
-        publisher(&nodes[0], "leaves"),
-    );
+    let (stays, leaves) = (publisher(&nodes[0], "stays"), publisher(&nodes[0], "leaves"));
     let _remote = [publisher(&nodes[1], "dies"), publisher(&nodes[2], "moves")];
     let _heartbeats = Heartbeats::start(&stays);
     let all = services();
@@ -80,9 +77,7 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
             freeze(node.pid());
         }
         nodes[1..].iter_mut().for_each(Rollcall::kill_now);
-        eventually("the last node is degraded", || {
-            nodes[0].metric(DEGRADED) > 0
-        });
+        eventually("the last node is degraded", || nodes[0].metric(DEGRADED) > 0);
         leaves.close();
         let local = [publisher(&nodes[0], "moves"), publisher(&nodes[0], "new")];
         subscriber(&nodes[0], &all).lists_until(&all, &degraded);
@@ -93,10 +88,7 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
 
     for list in &healing {
         let strings = list.strings();
-        assert!(
-            living.iter().all(|&it| strings.contains(&Text::from(it))),
-            "{list:?}"
-        );
+        assert!(living.iter().all(|&it| strings.contains(&Text::from(it))), "{list:?}");
     }
     seen.extend(healing);
     assert_versions_grow(&seen);
@@ -128,14 +120,9 @@ fn the_last_node_serves_its_saved_lists_and_entries_after_a_restart() {
     let local = publisher(&nodes[0], "local");
     let _heartbeats = Heartbeats::start(&local);
     let lease = "/v1/services/leased/10.0.0.7:80?ttl=600";
-    assert_eq!(
-        http::request(nodes[0].addresses.session, "PUT", lease, None).status,
-        200
-    );
+    assert_eq!(http::request(nodes[0].addresses.session, "PUT", lease, None).status, 200);
     subscriber(&nodes[0], &all).lists_until(&all, &["saved", "local"]);
-    eventually("the lease is listed", || {
-        shows(&nodes[0], "leased", "10.0.0.7:80")
-    });
+    eventually("the lease is listed", || shows(&nodes[0], "leased", "10.0.0.7:80"));
 
     nodes[1..].iter_mut().for_each(Rollcall::restart);
     let _returned = publisher(&nodes[1], "saved");
@@ -164,9 +151,7 @@ fn the_last_node_serves_every_protocol_although_it_is_unready() {
         eventually("the provider is accepted", || v1("PUT") == 200);
         assert!(shows(last, service, "10.0.0.7:80"));
         assert_eq!(v1("DELETE"), 200);
-        eventually("the provider is gone", || {
-            !shows(last, service, "10.0.0.7:80")
-        });
+        eventually("the provider is gone", || !shows(last, service, "10.0.0.7:80"));
 
         let nacos = |method, suffix| {
             let query = format!("serviceName=nacos-{service}&ip=10.0.0.8&port=80");
@@ -176,9 +161,7 @@ fn the_last_node_serves_every_protocol_although_it_is_unready() {
         eventually("the instance is accepted", || nacos("POST", "") == "ok");
         assert!(nacos("GET", "/list").contains("10.0.0.8"));
         assert_eq!(nacos("DELETE", ""), "ok");
-        eventually("the instance is gone", || {
-            nacos("GET", "/list").contains(r#""hosts":[]"#)
-        });
+        eventually("the instance is gone", || nacos("GET", "/list").contains(r#""hosts":[]"#));
     }
 
     eventually("the node is unready", || !is_ready(last));
@@ -243,9 +226,7 @@ fn a_registration_without_a_reachable_owner_fails_and_is_delivered_later() {
     let some = &services()[..12];
     let statuses: Vec<_> = thread::scope(|scope| {
         let puts: Vec<_> = some.iter().map(|it| scope.spawn(|| put(it))).collect();
-        puts.into_iter()
-            .map(|it| it.join().expect("a status"))
-            .collect()
+        puts.into_iter().map(|it| it.join().expect("a status")).collect()
     });
 
     let responses: Vec<_> = requests.iter().map(|&id| client.registered(id)).collect();

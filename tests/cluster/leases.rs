@@ -127,9 +127,7 @@ fn clients_behind_a_balancer_stay_listed_while_a_node_dies() {
         let of_core = |node: &Rollcall, core| {
             node.metric(&format!("rollcall_core_connections{{core=\"{core}\"}}"))
         };
-        let counts = nodes
-            .iter()
-            .flat_map(|node| [of_core(node, 0), of_core(node, 1)]);
+        let counts = nodes.iter().flat_map(|node| [of_core(node, 0), of_core(node, 1)]);
         let counts = Vec::from_iter(counts);
         counts.iter().sum::<u64>() == PROVIDERS.len() as u64 && !counts.contains(&0)
     });
@@ -173,9 +171,7 @@ fn providers_follow_a_node_that_stops_and_returns_and_are_deleted_at_any_node() 
     assert!(nodes[2].stop().success());
     assert_listed_throughout(&mut watcher, &leases);
     nodes[2].restart();
-    eventually("the node gets leases back", || {
-        nodes[2].metric("rollcall_connections") > 0
-    });
+    eventually("the node gets leases back", || nodes[2].metric("rollcall_connections") > 0);
     balancer.send_for_providers("DELETE");
 
     watcher.list_of(&[]);
@@ -195,35 +191,21 @@ fn a_lease_belongs_to_its_key_and_ends_with_it() {
     let listed = || send(&other, "GET", "/v1/services/shop").json()["providers"].take();
     let count = || listed().as_array().map(Vec::len);
     let provider = "/v1/services/shop/10.0.0.1:80";
-    assert_eq!(
-        send(&own, "PUT", &format!("{provider}?ttl=3600")).status,
-        200
-    );
+    assert_eq!(send(&own, "PUT", &format!("{provider}?ttl=3600")).status, 200);
     let for_long =
         "&metadata=preserved.heart.beat.timeout%3D3600000,preserved.ip.delete.timeout%3D3600000";
     assert_eq!(send(&own, "POST", &instance("", for_long)).body, "ok");
 
     assert_eq!(send(&other, "DELETE", provider).status, 404);
-    assert_eq!(
-        send(&other, "PUT", &instance("/beat", "")).json()["code"],
-        UNKNOWN
-    );
+    assert_eq!(send(&other, "PUT", &instance("/beat", "")).json()["code"], UNKNOWN);
     send(&other, "DELETE", &instance("", "&beat=x"));
     assert_eq!(send(&other, "POST", &instance("", for_long)).body, "ok");
 
-    assert_eq!(
-        send(&own, "PUT", &instance("/beat", "")).json()["code"],
-        KNOWN
-    );
-    eventually("the keys have separate registrations", || {
-        count() == Some(3)
-    });
+    assert_eq!(send(&own, "PUT", &instance("/beat", "")).json()["code"], KNOWN);
+    eventually("the keys have separate registrations", || count() == Some(3));
     run_access_ok(&node, &["remove-key", "own"]);
     eventually("only the other key's lease is left", || count() == Some(1));
-    assert_eq!(
-        send(&other, "PUT", &instance("/beat", "")).json()["code"],
-        KNOWN
-    );
+    assert_eq!(send(&other, "PUT", &instance("/beat", "")).json()["code"], KNOWN);
 }
 
 #[test]
@@ -232,9 +214,7 @@ fn a_udp_subscriber_is_served_by_one_core_until_its_key_is_removed() {
     let reader = Key::add(&node, "reader", &["--subscribe", "shop"]);
     let writer = Key::add(&node, "writer", &["--publish", "shop"]);
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    socket
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     let port = socket.local_addr().expect("it is bound").port();
     // Each poll has a new connection, so both cores get some.
     for _ in 0..32 {
@@ -257,20 +237,14 @@ fn a_udp_subscriber_is_served_by_one_core_until_its_key_is_removed() {
             let (length, sender) = socket.recv_from(&mut datagram).expect("a push");
             let push: Json = serde_json::from_slice(&datagram[..length]).expect("JSON");
             let ack = json!({"type": "push-ack", "lastRefTime": push["lastRefTime"]});
-            socket
-                .send_to(ack.to_string().as_bytes(), sender)
-                .expect("loopback");
+            socket.send_to(ack.to_string().as_bytes(), sender).expect("loopback");
             senders.insert(sender);
             pushed = push["data"].to_string();
         }
     }
 
     assert_eq!(senders.len(), 1, "{senders:?}");
-    eventually("there is one subscriber", || {
-        node.metric("rollcall_subscribers") == 1
-    });
+    eventually("there is one subscriber", || node.metric("rollcall_subscribers") == 1);
     run_access_ok(&node, &["remove-key", "reader"]);
-    eventually("the subscription has ended", || {
-        node.metric("rollcall_subscribers") == 0
-    });
+    eventually("the subscription has ended", || node.metric("rollcall_subscribers") == 0);
 }

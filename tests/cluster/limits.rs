@@ -57,18 +57,12 @@ fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(core
         .enumerate()
         .map(|(place, client)| std::thread::spawn(move || burst(client, place)))
         .collect();
-    let times: Vec<_> = bursts
-        .into_iter()
-        .map(|burst| burst.join().expect("none was refused"))
-        .collect();
+    let times: Vec<_> =
+        bursts.into_iter().map(|burst| burst.join().expect("none was refused")).collect();
 
     let worst = times.into_iter().max().expect("a close time");
     // The one-second target applies to an optimized build.
-    let limit = if cfg!(debug_assertions) {
-        CLOSE_TIMEOUT
-    } else {
-        Duration::from_secs(1)
-    };
+    let limit = if cfg!(debug_assertions) { CLOSE_TIMEOUT } else { Duration::from_secs(1) };
     timing::report(
         &format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"),
         worst,
@@ -98,14 +92,11 @@ fn every_subscriber_gets_the_newest_list_after_a_burst_of_changes(cores: usize) 
             })
         })
         .collect();
-    let _publishers: Vec<_> = publishers
-        .into_iter()
-        .map(|publisher| publisher.join().expect("all answered"))
-        .collect();
+    let _publishers: Vec<_> =
+        publishers.into_iter().map(|publisher| publisher.join().expect("all answered")).collect();
 
-    let newest: Vec<_> = (0..8)
-        .map(|place| Text::from(format!("publisher {place} round 50")))
-        .collect();
+    let newest: Vec<_> =
+        (0..8).map(|place| Text::from(format!("publisher {place} round 50"))).collect();
     for subscriber in &mut subscribers {
         let mut version = 1;
         loop {
@@ -123,24 +114,17 @@ on_one_and_two_cores!(every_subscriber_gets_the_newest_list_after_a_burst_of_cha
 fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 4));
     let mut clients: Vec<_> = (0..4).map(|_| node.client()).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.heartbeat()));
+    clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
     match RawClient::try_connect(node.addresses.bolt) {
         Ok(mut fifth) => assert!(fifth.until_closed(CLOSE_TIMEOUT).is_empty()),
         Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
     }
 
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.heartbeat()));
+    clients.iter_mut().for_each(|client| drop(client.heartbeat()));
     let status = health::status(&node);
     let notice = "Overload: this node has reached its connection limit of 4";
-    assert!(
-        status.code == Some(0) && status.text.contains(notice),
-        "{status:?}"
-    );
+    assert!(status.code == Some(0) && status.text.contains(notice), "{status:?}");
     assert!(health::is_ready(&node));
     assert_eq!(node.metric("rollcall_connection_limit_reached"), 1);
     clients.pop().expect("a client").close();
@@ -160,10 +144,7 @@ fn every_node_of_a_cluster_names_the_one_that_is_at_its_connection_limit() {
     let mut client = nodes[2].client();
     client.heartbeat();
 
-    let notice = format!(
-        "({}) has reached its connection limit of 1",
-        cluster.peer_addresses[2]
-    );
+    let notice = format!("({}) has reached its connection limit of 1", cluster.peer_addresses[2]);
     for node in &nodes {
         eventually("status names the node and succeeds", || {
             let status = health::status(node);
@@ -183,11 +164,7 @@ fn a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused(cores
             assert!(silent.until_closed(CLOSE_TIMEOUT).is_empty());
         }
         // A busy host can only make this longer.
-        assert!(
-            started.elapsed() > Duration::from_millis(500),
-            "{:?}",
-            started.elapsed()
-        );
+        assert!(started.elapsed() > Duration::from_millis(500), "{:?}", started.elapsed());
     }
 }
 on_one_and_two_cores!(a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused);
@@ -209,19 +186,13 @@ on_one_and_two_cores!(a_name_beyond_the_limit_is_refused_with_the_limit);
 fn connections_spread_over_the_cores(cores: usize) {
     let node = Rollcall::start(cores);
     let mut clients: Vec<_> = (0..300).map(|_| node.client()).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.heartbeat()));
+    clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
     let connections = node.addresses.connections("");
 
     assert!(connections.len() >= clients.len());
     for core in 0..cores {
-        let share = connections
-            .iter()
-            .filter(|facts| facts["core"] == core)
-            .count()
-            * 100
+        let share = connections.iter().filter(|facts| facts["core"] == core).count() * 100
             / connections.len();
         let fair = if cores == 1 { 100..=100 } else { 35..=65 };
         assert!(fair.contains(&share), "core {core} has {share} %");
@@ -256,20 +227,14 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
         (response["success"] == true).then_some(client)
     };
     let mut clients = [1, 2, 3].map(|port| admitted("shop", port).expect("there is room"));
-    let wait_for_closes = || {
-        eventually("3 connections remain", || {
-            node.metric("rollcall_connections") == 3
-        })
-    };
+    let wait_for_closes =
+        || eventually("3 connections remain", || node.metric("rollcall_connections") == 3);
 
     for is_call_first in [false, true] {
         let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
         client.open_stream();
         if is_call_first {
-            assert_eq!(
-                client.call("InstanceRequest", &registration(4))["errorCode"],
-                301
-            );
+            assert_eq!(client.call("InstanceRequest", &registration(4))["errorCode"], 301);
             client.start_call("InstanceRequest", &registration(4));
         }
         client.set_up("shop");
@@ -284,10 +249,7 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
     }
     // A repeated setup is no further connection.
     clients[0].set_up("shop");
-    assert_eq!(
-        clients[0].call("HealthCheckRequest", &json!({}))["success"],
-        true
-    );
+    assert_eq!(clients[0].call("HealthCheckRequest", &json!({}))["success"], true);
 
     // A refused connection counts toward the total until its core has released the socket.
     let _others = [5, 6].map(|port| {
@@ -297,11 +259,7 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
         });
         kept
     });
-    assert!(
-        [node.nacos_grpc(), node.nacos()]
-            .into_iter()
-            .all(resets_grpc_client)
-    );
+    assert!([node.nacos_grpc(), node.nacos()].into_iter().all(resets_grpc_client));
     let mut list = clients[0].subscribe("shop")["serviceInfo"].take();
     let ports = |list: &Json| -> BTreeSet<_> {
         let hosts = list["hosts"].as_array().into_iter().flatten();
@@ -318,17 +276,12 @@ fn a_starting_node_refuses_nacos_clients_instead_of_making_them_wait() {
     let cluster = Cluster::new();
     // It cannot finish starting without the other meta nodes.
     let node = Rollcall::launch(cluster.options(0).with_nacos());
-    eventually("the ports are bound", || {
-        !node.logged("listening").is_empty()
-    });
+    eventually("the ports are bound", || !node.logged("listening").is_empty());
 
     assert!(resets_grpc_client(node.nacos_grpc()));
     assert!(resets_grpc_client(node.nacos()));
     let reply = http::get(node.nacos(), "/nacos/v1/ns/instance/list?serviceName=shop");
-    assert!(
-        reply.status == 503 && reply.body.contains("starting"),
-        "{reply:?}"
-    );
+    assert!(reply.status == 503 && reply.body.contains("starting"), "{reply:?}");
 
     let _others = [1, 2].map(|index| Rollcall::launch(cluster.options(index)));
     eventually("the node is ready", || !node.logged("ready").is_empty());

@@ -19,10 +19,7 @@ fn link_status(node: &Rollcall) -> Json {
 /// The presence links, which track the liveness of peers. Meta nodes also have separate links for
 /// Raft.
 fn links(node: &Rollcall) -> Vec<Json> {
-    let mut links = link_status(node)["links"]
-        .as_array()
-        .expect("a list")
-        .clone();
+    let mut links = link_status(node)["links"].as_array().expect("a list").clone();
     links.retain(|link| link["purpose"] == "presence");
     links
 }
@@ -31,19 +28,13 @@ fn links(node: &Rollcall) -> Vec<Json> {
 fn ends(node: &Rollcall) -> Vec<String> {
     let end = |link: &Json| {
         let text = |value: &Json| value.as_str().expect("a text").to_owned();
-        format!(
-            "{} {}",
-            text(&link["peer"]["name"]),
-            text(&link["direction"])
-        )
+        format!("{} {}", text(&link["peer"]["name"]), text(&link["direction"]))
     };
     links(node).iter().map(end).collect()
 }
 
 fn is_linked_to(node: &Rollcall, others: &[&str]) -> bool {
-    let both = others
-        .iter()
-        .flat_map(|other| [format!("{other} in"), format!("{other} out")]);
+    let both = others.iter().flat_map(|other| [format!("{other} in"), format!("{other} out")]);
     ends(node) == both.collect::<Vec<_>>()
 }
 
@@ -57,10 +48,7 @@ fn all(cluster: &Cluster) -> Vec<Rollcall> {
 fn wait_until_linked(nodes: &[Rollcall]) {
     let names: Vec<_> = (0..nodes.len()).map(|index| format!("n{index}")).collect();
     for (index, node) in nodes.iter().enumerate() {
-        let others = names
-            .iter()
-            .enumerate()
-            .filter(|(other, _)| *other != index);
+        let others = names.iter().enumerate().filter(|(other, _)| *other != index);
         let others: Vec<_> = others.map(|(_, name)| name.as_str()).collect();
         eventually("all links are up", || is_linked_to(node, &others));
     }
@@ -83,18 +71,12 @@ fn three_nodes_connect_and_reconnect_after_a_kill() {
     let mut nodes = all(&cluster);
     let before = link_status(&nodes[1])["node"].clone();
     // Only a link that was up counts as a reconnect.
-    eventually("the links for Raft and data are up", || {
-        dialed(&nodes[0], "n1") == 3
-    });
+    eventually("the links for Raft and data are up", || dialed(&nodes[0], "n1") == 3);
 
     nodes[1].kill();
     for node in [&nodes[0], &nodes[2]] {
-        eventually("the killed node's links are down", || {
-            links(node).len() == 2
-        });
-        eventually("the link state is logged", || {
-            has_logged(node, "link down", "n1")
-        });
+        eventually("the killed node's links are down", || links(node).len() == 2);
+        eventually("the link state is logged", || has_logged(node, "link down", "n1"));
     }
     nodes[1].restart();
 
@@ -108,9 +90,7 @@ fn three_nodes_connect_and_reconnect_after_a_kill() {
         count("rollcall_link_reconnects_total") >= 2
             && count("rollcall_links{direction=\"out\"}") == 6
     });
-    eventually("the link state is logged", || {
-        has_logged(&nodes[0], "link up", "n1")
-    });
+    eventually("the link state is logged", || has_logged(&nodes[0], "link up", "n1"));
 }
 
 #[test]
@@ -120,12 +100,8 @@ fn a_frozen_node_times_out_and_reconnects_without_timing_out_its_peers() {
 
     freeze(nodes[2].pid());
     for node in &nodes[..2] {
-        eventually("the frozen node's links are down", || {
-            links(node).len() == 2
-        });
-        eventually("the link state is logged", || {
-            has_logged(node, "link down", "no heartbeat")
-        });
+        eventually("the frozen node's links are down", || links(node).len() == 2);
+        eventually("the link state is logged", || has_logged(node, "link down", "no heartbeat"));
     }
     signal(nodes[2].pid(), "CONT");
 
@@ -146,18 +122,10 @@ fn unauthenticated_peers_are_refused_counted_and_logged_while_other_links_stay_u
     let nodes = all(&cluster);
     let node = &nodes[0];
 
-    let other_name = Rollcall::start_unjoined(
-        cluster
-            .non_meta_options("elsewhere")
-            .set("cluster.name", "test"),
-    );
-    let other_secret = cluster
-        .secret("another-secret-altogether")
-        .display()
-        .to_string();
-    let other_secret = cluster
-        .non_meta_options("spy")
-        .set("cluster.secret_file", other_secret);
+    let other_name =
+        Rollcall::start_unjoined(cluster.non_meta_options("elsewhere").set("cluster.name", "test"));
+    let other_secret = cluster.secret("another-secret-altogether").display().to_string();
+    let other_secret = cluster.non_meta_options("spy").set("cluster.secret_file", other_secret);
     let other_secret = Rollcall::start_unjoined(other_secret);
     let mut silent = TcpStream::connect(cluster.peer_addresses[0]).expect("an open port");
     let mut oversize = vec![0xff; 4];
@@ -176,12 +144,9 @@ fn unauthenticated_peers_are_refused_counted_and_logged_while_other_links_stay_u
         eventually(reason, || refused(node, "us", reason) >= 1);
     }
     assert_eq!(refused(node, "us", "rubbish"), 2);
-    for why in [
-        "cluster \\\"test\\\"",
-        "the cluster secrets differ",
-        "frame of",
-        "handshake timed out",
-    ] {
+    for why in
+        ["cluster \\\"test\\\"", "the cluster secrets differ", "frame of", "handshake timed out"]
+    {
         eventually(why, || has_logged(node, "peer link refused", why));
     }
     eventually("both refused nodes log the reason", || {
@@ -222,9 +187,7 @@ fn a_non_meta_node_is_accepted_and_one_with_a_copied_data_directory_is_refused()
     eventually("the duplicate has no link", || links(&twin).is_empty());
     let status = nodes[1].stop();
     assert!(status.success(), "{status}");
-    eventually("the stopped node's links are down", || {
-        links(&guest).len() == 2
-    });
+    eventually("the stopped node's links are down", || links(&guest).len() == 2);
 }
 
 #[test]
@@ -233,10 +196,7 @@ fn a_standalone_node_opens_no_peer_port_and_reports_no_links() {
 
     let told = link_status(&node);
 
-    assert_eq!(
-        told.to_string(),
-        r#"{"cluster":null,"node":null,"links":[]}"#
-    );
+    assert_eq!(told.to_string(), r#"{"cluster":null,"node":null,"links":[]}"#);
     let metrics = http::get(node.addresses.data, "/metrics").body;
     assert!(!metrics.contains("rollcall_link"), "{metrics}");
     for file in ["node", "raft.redb", "raft-owner"] {
@@ -247,11 +207,7 @@ fn a_standalone_node_opens_no_peer_port_and_reports_no_links() {
         threads.map(|task| std::fs::read_to_string(task.expect("a thread").path().join("comm")));
     assert!(names.flatten().all(|name| !name.starts_with("raft")));
     let listening = node.logged("listening");
-    assert!(
-        listening
-            .iter()
-            .all(|line| !line.to_string().contains("links"))
-    );
+    assert!(listening.iter().all(|line| !line.to_string().contains("links")));
 }
 
 fn all_links_use_tls(nodes: &[Rollcall]) -> bool {
@@ -286,9 +242,7 @@ fn a_cluster_switches_to_tls_node_by_node_and_then_refuses_plaintext_peers() {
     }
     // This node has the shared secret but no certificate.
     let stranger = Rollcall::start_unjoined(cluster.non_meta_options("n9"));
-    eventually("the peer is refused", || {
-        refused(&nodes[0], "us", "tls") > 0
-    });
+    eventually("the peer is refused", || refused(&nodes[0], "us", "tls") > 0);
     assert!(links(&stranger).is_empty());
     assert!(all_links_use_tls(&nodes));
 }
@@ -312,9 +266,7 @@ fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Relay) {
 fn dialed(node: &Rollcall, peer: &str) -> usize {
     let told = link_status(node);
     let links = told["links"].as_array().expect("a list").iter();
-    links
-        .filter(|link| link["direction"] == "out" && link["peer"]["name"] == peer)
-        .count()
+    links.filter(|link| link["direction"] == "out" && link["peer"]["name"] == peer).count()
 }
 
 #[test]
@@ -325,18 +277,12 @@ fn an_address_that_led_to_the_dialer_or_to_another_node_is_dialed_again() {
 
     proxy.lead_to(cluster.peer_addresses[1]);
     proxy.close_connections();
-    eventually("n1 reaches itself", || {
-        refused(&nodes[1], "peer", "myself") >= 3
-    });
-    eventually("n2 reaches n1 in place of n0", || {
-        dialed(&nodes[2], "n1") == 5
-    });
+    eventually("n1 reaches itself", || refused(&nodes[1], "peer", "myself") >= 3);
+    eventually("n2 reaches n1 in place of n0", || dialed(&nodes[2], "n1") == 5);
     proxy.lead_to(right);
 
     for node in &nodes[1..] {
-        eventually("the presence, Raft and data links lead to n0", || {
-            dialed(node, "n0") == 3
-        });
+        eventually("the presence, Raft and data links lead to n0", || dialed(node, "n0") == 3);
     }
     wait_until_linked(&nodes);
 }
@@ -364,14 +310,10 @@ fn a_live_node_whose_proxy_stops_is_not_taken_for_dead() {
     let (mut nodes, proxy) = first_behind_proxy(&mut cluster);
 
     proxy.stop();
-    eventually("the links through the proxy are down", || {
-        dialed(&nodes[1], "n0") == 0
-    });
+    eventually("the links through the proxy are down", || dialed(&nodes[1], "n0") == 0);
     // This exit is noticed after the proxy's would have been.
     nodes[2].kill();
-    eventually("n2's exit is noticed", || {
-        has_logged(&nodes[1], EXITED, "n2")
-    });
+    eventually("n2's exit is noticed", || has_logged(&nodes[1], EXITED, "n2"));
 
     assert!(nodes.iter().all(|node| !has_logged(node, EXITED, "\"n0\"")));
 }

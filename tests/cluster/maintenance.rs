@@ -42,19 +42,13 @@ fn held(asked: &Rollcall, name: &str) -> (u64, u64) {
 fn a_drained_node_can_be_stopped_permanently_without_affecting_clients() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    let mut publishers = [
-        publisher(&nodes[0], "first"),
-        publisher(&nodes[1], "second"),
-    ];
+    let mut publishers = [publisher(&nodes[0], "first"), publisher(&nodes[1], "second")];
     let mut watching = subscribers(&nodes[..2]);
     assert_all_receive(&mut watching, &["first", "second"]);
 
     let told = run_admin(&nodes[0], "drain n2").expect("the drain succeeds");
 
-    assert!(
-        told.ends_with("n2 is drained and can be stopped permanently\n"),
-        "{told}"
-    );
+    assert!(told.ends_with("n2 is drained and can be stopped permanently\n"), "{told}");
     assert_eq!(held(&nodes[0], "n2"), (0, 0));
     eventually("n1 sees the drain", || held(&nodes[1], "n2") == (0, 0));
     // The drained state survives a restart. Only an operator can cancel it.
@@ -74,10 +68,7 @@ fn a_drained_node_can_be_stopped_permanently_without_affecting_clients() {
     assert_all_receive(&mut watching, &["meanwhile", "afterwards"]);
     run_admin(&nodes[0], "drain n1").expect("n0 takes the slots");
     let refused = run_admin(&nodes[0], "drain n0").expect_err("n0 is the last node");
-    assert!(
-        refused.contains("no other node can take its slots"),
-        "{refused}"
-    );
+    assert!(refused.contains("no other node can take its slots"), "{refused}");
 
     publishers.into_iter().for_each(RawClient::close);
     for client in &mut watching {
@@ -140,16 +131,12 @@ fn a_change_is_traced_from_the_publisher_to_the_subscriber() {
     for (node, step) in [(&nodes[2], "changed"), (&nodes[1], "acknowledged")] {
         eventually("the node has logged its last step", || {
             let told = node.logged("change traced");
-            told.iter()
-                .any(|line| line["step"] == step && line["version"] == version)
+            told.iter().any(|line| line["step"] == step && line["version"] == version)
         });
     }
     eventually("both registrations are logged", || {
         let told = nodes[0].logged("change traced");
-        told.iter()
-            .filter(|line| line["step"] == "published")
-            .count()
-            >= 2
+        told.iter().filter(|line| line["step"] == "published").count() >= 2
     });
 
     let mut steps = Vec::new();
@@ -184,9 +171,8 @@ fn metas(asked: &Rollcall) -> Vec<String> {
     let told = http::get(asked.addresses.session, "/api/cluster").json();
     let nodes = told["nodes"].as_array().expect("a list").iter();
     let metas = nodes.filter(|node| node["roles"].as_str().is_some_and(|it| it.contains("meta")));
-    let mut names: Vec<_> = metas
-        .map(|node| node["name"].as_str().expect("a name").to_owned())
-        .collect();
+    let mut names: Vec<_> =
+        metas.map(|node| node["name"].as_str().expect("a name").to_owned()).collect();
     names.sort();
     names
 }
@@ -231,18 +217,13 @@ fn a_cluster_recovers_from_one_meta_node_after_losing_the_others() {
     let mut watching = subscribers(&nodes[..1]);
     assert_all_receive(&mut watching, &["here"]);
     let refused = run_admin(&nodes[0], "meta recover --yes").expect_err("a majority exists");
-    assert!(
-        refused.contains("the meta nodes have a majority"),
-        "{refused}"
-    );
+    assert!(refused.contains("the meta nodes have a majority"), "{refused}");
     nodes.drain(1..).for_each(|mut lost| lost.kill_now());
     eventually("there is no leader", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
         told["leader"].is_null()
     });
-    eventually("the lost nodes are detected", || {
-        run_admin(&nodes[0], "meta recover").is_ok()
-    });
+    eventually("the lost nodes are detected", || run_admin(&nodes[0], "meta recover").is_ok());
     let told = run_admin(&nodes[0], "meta recover").expect("the dry run succeeds");
     assert!(told.contains("Nothing was changed"), "{told}");
 
@@ -293,9 +274,7 @@ fn a_backup_restores_the_admin_settings_on_another_node() {
 #[test]
 fn every_metric_of_the_alerts_and_the_dashboard_is_exported() {
     let cluster = Cluster::new();
-    let alone = cluster
-        .options(0)
-        .set("cluster.meta", cluster.peer_addresses[0]);
+    let alone = cluster.options(0).set("cluster.meta", cluster.peer_addresses[0]);
     // Only a node with a certificate exports the expiry metric.
     let certificates = Certificates::new();
     let alone = certificates.with_client_tls(alone);

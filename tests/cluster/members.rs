@@ -55,18 +55,13 @@ fn wait_until_all_joined(nodes: &[Rollcall]) {
 }
 
 fn status(node: &Rollcall, more: &[&str]) -> Output {
-    Cli::line("status")
-        .at(node.addresses.data)
-        .args(more)
-        .output()
+    Cli::line("status").at(node.addresses.data).args(more).output()
 }
 
 /// Waits until `rollcall status` succeeds. Right after a start, a busy node that reports its client
 /// counts late shows up as a fault.
 fn wait_until_status_is_ok(node: &Rollcall) {
-    eventually("status reports a healthy cluster", || {
-        status(node, &[]).status.success()
-    });
+    eventually("status reports a healthy cluster", || status(node, &[]).status.success());
 }
 
 /// Waits until the settings file has all changes that the node has applied. A cluster node saves in
@@ -111,26 +106,15 @@ fn admin_settings_from_one_node_apply_on_all_nodes() {
     nodes[2].counts();
     publisher.register_ok(&service.version(2).publish(Some(&[Text::from("two")])));
     subscriber.heartbeat();
-    assert!(
-        subscriber.take_received_lists().is_empty(),
-        "pushes are stopped"
-    );
+    assert!(subscriber.take_received_lists().is_empty(), "pushes are stopped");
     nodes[0].stop_pushes(false);
     subscriber.list_of(&["two"]);
-    let off = http::post_form(
-        nodes[1].addresses.meta,
-        "/api/clientManager/clientOff",
-        "ips=127.0.0.1",
-    );
+    let off =
+        http::post_form(nodes[1].addresses.meta, "/api/clientManager/clientOff", "ips=127.0.0.1");
     assert_eq!(off.json()["success"], true, "{off:?}");
-    eventually("the clients are disabled", || {
-        nodes[2].counts().contains("Publisher count: 0")
-    });
-    let open = http::post_form(
-        nodes[2].addresses.meta,
-        "/api/clientManager/clientOpen",
-        "ips=127.0.0.1",
-    );
+    eventually("the clients are disabled", || nodes[2].counts().contains("Publisher count: 0"));
+    let open =
+        http::post_form(nodes[2].addresses.meta, "/api/clientManager/clientOpen", "ips=127.0.0.1");
     assert_eq!(open.json()["success"], true, "{open:?}");
     subscriber.until_closed(CLOSE_TIMEOUT);
 }
@@ -150,24 +134,17 @@ fn a_killed_leader_is_replaced_and_admin_commands_still_succeed() {
     let took = killed_at.elapsed();
 
     for node in &nodes {
-        eventually("the dead node is unlisted", || {
-            servers(node) == addresses(&nodes)
-        });
+        eventually("the dead node is unlisted", || servers(node) == addresses(&nodes));
     }
     timing::report(
         "a command is answered after the leader was killed",
         took,
         Duration::from_secs(10),
     );
-    eventually("the other node has the value", || {
-        value(&nodes[1], "kept") == "after"
-    });
+    eventually("the other node has the value", || value(&nodes[1], "kept") == "after");
     let unwell = status(&nodes[0], &[]);
     assert_eq!(unwell.status.code(), Some(1));
-    assert!(
-        String::from_utf8_lossy(&unwell.stderr).contains("is down"),
-        "{unwell:?}"
-    );
+    assert!(String::from_utf8_lossy(&unwell.stderr).contains("is down"), "{unwell:?}");
     let mut dead = dead;
     dead.restart();
     nodes.push(dead);
@@ -210,10 +187,7 @@ fn admin_settings_survive_the_kill_of_all_nodes_and_a_stopped_node_is_unlisted()
     restart_all(&mut nodes);
 
     for node in &nodes {
-        assert_eq!(
-            (value(node, "kept"), push_switch(node)),
-            ("yes".into(), STOPPED.to_owned())
-        );
+        assert_eq!((value(node, "kept"), push_switch(node)), ("yes".into(), STOPPED.to_owned()));
     }
     wait_until_all_joined(&nodes);
     nodes[2].stop_pushes(false);
@@ -222,9 +196,7 @@ fn admin_settings_survive_the_kill_of_all_nodes_and_a_stopped_node_is_unlisted()
     let status = leaving.stop();
     assert!(status.success(), "{status}");
     for node in &nodes {
-        eventually("the stopped node is unlisted", || {
-            servers(node) == addresses(&nodes)
-        });
+        eventually("the stopped node is unlisted", || servers(node) == addresses(&nodes));
     }
     nodes[0].put_config("kept", 2, "still");
     assert_eq!(value(&nodes[0], "kept"), "still");
@@ -249,9 +221,7 @@ fn the_admin_settings_of_a_standalone_node_seed_its_cluster() {
         });
     }
     nodes[2].put_config("kept", 6, "new");
-    eventually("the seeding node has the value", || {
-        value(&nodes[1], "kept") == "new"
-    });
+    eventually("the seeding node has the value", || value(&nodes[1], "kept") == "new");
     wait_until_saved(&nodes[1]);
     drop(nodes);
     let again = Rollcall::on(Options::cores(1), &cluster.data_dir(1));
@@ -291,9 +261,7 @@ fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
     disk.freeze();
     nodes[0].put_config("kept", 1, "unsaved");
     for node in [&hurried, &patient] {
-        eventually("the node has the change", || {
-            value(node, "kept") == "unsaved"
-        });
+        eventually("the node has the change", || value(node, "kept") == "unsaved");
     }
     hurried.terminate();
     eventually("the node drains", || !hurried.logged("draining").is_empty());
@@ -316,19 +284,13 @@ fn a_frozen_leader_is_replaced_and_rejoins_when_it_resumes() {
 
     freeze(nodes[frozen].pid());
     nodes[others[0]].put_config("kept", 1, "meanwhile");
-    eventually("the frozen node is unlisted", || {
-        servers(&nodes[others[1]]).len() == 2
-    });
+    eventually("the frozen node is unlisted", || servers(&nodes[others[1]]).len() == 2);
     signal(nodes[frozen].pid(), "CONT");
 
     wait_until_all_joined(&nodes);
-    eventually("the resumed node has the value", || {
-        value(&nodes[frozen], "kept") == "meanwhile"
-    });
+    eventually("the resumed node has the value", || value(&nodes[frozen], "kept") == "meanwhile");
     nodes[frozen].put_config("kept", 2, "later");
-    eventually("the other nodes have the value", || {
-        value(&nodes[others[1]], "kept") == "later"
-    });
+    eventually("the other nodes have the value", || value(&nodes[others[1]], "kept") == "later");
 }
 
 #[test]

@@ -47,9 +47,7 @@ fn wait_until_whole(cluster: &Cluster, nodes: &[Rollcall]) {
         });
     }
     wait_until_settled(nodes);
-    eventually("status reports nothing", || {
-        succeeds(&nodes[0], &["status"])
-    });
+    eventually("status reports nothing", || succeeds(&nodes[0], &["status"]));
 }
 
 fn has_value(node: &Rollcall, value: &str) -> bool {
@@ -195,15 +193,10 @@ fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
     let cluster = Cluster::new().set("meta.election_timeout_ms", 3000);
     let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "yes");
-    let (id, leader) = (
-        view(&nodes[0])["id"].take(),
-        view(&nodes[0])["leader"].take(),
-    );
+    let (id, leader) = (view(&nodes[0])["id"].take(), view(&nodes[0])["leader"].take());
     let survivor = nodes.iter().position(|node| view(node)["node"] == leader);
     let survivor = survivor.unwrap_or_default();
-    eventually("the survivor has the value", || {
-        has_value(&nodes[survivor], "yes")
-    });
+    eventually("the survivor has the value", || has_value(&nodes[survivor], "yes"));
     let wiped = [(survivor + 1) % 3, (survivor + 2) % 3];
     for index in wiped {
         wipe(&cluster, &mut nodes[index], index);
@@ -222,9 +215,7 @@ fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
         });
         assert!(node.logged("bootstrapping a new cluster").is_empty());
     }
-    eventually("the survivor knows no leader", || {
-        view(&nodes[survivor])["leader"].is_null()
-    });
+    eventually("the survivor knows no leader", || view(&nodes[survivor])["leader"].is_null());
     assert!(succeeds(&nodes[survivor], &["meta", "recover", "--yes"]));
     for node in wiped.map(|index| &nodes[index]) {
         eventually("the node is ready", || !node.logged("ready").is_empty());

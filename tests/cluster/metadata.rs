@@ -10,11 +10,8 @@ use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually};
 use serde_json::{Value as Json, json};
 
 /// Object keys to which optional features of serde_json give a meaning, and text that looks like the JSON around it.
-const KEYS: [&str; 3] = [
-    "$serde_json::private::RawValue",
-    "$serde_json::private::Number",
-    "\",\"hosts\":[]}",
-];
+const KEYS: [&str; 3] =
+    ["$serde_json::private::RawValue", "$serde_json::private::Number", "\",\"hosts\":[]}"];
 /// A host name, so that the node does not run health checks against persistent instances.
 const HOST: &str = "provider.invalid";
 /// The naming APIs of Nacos 1, 2 and 3.
@@ -32,10 +29,8 @@ fn escaped(text: &str) -> String {
 
 /// Sends a request about the instance at `HOST:80`.
 fn call(at: SocketAddr, method: &str, path: &str, service: &str, more: &Parameters<'_>) -> Reply {
-    let more: Vec<_> = more
-        .iter()
-        .map(|(name, value)| format!("&{name}={}", escaped(value)))
-        .collect();
+    let more: Vec<_> =
+        more.iter().map(|(name, value)| format!("&{name}={}", escaped(value))).collect();
     let (service, more) = (escaped(service), more.concat());
     let path = format!("{path}?serviceName={service}{more}&ip={HOST}&port=80");
     http::request(at, method, &path, None)
@@ -59,17 +54,11 @@ fn data(api: &str, reply: &Reply) -> Json {
 /// Checks that every API returns the one instance of a service with exactly this metadata.
 fn assert_served(at: SocketAddr, service: &str, metadata: &Json) {
     let get = |api: &str, path: &str| call(at, "GET", &format!("{api}{path}"), service, &[]);
-    eventually("the instance is listed", || {
-        get(APIS[0], "/instance").status == 200
-    });
+    eventually("the instance is listed", || get(APIS[0], "/instance").status == 200);
     for api in APIS {
         assert_eq!(data(api, &get(api, "/instance"))["metadata"], *metadata);
         let list = data(api, &get(api, "/instance/list"));
-        let hosts = if api == APIS[2] {
-            &list
-        } else {
-            &list["hosts"]
-        };
+        let hosts = if api == APIS[2] { &list } else { &list["hosts"] };
         assert_eq!(hosts.as_array().map(Vec::len), Some(1), "{list}");
         assert_eq!(hosts[0]["metadata"], *metadata);
         succeeds(&get(api, "/service"));
@@ -96,13 +85,7 @@ fn any_metadata_key_round_trips_over_every_http_api() {
         let (sent, returned) = nested(key);
         let (service, path) = (format!("{api}{key}"), format!("{api}/instance"));
 
-        succeeds(&call(
-            at,
-            "POST",
-            &path,
-            &service,
-            &[("metadata", &sent.to_string())],
-        ));
+        succeeds(&call(at, "POST", &path, &service, &[("metadata", &sent.to_string())]));
 
         assert_served(at, &service, &returned);
     }
@@ -110,9 +93,7 @@ fn any_metadata_key_round_trips_over_every_http_api() {
     succeeds(&call(at, "POST", &path, "updated", &[]));
     succeeds(&call(at, "PUT", &path, "updated", &[("metadata", &pair)]));
     eventually("the update is visible", || {
-        call(at, "GET", &path, "updated", &[])
-            .body
-            .contains(KEYS[0])
+        call(at, "GET", &path, "updated", &[]).body.contains(KEYS[0])
     });
     assert_served(at, "updated", &json!({KEYS[0]: "x"}));
 }
@@ -128,13 +109,7 @@ fn any_metadata_key_round_trips_in_heartbeats_and_over_grpc() {
         let [beating, connected] = ["beat", "grpc"].map(|way| format!("{way}{key}"));
 
         let beat = [("beat", &*instance.to_string())];
-        succeeds(&call(
-            at,
-            "PUT",
-            "/nacos/v1/ns/instance/beat",
-            &beating,
-            &beat,
-        ));
+        succeeds(&call(at, "PUT", "/nacos/v1/ns/instance/beat", &beating, &beat));
         let request =
             json!({"serviceName": connected, "type": "registerInstance", "instance": instance});
         assert_eq!(grpc.call("InstanceRequest", &request)["success"], true);
@@ -162,10 +137,7 @@ fn stored_metadata_survives_a_crash_and_a_backup() {
     let reply = http::post(restored.addresses.meta, "/api/operators", &backup);
 
     assert_eq!(reply.json()["success"], true, "{reply:?}");
-    for (at, key) in [at, restored.nacos()]
-        .into_iter()
-        .flat_map(|at| KEYS.map(|key| (at, key)))
-    {
+    for (at, key) in [at, restored.nacos()].into_iter().flat_map(|at| KEYS.map(|key| (at, key))) {
         let returned = nested(key).1;
         assert_served(at, key, &returned);
         let service = call(at, "GET", "/nacos/v1/ns/service", key, &[]);
@@ -182,13 +154,7 @@ fn any_metadata_key_round_trips_between_nodes() {
         let (sent, returned) = nested(KEYS[0]);
         let path = format!("{api}/instance");
 
-        succeeds(&call(
-            node.nacos(),
-            "POST",
-            &path,
-            api,
-            &[("metadata", &sent.to_string())],
-        ));
+        succeeds(&call(node.nacos(), "POST", &path, api, &[("metadata", &sent.to_string())]));
 
         for node in &nodes {
             assert_served(node.nacos(), api, &returned);
@@ -203,20 +169,13 @@ fn a_value_that_looks_like_json_stays_text_over_plain_http_and_dns() {
     let at = node.nacos();
     let value = json!({KEYS[0]: "x"}).to_string();
 
-    succeeds(&http::request(
-        at,
-        "PUT",
-        "/v1/services/shop/one?ttl=3600",
-        Some(&value),
-    ));
+    succeeds(&http::request(at, "PUT", "/v1/services/shop/one?ttl=3600", Some(&value)));
 
     eventually("the value is listed", || {
         http::get(at, "/v1/services/shop").json()["providers"][0]["value"] == *value
     });
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    socket
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let txt_query = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x04shop\x08rollcall\0\0\x10\0\x01";
     socket.send_to(txt_query, dns).expect("a datagram");
     let mut answer = [0; 512];
@@ -280,15 +239,9 @@ fn extreme_numbers_are_clamped_or_refused() {
         });
     }
 
-    let page = format!(
-        "/nacos/v1/ns/service/list?pageNo={0}&pageSize={0}",
-        i64::MAX
-    );
+    let page = format!("/nacos/v1/ns/service/list?pageNo={0}&pageSize={0}", i64::MAX);
     assert_eq!(http::get(at, &page).json(), json!({"count": 3, "doms": []}));
-    succeeds(&http::get(
-        at,
-        &format!("/v1/services/inf?after=0&wait={max}"),
-    ));
+    succeeds(&http::get(at, &format!("/v1/services/inf?after=0&wait={max}")));
     let lease = http::request(at, "PUT", &format!("/v1/services/shop/one?ttl={max}"), None);
     assert_eq!(lease.status, 400, "{lease:?}");
 }
@@ -306,17 +259,11 @@ fn the_nacos_port_redirects_to_the_console_with_or_without_a_host_header() {
 
     let fallback = location("/", "");
 
-    let console = fallback
-        .strip_prefix("http://")
-        .and_then(|it| it.strip_suffix("/console"));
+    let console = fallback.strip_prefix("http://").and_then(|it| it.strip_suffix("/console"));
     let console: SocketAddr = console.expect("a URL").parse().expect("an address");
     assert_eq!(console.ip(), at.ip());
     succeeds(&http::get(console, "/console"));
-    for (path, host) in [
-        ("/", "localhost"),
-        ("/nacos", "[::1]"),
-        ("/nacos/", "registry"),
-    ] {
+    for (path, host) in [("/", "localhost"), ("/nacos", "[::1]"), ("/nacos/", "registry")] {
         let expected = format!("http://{host}:{}/console", console.port());
         assert_eq!(location(path, &format!("Host: {host}:8848\r\n")), expected);
     }

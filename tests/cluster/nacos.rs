@@ -92,30 +92,15 @@ fn the_v2_and_v3_apis_manage_instances_and_wrap_their_responses(cores: usize) {
     assert_eq!(ask("POST", three, &beat)["code"], NO_INSTANCE);
     assert_eq!(ask("GET", two, instance)["code"], NO_INSTANCE);
 
-    let registered = ask(
-        "POST",
-        two,
-        &format!("{instance}&metadata=%7B%22a%22%3A%22b%22%7D"),
-    );
+    let registered = ask("POST", two, &format!("{instance}&metadata=%7B%22a%22%3A%22b%22%7D"));
 
-    assert_eq!(
-        registered,
-        json!({"code": 0, "message": "success", "data": "ok"})
-    );
-    eventually("the instance is listed", || {
-        ask("GET", &list, "")["data"][0]["port"] == 80
-    });
+    assert_eq!(registered, json!({"code": 0, "message": "success", "data": "ok"}));
+    eventually("the instance is listed", || ask("GET", &list, "")["data"][0]["port"] == 80);
     assert_eq!(ask("POST", three, &beat)["data"], "ok");
     let found = ask("GET", two, instance)["data"].take();
-    assert_eq!(
-        (&found["serviceName"], &found["metadata"]["a"]),
-        (&json!("G@@shop"), &json!("b"))
-    );
+    assert_eq!((&found["serviceName"], &found["metadata"]["a"]), (&json!("G@@shop"), &json!("b")));
     let of_two = ask("GET", &format!("{two}/list"), "clusterName=EAST")["data"].take();
-    assert_eq!(
-        (&of_two["name"], &of_two["hosts"]),
-        (&json!("G@@shop"), &json!([]))
-    );
+    assert_eq!((&of_two["name"], &of_two["hosts"]), (&json!("G@@shop"), &json!([])));
     let services = ask("GET", "v2/ns/service/list", "")["data"].take();
     assert_eq!(services, json!({"count": 1, "services": ["shop"]}));
     let refused = || node.metric("rollcall_nacos_requests_refused_total");
@@ -123,9 +108,7 @@ fn the_v2_and_v3_apis_manage_instances_and_wrap_their_responses(cores: usize) {
     assert_eq!(ask("POST", two, "ip=10.0.0.1")["code"], INVALID);
     assert_eq!(refused(), before + 1);
     assert_eq!(ask("DELETE", three, instance)["code"], 0);
-    eventually("the instance is gone", || {
-        ask("GET", &list, "")["data"] == json!([])
-    });
+    eventually("the instance is gone", || ask("GET", &list, "")["data"] == json!([]));
 }
 on_one_and_two_cores!(the_v2_and_v3_apis_manage_instances_and_wrap_their_responses);
 
@@ -150,9 +133,7 @@ fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_its_port_closes(c
 
     assert_eq!(ask(&node, "POST", "?metadata=a%3Db").body, "ok");
 
-    eventually("the instance is listed", || {
-        host(&node)["metadata"]["a"] == "b"
-    });
+    eventually("the instance is listed", || host(&node)["metadata"]["a"] == "b");
     assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
     eventually("the weight is updated", || host(&node)["weight"] == 2.0);
     node.kill();
@@ -298,9 +279,7 @@ fn the_grpc_port_answers_the_http2_preface_with_its_settings() {
     let mut address = node.nacos();
     address.set_port(address.port() + 1_000);
     let mut client = TcpStream::connect(address).expect("an open port");
-    client
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket");
+    client.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     client.write_all(preface).expect("a write");

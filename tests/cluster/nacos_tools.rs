@@ -36,10 +36,7 @@ impl Tool {
     }
 
     fn with_headers(node: &Rollcall, headers: &str) -> Self {
-        Self {
-            server: node.nacos(),
-            headers: headers.to_owned(),
-        }
+        Self { server: node.nacos(), headers: headers.to_owned() }
     }
 
     fn send(&self, method: &str, path: &str) -> Reply {

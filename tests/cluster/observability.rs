@@ -14,10 +14,7 @@ fn a_lookup_creates_no_service() {
     grpc.register("shop", &json!({"ip": "10.0.0.7", "port": 80}));
 
     assert_eq!(http::get(session, "/v1/services/ghost1").status, 200);
-    assert_eq!(
-        http::get(nacos, "/nacos/v1/ns/instance/list?serviceName=ghost2").status,
-        200
-    );
+    assert_eq!(http::get(nacos, "/nacos/v1/ns/instance/list?serviceName=ghost2").status, 200);
     let query = json!({"serviceName": "ghost3", "groupName": "DEFAULT_GROUP"});
     assert_eq!(grpc.call("ServiceQueryRequest", &query)["success"], true);
     assert!(dns.records("ghost4.rollcall", RecordType::A).is_empty());
@@ -32,10 +29,7 @@ fn a_lookup_creates_no_service() {
         (nacos, "/nacos/v1/ns/catalog/services?pageNo=1&pageSize=9"),
     ] {
         let listing = http::get(port, path).body;
-        assert!(
-            listing.contains("shop") && !listing.contains("ghost"),
-            "{path}: {listing}"
-        );
+        assert!(listing.contains("shop") && !listing.contains("ghost"), "{path}: {listing}");
     }
 }
 
@@ -65,11 +59,7 @@ fn clients_have_their_protocol_and_byte_counts() {
     }
     assert_eq!(clients[0]["sentBytes"], provider);
     assert_eq!(clients[1]["sentBytes"], leased);
-    let count = |it| {
-        node.metric(&format!(
-            "rollcall_connections_by_protocol{{protocol=\"{it}\"}}"
-        ))
-    };
+    let count = |it| node.metric(&format!("rollcall_connections_by_protocol{{protocol=\"{it}\"}}"));
     assert_eq!(["bolt", "nacos", "v1", "dns"].map(count), [0, 3, 2, 1]);
 }
 
@@ -86,9 +76,7 @@ fn the_metrics_of_pushes_and_of_the_event_loop_move() {
         reader.list_of(&[value]);
     }
     // A Bolt response without a body, to request 0x003fffff.
-    reader.send_bytes(&[
-        1, 0, 0, 2, 1, 0, 63, 255, 255, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
-    ]);
+    reader.send_bytes(&[1, 0, 0, 2, 1, 0, 63, 255, 255, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     program::freeze(node.pid());
     std::thread::sleep(rollcall_core::limits::STALL_THRESHOLD);
     program::signal(node.pid(), "CONT");

@@ -57,12 +57,7 @@ fn hosts(list: &Value) -> Vec<String> {
 fn listed(node: &Rollcall, service: &str) -> Option<Vec<String>> {
     let reply = http::get(node.addresses.session, &format!("/v1/services/{service}"));
     let list = (reply.status == 200).then(|| reply.json())?;
-    Some(
-        values(&list["providers"])
-            .into_iter()
-            .map(str::to_owned)
-            .collect(),
-    )
+    Some(values(&list["providers"]).into_iter().map(str::to_owned).collect())
 }
 
 #[track_caller]
@@ -75,9 +70,7 @@ fn wait_for_list(node: &Rollcall, service: &str, expected: &[&str]) {
 fn stored_overrides(node: &Rollcall) -> usize {
     let backup = http::get(node.addresses.meta, "/api/operators").json();
     let values = backup["values"].as_array().expect("a list").iter();
-    values
-        .filter(|it| it["group"] == "INSTANCE_OVERRIDE")
-        .count()
+    values.filter(|it| it["group"] == "INSTANCE_OVERRIDE").count()
 }
 
 /// The parameters of the audited changes of overrides.
@@ -123,9 +116,7 @@ impl<'a> Consumers<'a> {
             let path = "/nacos/v1/ns/instance/list?serviceName=shop";
             hosts(&http::get(self.node.nacos(), path).json()) == addresses
         });
-        eventually("DNS lists the expected instances", || {
-            self.resolve() == addresses
-        });
+        eventually("DNS lists the expected instances", || self.resolve() == addresses);
     }
 
     /// The A records of the service, as addresses with port 80.
@@ -178,21 +169,13 @@ impl Providers {
                 http::request(server, "PUT", path, None);
             }
         });
-        Self {
-            _heartbeats,
-            bolt,
-            registration,
-            grpc,
-        }
+        Self { _heartbeats, bolt, registration, grpc }
     }
 
     fn deregister(mut self, node: &Rollcall) {
         let removal = self.registration.version(2).publish(None);
         self.bolt.register_ok(&removal);
-        assert_eq!(
-            self.grpc.deregister("shop", &instance(B))["resultCode"],
-            200
-        );
+        assert_eq!(self.grpc.deregister("shop", &instance(B))["resultCode"], 200);
         assert_eq!(nacos(node, "DELETE", "shop", C, ""), 200);
         let path = format!("/v1/services/shop/{D}");
         let reply = http::request(node.addresses.session, "DELETE", &path, None);
@@ -217,12 +200,7 @@ fn every_consumer_obeys_an_override_of_every_protocols_instance(cores: usize) {
         consumers.receive(&others);
     }
 
-    change(
-        &node,
-        "shop",
-        D,
-        "enabled=true&weight=3&metadata=track%3Dcanary",
-    );
+    change(&node, "shop", D, "enabled=true&weight=3&metadata=track%3Dcanary");
     consumers.receive(&[A, B, C, "10.0.0.4:80?weight=3&track=canary"]);
     eventually("each change is audited", || audited(&node).len() == 8);
 }
@@ -245,11 +223,7 @@ fn a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not(c
     providers.deregister(&node);
     eventually("the overrides have ended", || stored_overrides(&node) == 0);
     eventually("each end is audited", || {
-        audited(&node)
-            .iter()
-            .filter(|it| it.contains("deregistered"))
-            .count()
-            == 4
+        audited(&node).iter().filter(|it| it.contains("deregistered")).count() == 4
     });
     let _providers = Providers::register(&node);
     wait_for_list(&node, "shop", &[A, B, C, D]);
@@ -262,10 +236,8 @@ fn text_consumers_get_unhealthy_instances_only_at_the_protect_threshold() {
     let mut bolt = subscribe(&node, "shop", "zone");
     let states = [(B, false, true), (C, true, false), (A, true, true)];
     let _providers = states.map(|(address, is_healthy, is_enabled)| {
-        let (mut client, mut instance) = (
-            NacosGrpcClient::connect(node.nacos_grpc()),
-            instance(address),
-        );
+        let (mut client, mut instance) =
+            (NacosGrpcClient::connect(node.nacos_grpc()), instance(address));
         instance["healthy"] = is_healthy.into();
         instance["enabled"] = is_enabled.into();
         assert_eq!(client.register("shop", &instance)["resultCode"], 200);
@@ -285,11 +257,7 @@ fn text_consumers_get_unhealthy_instances_only_at_the_protect_threshold() {
 fn an_override_changes_only_its_parameters_and_is_written_once() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let mut provider = node.client();
-    publish(
-        &mut provider,
-        "shop",
-        "bolt://[FE80:0::1]:80/p?a=%41+é&weight=100&&b",
-    );
+    publish(&mut provider, "shop", "bolt://[FE80:0::1]:80/p?a=%41+é&weight=100&&b");
     let mut subscriber = subscribe(&node, "shop", "zone");
 
     for _ in 0..3 {
@@ -309,9 +277,7 @@ fn an_override_changes_only_its_parameters_and_is_written_once() {
 fn an_override_survives_a_crash_and_a_backup_restores_it() {
     let mut node = Rollcall::with(Options::cores(2).with_nacos());
     let mut provider = node.client();
-    [A, B]
-        .iter()
-        .for_each(|it| publish(&mut provider, "shop", it));
+    [A, B].iter().for_each(|it| publish(&mut provider, "shop", it));
     change(&node, "shop", A, "enabled=false");
     let backup = http::get(node.addresses.meta, "/api/operators").body;
 
@@ -323,9 +289,7 @@ fn an_override_survives_a_crash_and_a_backup_restores_it() {
 
     for node in [&node, &other] {
         let (mut provider, mut subscriber) = (node.client(), subscribe(node, "shop", "zone"));
-        [A, B, C]
-            .iter()
-            .for_each(|it| publish(&mut provider, "shop", it));
+        [A, B, C].iter().for_each(|it| publish(&mut provider, "shop", it));
         subscriber.list_until(|list| {
             assert!(!list.strings().contains(&Text::from(A)));
             list.strings() == [B, C].map(Text::from)
@@ -336,11 +300,7 @@ fn an_override_survives_a_crash_and_a_backup_restores_it() {
 #[test]
 fn a_key_overrides_only_its_own_registration_and_only_while_it_may_publish() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
-    add_key(
-        &node,
-        "anonymous",
-        &["--publish", "open", "--subscribe", "*"],
-    );
+    add_key(&node, "anonymous", &["--publish", "open", "--subscribe", "*"]);
     let [one, two, three] =
         ["one", "two", "three"].map(|it| Key::add(&node, it, &["--publish", "*"]));
     let as_key = |key: &Key, address, change: &str| {
@@ -368,14 +328,9 @@ fn a_key_overrides_only_its_own_registration_and_only_while_it_may_publish() {
 
     run_access_ok(&node, &["remove-key", "one"]);
     eventually("the end is audited", || {
-        audited(&node)
-            .iter()
-            .any(|it| it.contains("may not publish"))
+        audited(&node).iter().any(|it| it.contains("may not publish"))
     });
-    assert_eq!(
-        listed(&node, "shop"),
-        Some(vec![format!("{A}?of=two&weight=2")])
-    );
+    assert_eq!(listed(&node, "shop"), Some(vec![format!("{A}?of=two&weight=2")]));
     assert_eq!(listed(&node, "open"), Some(Vec::new()));
 }
 
@@ -387,23 +342,14 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     let mut provider = nodes[0].client();
     let mut subscribers: Vec<_> = nodes.iter().map(Rollcall::client).collect();
     for service in &services {
-        [A, B]
-            .iter()
-            .for_each(|it| publish(&mut provider, service, it));
+        [A, B].iter().for_each(|it| publish(&mut provider, service, it));
     }
-    subscribers
-        .iter_mut()
-        .for_each(|it| it.subscribe_all(&services));
+    subscribers.iter_mut().for_each(|it| it.subscribe_all(&services));
 
     for (index, service) in services.iter().enumerate() {
         // Each change goes to a node that may not have applied the one before.
         for (step, state) in ["false", "true", "false"].into_iter().enumerate() {
-            change(
-                &nodes[(index + step) % 3],
-                service,
-                A,
-                &format!("enabled={state}"),
-            );
+            change(&nodes[(index + step) % 3], service, A, &format!("enabled={state}"));
         }
         thread::scope(|scope| {
             for (node, patch) in nodes[1..].iter().zip(["weight=2", "metadata=k%3Dv"]) {

@@ -31,9 +31,7 @@ fn every_list_has_its_first_replica_in_another_zone_and_survives_the_loss_of_one
         cluster.options(0).set("node.failure_domain", "east"),
         cluster.options(1).set("node.zone", "EAST"),
         cluster.options(2).set("node.zone", "west"),
-        cluster
-            .non_meta_options("n3")
-            .set("node.failure_domain", "west"),
+        cluster.non_meta_options("n3").set("node.failure_domain", "west"),
     ]);
     eventually("each list is in both zones", || {
         services().iter().all(|it| is_spread(&nodes[0], it))
@@ -55,10 +53,7 @@ fn every_list_has_its_first_replica_in_another_zone_and_survives_the_loss_of_one
 /// Sends a registration, and returns whether it is refused for lack of memory.
 fn is_refused(client: &mut RawClient, message: &Value) -> bool {
     let result = client.register(message);
-    let is_clear = result
-        .message
-        .iter()
-        .any(|it| it.to_string().contains(REFUSAL));
+    let is_clear = result.message.iter().any(|it| it.to_string().contains(REFUSAL));
     assert!(result.success || is_clear && !result.refused, "{result:?}");
     !result.success
 }
@@ -91,13 +86,9 @@ fn a_full_replica_stops_new_publishers_on_every_protocol_until_it_has_room() {
     assert!(publish("large", "large", 1, 700_000));
 
     eventually("the gauge is over the limit", || full.metric(HELD) > LIMIT);
-    eventually("Bolt is refused", || {
-        !publish("shop", &next_id().to_string(), 1, 10)
-    });
+    eventually("Bolt is refused", || !publish("shop", &next_id().to_string(), 1, 10));
     assert!(node.metric("rollcall_registrations_refused_total{bound=\"bytes\"}") > 0);
-    eventually("/v1 is refused", || {
-        provide("PUT", next_id()).body.contains(REFUSAL)
-    });
+    eventually("/v1 is refused", || provide("PUT", next_id()).body.contains(REFUSAL));
     eventually("Nacos is refused", || {
         let port = next_id();
         let path = format!("/nacos/v1/ns/instance?serviceName=shop&ip=10.0.0.2&port={port}");
@@ -111,7 +102,5 @@ fn a_full_replica_stops_new_publishers_on_every_protocol_until_it_has_room() {
 
     assert!(publish("large", "large", 2, 0), "a removal");
     eventually("the gauge falls", || full.metric(HELD) < LIMIT / 2);
-    eventually("Bolt is accepted", || {
-        publish("shop", &next_id().to_string(), 1, 10)
-    });
+    eventually("Bolt is accepted", || publish("shop", &next_id().to_string(), 1, 10));
 }

@@ -32,10 +32,7 @@ fn request(line: &str, headers: &str) -> String {
 }
 
 fn send(server: SocketAddr, header: &str, line: &str, headers: &str) -> http::Reply {
-    http::exchange(
-        server,
-        &(header.to_owned() + &request(line, &format!("{CLOSE}{headers}"))),
-    )
+    http::exchange(server, &(header.to_owned() + &request(line, &format!("{CLOSE}{headers}"))))
 }
 
 /// Sends the first bytes one at a time, and returns the first `N` of the response.
@@ -55,11 +52,7 @@ fn assert_registered_by(node: &Rollcall, service: &str, ip: &str) {
     let path = format!("/api/history?service={service}");
     let client = || http::get(node.addresses.session, &path).json()["entries"][0]["client"].clone();
     eventually("the history has the change", || client().is_string());
-    assert_eq!(
-        client().as_str().and_then(|it| it.split(':').next()),
-        Some(ip),
-        "{service}"
-    );
+    assert_eq!(client().as_str().and_then(|it| it.split(':').next()), Some(ip), "{service}");
 }
 
 fn check_addresses(node: &Rollcall) {
@@ -75,10 +68,7 @@ fn check_addresses(node: &Rollcall) {
     stream.read_to_string(&mut responses).expect("responses");
     assert_eq!(responses.matches("HTTP/1.1 200").count(), 3, "{responses}");
     let both = header("192.0.2.3") + &request(&put("both"), &forwarded("192.0.2.9"));
-    assert_eq!(
-        &trickle(node.addresses.session, both.as_bytes()),
-        b"HTTP/1.1 200"
-    );
+    assert_eq!(&trickle(node.addresses.session, both.as_bytes()), b"HTTP/1.1 200");
     let slow = request(&put("slow"), &forwarded("192.0.2.4"));
     assert_eq!(&trickle(node.nacos(), slow.as_bytes()), b"HTTP/1.1 200");
 
@@ -87,10 +77,8 @@ fn check_addresses(node: &Rollcall) {
     }
     assert_registered_by(node, "own", "127.0.0.1");
     for header in ["", LOCAL, &header("192.0.2.5")] {
-        let [.., kind] = trickle::<4>(
-            node.nacos_grpc(),
-            &[header.as_bytes(), grpc::PREFACE].concat(),
-        );
+        let [.., kind] =
+            trickle::<4>(node.nacos_grpc(), &[header.as_bytes(), grpc::PREFACE].concat());
         assert_eq!(kind, grpc::SETTINGS);
     }
 }
@@ -121,15 +109,9 @@ fn check_bad_headers(node: &Rollcall) {
             let _ = stream.read_to_string(&mut response);
             response
         });
-        assert!(
-            responses[0].contains("invalid PROXY protocol header"),
-            "{responses:?}"
-        );
+        assert!(responses[0].contains("invalid PROXY protocol header"), "{responses:?}");
     }
-    assert_eq!(
-        node.metric(r#"rollcall_connections_refused_total{reason="proxy_header"}"#),
-        4
-    );
+    assert_eq!(node.metric(r#"rollcall_connections_refused_total{reason="proxy_header"}"#), 4);
 }
 
 #[test]
@@ -147,12 +129,7 @@ fn limits_apply_to_each_forwarded_address() {
     let options = options("127.0.0.0/24").set("session.connections_per_ip_max", 1);
     let node = Rollcall::with(options.set("admin.token", "a-token-of-16-characters"));
     let put = |name: &str, headers: &str| {
-        send(
-            node.nacos(),
-            "",
-            &format!("PUT /v1/services/shop/{name}?ttl=600"),
-            headers,
-        )
+        send(node.nacos(), "", &format!("PUT /v1/services/shop/{name}?ttl=600"), headers)
     };
     for client in ["192.0.2.1", "192.0.2.2", "127.0.0.9"] {
         assert_eq!(put(&format!("{client}:1"), &forwarded(client)).status, 200);
@@ -177,28 +154,17 @@ fn limits_apply_to_each_forwarded_address() {
         client.heartbeat();
     }
     assert!(connect("127.0.0.7").next_frame().is_none());
-    assert_eq!(
-        node.metric(r#"rollcall_connections_refused_total{reason="per_ip_limit"}"#),
-        1
-    );
+    assert_eq!(node.metric(r#"rollcall_connections_refused_total{reason="per_ip_limit"}"#), 1);
 
     let guess = |client: &str, number: u32| {
-        let headers = format!(
-            "{}Authorization: Bearer wrong-{number}\r\n",
-            forwarded(client)
-        );
+        let headers = format!("{}Authorization: Bearer wrong-{number}\r\n", forwarded(client));
         send(node.addresses.meta, "", ADMIN_CHANGE, &headers).status
     };
     assert!((0..100).any(|number| guess("192.0.2.8", number) == 429));
     assert_eq!(guess("192.0.2.9", 0), 401);
-    assert_eq!(
-        send(node.addresses.meta, "", ADMIN_CHANGE, &of_admin).status,
-        200
-    );
+    assert_eq!(send(node.addresses.meta, "", ADMIN_CHANGE, &of_admin).status, 200);
     eventually("the audit log has the client", || {
-        node.logged("admin change")
-            .iter()
-            .any(|it| it.to_string().contains("192.0.2.1"))
+        node.logged("admin change").iter().any(|it| it.to_string().contains("192.0.2.1"))
     });
 }
 
@@ -207,14 +173,8 @@ fn the_headers_of_other_peers_change_nothing() {
     let node = Rollcall::with(options("127.0.0.2"));
     let put = "PUT /v1/services/shop/a.invalid:80";
 
-    assert_eq!(
-        send(node.nacos(), &header("192.0.2.1"), put, "").status,
-        400
-    );
-    assert_eq!(
-        send(node.nacos(), "", put, &forwarded("192.0.2.1")).status,
-        200
-    );
+    assert_eq!(send(node.nacos(), &header("192.0.2.1"), put, "").status, 400);
+    assert_eq!(send(node.nacos(), "", put, &forwarded("192.0.2.1")).status, 200);
     assert_registered_by(&node, "shop", "127.0.0.1");
     let mut client = RawClient::connect_from(Ipv4Addr::LOCALHOST.into(), node.addresses.bolt);
     client.send_bytes(header("192.0.2.1").as_bytes());

@@ -80,11 +80,7 @@ on_one_and_two_cores!(a_first_push_that_fails_is_sent_again);
 fn a_push_has_the_fields_and_version_format_of_sofaregistry(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
-    publish(
-        &mut client,
-        &Registration::new("service", "p").zone("OTHER"),
-        &["value"],
-    );
+    publish(&mut client, &Registration::new("service", "p").zone("OTHER"), &["value"]);
 
     client.register_ok(&Registration::new("service", "s").subscribe("dataCenter"));
 
@@ -138,10 +134,7 @@ fn the_last_unregister_is_pushed_empty_with_a_new_version(cores: usize) {
     client.register_ok(&service.version(2).publish(None));
 
     let empty = client.list();
-    assert!(
-        empty.zones.is_empty() && empty.version > full.version,
-        "{empty:?}"
-    );
+    assert!(empty.zones.is_empty() && empty.version > full.version, "{empty:?}");
     // A later subscriber gets the same version: the service is known but empty.
     let mut late = node.client();
     late.register_ok(&Registration::new("leaving", "late").subscribe("global"));
@@ -158,34 +151,20 @@ fn two_hundred_subscribers_on_one_connection_get_one_push_per_scope(cores: usize
         subscriber.register_ok(&registration.subscribe(SCOPES[number % 3]));
     }
     for _ in 0..200 {
-        assert_eq!(
-            subscriber.list().regist_ids.len(),
-            1,
-            "a first push names one subscriber"
-        );
+        assert_eq!(subscriber.list().regist_ids.len(), 1, "a first push names one subscriber");
     }
 
-    publish(
-        &mut publisher,
-        &Registration::new("popular", "p"),
-        &["news"],
-    );
+    publish(&mut publisher, &Registration::new("popular", "p"), &["news"]);
 
     let lists: Vec<_> = (0..3).map(|_| subscriber.list()).collect();
     let scopes: BTreeSet<_> = lists.iter().map(|list| list.scope.to_string()).collect();
     let told: BTreeSet<_> = lists.iter().flat_map(|list| &list.regist_ids).collect();
     assert_eq!((scopes.len(), told.len()), (3, 200));
     assert!(
-        lists
-            .iter()
-            .all(|list| list.strings() == ["news"] && list.version == lists[0].version)
+        lists.iter().all(|list| list.strings() == ["news"] && list.version == lists[0].version)
     );
     subscriber.heartbeat();
-    assert_eq!(
-        subscriber.take_received_lists(),
-        [],
-        "a list was pushed twice"
-    );
+    assert_eq!(subscriber.take_received_lists(), [], "a list was pushed twice");
 }
 on_one_and_two_cores!(two_hundred_subscribers_on_one_connection_get_one_push_per_scope);
 
@@ -201,19 +180,12 @@ fn a_publisher_that_changes_nothing_pushes_nothing(cores: usize) {
     let mut again = node.client();
     publish(
         &mut again,
-        &Registration {
-            timestamp: service.timestamp + 5,
-            ..service.clone()
-        },
+        &Registration { timestamp: service.timestamp + 5, ..service.clone() },
         &["value"],
     );
     publish(&mut again, &service.version(2), &["other"]);
 
-    assert_eq!(
-        subscriber.list().strings(),
-        ["other"],
-        "the reconnect causes no push"
-    );
+    assert_eq!(subscriber.list().strings(), ["other"], "the reconnect causes no push");
 }
 on_one_and_two_cores!(a_publisher_that_changes_nothing_pushes_nothing);
 
@@ -242,11 +214,7 @@ fn an_older_version_from_another_connection_succeeds_and_changes_nothing(cores: 
 
     publish(&mut client, &service.clone().version(3), &["third"]);
     client.list_of(&["third"]);
-    publish(
-        &mut node.client(),
-        &service.clone().version(2),
-        &["late second"],
-    );
+    publish(&mut node.client(), &service.clone().version(2), &["late second"]);
     publish(&mut client, &service.version(4), &["fourth"]);
 
     assert_eq!(client.list().strings(), ["fourth"]);
@@ -285,19 +253,11 @@ fn no_push_is_sent_while_pushes_are_stopped_and_resuming_sends_the_newest_list(c
 
     node.stop_pushes(true);
     for round in 1..=5 {
-        publish(
-            &mut publisher,
-            &service.clone().version(1 + round),
-            &[&round.to_string()],
-        );
+        publish(&mut publisher, &service.clone().version(1 + round), &[&round.to_string()]);
     }
     let mut during = node.client();
     during.register_ok(&Registration::new("stopped", "during").subscribe("zone"));
-    during.register_ok(
-        &Registration::new("stopped", "configurator")
-            .version(0)
-            .configure(),
-    );
+    during.register_ok(&Registration::new("stopped", "configurator").version(0).configure());
     for client in [&mut before, &mut during] {
         client.heartbeat();
         assert_eq!(client.take_received_lists(), []);
@@ -305,11 +265,7 @@ fn no_push_is_sent_while_pushes_are_stopped_and_resuming_sends_the_newest_list(c
     node.wait_for_journal();
     node.stop_pushes(false);
 
-    assert_eq!(
-        before.list().strings(),
-        ["5"],
-        "the first push has the newest list"
-    );
+    assert_eq!(before.list().strings(), ["5"], "the first push has the newest list");
     assert_eq!(during.list().strings(), ["5"]);
     assert_eq!(during.config().value, None);
 }
@@ -320,11 +276,7 @@ fn groups_and_tenants_with_one_data_id_are_different_services(cores: usize) {
     let mut client = node.client();
     let plain = Registration::new("same name", "plain");
     let others = [
-        Registration {
-            group: "OTHER".into(),
-            regist_id: "group".into(),
-            ..plain.clone()
-        },
+        Registration { group: "OTHER".into(), regist_id: "group".into(), ..plain.clone() },
         Registration {
             instance: Some("OTHER".into()),
             regist_id: "tenant".into(),
@@ -369,30 +321,18 @@ fn requests_are_counted_by_kind_and_accepted_ones_as_successes(cores: usize) {
     let service = Registration::new("counted", "p");
     publish(&mut client, &service, &["a"]);
     client.register_ok(&Registration::new("counted", "s").subscribe("zone"));
-    for request in [
-        messages::sync_config(),
-        messages::cancel_addresses(&["127.0.0.1:1"]),
-        unknown,
-    ] {
+    for request in [messages::sync_config(), messages::cancel_addresses(&["127.0.0.1:1"]), unknown]
+    {
         let id = client.send(&request);
         client.response(id);
     }
 
-    for kind in [
-        "publish",
-        "subscribe",
-        "sync_config",
-        "cancel_address",
-        "other",
-    ] {
+    for kind in ["publish", "subscribe", "sync_config", "cancel_address", "other"] {
         eventually(kind, || {
             node.metric(&format!("rollcall_requests_total{{kind=\"{kind}\"}}")) == 1
         });
     }
-    assert_eq!(
-        node.metric("rollcall_responses_total{outcome=\"success\"}"),
-        2
-    );
+    assert_eq!(node.metric("rollcall_responses_total{outcome=\"success\"}"), 2);
 }
 on_one_and_two_cores!(requests_are_counted_by_kind_and_accepted_ones_as_successes);
 
@@ -450,17 +390,8 @@ fn every_answer_echoes_version_and_registration(cores: usize) {
         let answer = client.register(&request);
 
         assert!(answer.success && !answer.refused);
-        assert_eq!(
-            (answer.version, answer.regist_id),
-            (41, Some(registration.regist_id.clone()))
-        );
-        assert!(
-            answer
-                .message
-                .expect("a message")
-                .to_string()
-                .ends_with(" register success!")
-        );
+        assert_eq!((answer.version, answer.regist_id), (41, Some(registration.regist_id.clone())));
+        assert!(answer.message.expect("a message").to_string().ends_with(" register success!"));
     }
 }
 on_one_and_two_cores!(every_answer_echoes_version_and_registration);

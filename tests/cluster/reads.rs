@@ -16,17 +16,12 @@ const SERVICES: usize = 24;
 const SDK_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn names() -> Vec<String> {
-    (0..SERVICES)
-        .map(|number| format!("s{number:02}"))
-        .collect()
+    (0..SERVICES).map(|number| format!("s{number:02}")).collect()
 }
 
 fn wait_for_copies(data_nodes: &[Rollcall], copies: usize) {
     eventually("all replicas have their publishers", || {
-        let stored: u64 = data_nodes
-            .iter()
-            .map(|it| it.metric("rollcall_stored_publishers"))
-            .sum();
+        let stored: u64 = data_nodes.iter().map(|it| it.metric("rollcall_stored_publishers")).sum();
         stored == (copies * SERVICES) as u64
     });
 }
@@ -45,10 +40,7 @@ fn assert_all_reads_succeed(node: &Rollcall, dns: DnsPort) {
         for (path, pointer) in [
             ("/nacos/v1/ns/service/list?pageNo=1&pageSize=99", "/doms"),
             ("/nacos/v2/ns/service/list?pageSize=99", "/data/services"),
-            (
-                "/nacos/v3/admin/ns/service/list?pageSize=99",
-                "/data/pageItems",
-            ),
+            ("/nacos/v3/admin/ns/service/list?pageSize=99", "/data/pageItems"),
             ("/nacos/prometheus", ""),
             ("/v1/services", ""),
         ] {
@@ -74,10 +66,7 @@ fn assert_all_reads_succeed(node: &Rollcall, dns: DnsPort) {
 
 fn assert_is_found(node: &Rollcall, dns: DnsPort, number: usize, name: &str) {
     let (path, expected) = match number % 4 {
-        0 => (
-            format!("/nacos/v1/ns/instance/list?serviceName={name}"),
-            "10.0.0.1",
-        ),
+        0 => (format!("/nacos/v1/ns/instance/list?serviceName={name}"), "10.0.0.1"),
         1 => (format!("/nacos/v1/ns/service?serviceName={name}"), name),
         2 => (format!("/v1/services/{name}"), "10.0.0.1"),
         _ => {
@@ -144,9 +133,7 @@ fn a_node_that_reaches_no_copy_of_some_slots_gives_no_partial_list() {
     // With both frozen first, neither can vote for the removal of the other.
     nodes[1..].iter().for_each(|node| freeze(node.pid()));
     nodes[1..].iter_mut().for_each(Rollcall::kill_now);
-    eventually("the node is isolated", || {
-        nodes[0].metric("rollcall_degraded_mode") == 1
-    });
+    eventually("the node is isolated", || nodes[0].metric("rollcall_degraded_mode") == 1);
 
     assert_eq!(http::get(nodes[0].nacos(), "/v1/services").status, 503);
 }

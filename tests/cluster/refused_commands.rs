@@ -193,16 +193,9 @@ fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
 fn assert_refused(line: &str, output: &Output, printed_before: &str, error: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
-    assert_eq!(
-        String::from_utf8_lossy(&output.stdout),
-        printed_before,
-        "{line}"
-    );
+    assert_eq!(String::from_utf8_lossy(&output.stdout), printed_before, "{line}");
     assert!(stderr.starts_with("rollcall: "), "{line}: {stderr}");
-    assert!(
-        stderr.contains(error),
-        "{line}: expected {error:?} in {stderr:?}"
-    );
+    assert!(stderr.contains(error), "{line}: expected {error:?} in {stderr:?}");
 }
 
 fn assert_all_refused(cases: Vec<(Vec<u8>, &str)>) {
@@ -229,11 +222,8 @@ fn the_tables_name_every_command() {
         names.map(str::to_owned).collect()
     };
     // `ready` takes no JSON and no credentials, and has its own test.
-    let is_covered = |start: &str| {
-        every_command()
-            .chain(["ready"])
-            .any(|line| line.starts_with(start))
-    };
+    let is_covered =
+        |start: &str| every_command().chain(["ready"]).any(|line| line.starts_with(start));
 
     let names = subcommands(&[]);
 
@@ -250,10 +240,7 @@ fn the_tables_name_every_command() {
 fn an_error_status_fails_every_command() {
     assert_all_refused(vec![
         (response(400, FAILURE), "the reason"),
-        (
-            response(401, FAILURE),
-            "authentication required: set ROLLCALL__ADMIN__TOKEN",
-        ),
+        (response(401, FAILURE), "authentication required: set ROLLCALL__ADMIN__TOKEN"),
         (response(403, FAILURE), "permission denied"),
         (response(404, "<html>\n</html>"), "use --http"),
         (response(429, FAILURE), "HTTP 429: the reason"),
@@ -275,33 +262,18 @@ fn a_failure_with_status_200_fails_every_command() {
         (ok(FAILURE), "the reason"),
         (ok(r#"{"success":false}"#), "refused the request"),
         (ok(with_results), "refused the request"),
-        (
-            ok(r#"{"success":false,"message":"a\nb\u001b"}"#),
-            r"a\nb\u{1b}",
-        ),
+        (ok(r#"{"success":false,"message":"a\nb\u001b"}"#), r"a\nb\u{1b}"),
     ]);
 }
 
 #[test]
 fn a_response_that_no_node_sends_fails_every_command() {
-    let bodies = [
-        "",
-        "ok",
-        "null",
-        "[1]",
-        r#"{"other":[]}"#,
-        r#"{"values":[],"cl"#,
-    ];
+    let bodies = ["", "ok", "null", "[1]", r#"{"other":[]}"#, r#"{"values":[],"cl"#];
     let mut responses = Vec::from(bodies.map(ok));
     responses.push(b"SSH-2.0-mock\r\n".to_vec());
     responses.push(b"HTTP/1.0 200 OK\r\n\r\n\xff".to_vec());
 
-    assert_all_refused(
-        responses
-            .into_iter()
-            .map(|it| (it, "unexpected response from"))
-            .collect(),
-    );
+    assert_all_refused(responses.into_iter().map(|it| (it, "unexpected response from")).collect());
 }
 
 #[test]
@@ -321,18 +293,8 @@ fn a_truncated_response_fails_every_command() {
 fn a_confirmation_without_its_result_is_an_error() {
     for body in [SUCCESS, r#"{"success":true,"data":{}}"#] {
         let mock = Mock::start(vec![ok(body)]);
-        for line in [
-            "access add-key orders",
-            "meta recover --yes",
-            "backup",
-            "show shop",
-        ] {
-            assert_refused(
-                line,
-                &run(line, mock.address, None),
-                "",
-                "unexpected response",
-            );
+        for line in ["access add-key orders", "meta recover --yes", "backup", "show shop"] {
+            assert_refused(line, &run(line, mock.address, None), "", "unexpected response");
         }
     }
 }
@@ -342,46 +304,16 @@ fn a_refusal_after_the_first_step_fails_the_command() {
     let draining = r#"{"cluster":"c","troubles":[],"nodes":[{"name":"n1","roles":"data","version":"1","slots":{"owned":2,"copied":3}}]}"#;
     let unsettled = r#"{"cluster":null,"troubles":["starting"],"nodes":[]}"#;
     let cases: [(&str, &[&str], &str, &str); 10] = [
-        (
-            "restore BACKUP",
-            &[SUCCESS],
-            "",
-            "restored only 1 of 2 settings",
-        ),
-        (
-            "meta replace n1 n2",
-            &[SUCCESS],
-            "",
-            "`rollcall meta remove n1`",
-        ),
+        ("restore BACKUP", &[SUCCESS], "", "restored only 1 of 2 settings"),
+        ("meta replace n1 n2", &[SUCCESS], "", "`rollcall meta remove n1`"),
         ("drain n1", &[SUCCESS], "", "progress is unknown"),
-        (
-            "drain n1",
-            &[SUCCESS, draining],
-            "n1: 5 slots left\n",
-            "progress is unknown",
-        ),
+        ("drain n1", &[SUCCESS, draining], "n1: 5 slots left\n", "progress is unknown"),
         ("status --json --wait 100", &[unsettled], "", "the reason"),
         ("top --once", &[STATUS, LOAD], "", "the reason"),
-        (
-            "top --once",
-            &[STATUS, LOAD, BUSIEST, STATUS, LOAD],
-            "",
-            "the reason",
-        ),
-        (
-            "who 127.0.0.1",
-            &[r#"{"registrations":[],"silent":[]}"#],
-            "",
-            "the reason",
-        ),
+        ("top --once", &[STATUS, LOAD, BUSIEST, STATUS, LOAD], "", "the reason"),
+        ("who 127.0.0.1", &[r#"{"registrations":[],"silent":[]}"#], "", "the reason"),
         ("subscribe shop", &[LIST], "+ 127.0.0.1:80\n", "the reason"),
-        (
-            "publish shop 127.0.0.1:80 --while true",
-            &[SUCCESS],
-            "",
-            "was not deregistered",
-        ),
+        ("publish shop 127.0.0.1:80 --while true", &[SUCCESS], "", "was not deregistered"),
     ];
 
     for (line, accepted, printed, error) in cases {
@@ -424,10 +356,7 @@ fn publish_reports_a_failed_renewal_at_once_and_exits_with_1_if_it_was_refused()
         signal(publish.id(), "TERM");
         let output = publish.wait_with_output().expect("it exits");
 
-        assert!(
-            confirmation.contains("registered 127.0.0.1:80 for shop"),
-            "{confirmation}"
-        );
+        assert!(confirmation.contains("registered 127.0.0.1:80 for shop"), "{confirmation}");
         assert!(first.contains("cannot renew the registration"), "{first}");
         assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0));
     }
@@ -450,10 +379,7 @@ fn a_backup_replaces_its_file_with_a_private_one_unless_it_fails() {
     let mock = Mock::start(vec![response(503, FAILURE), ok(r#"{"values":[]}"#)]);
     let back_up = |line| {
         let output = Cli::line(line).arg(&file).at(mock.address).output();
-        (
-            output.status.code(),
-            std::fs::read_to_string(&file).expect("it exists"),
-        )
+        (output.status.code(), std::fs::read_to_string(&file).expect("it exists"))
     };
 
     assert_eq!(back_up("backup --output"), (Some(1), "previous".into()));
@@ -514,10 +440,7 @@ fn a_node_refuses_every_command_without_valid_credentials() {
     let node = protected_node();
     let at = node.addresses.session;
     let backup = run("backup", at, Some(TOKEN));
-    assert!(
-        backup.status.success() && backup.stdout.starts_with(b"{\"values\":[{"),
-        "{backup:?}"
-    );
+    assert!(backup.status.success() && backup.stdout.starts_with(b"{\"values\":[{"), "{backup:?}");
 
     for line in ADMIN_COMMANDS.into_iter().chain(SESSION_COMMANDS) {
         let error = "authentication required: set ROLLCALL__ADMIN__TOKEN";
@@ -539,12 +462,7 @@ fn the_bolt_port_of_a_node_fails_every_command() {
     let node = protected_node();
 
     for line in every_command() {
-        assert_refused(
-            line,
-            &run(line, node.addresses.bolt, Some(TOKEN)),
-            "",
-            "--http",
-        );
+        assert_refused(line, &run(line, node.addresses.bolt, Some(TOKEN)), "", "--http");
     }
 }
 
@@ -557,12 +475,7 @@ fn a_command_does_not_move_to_the_port_of_another_process() {
 
     let output = run("config set a 1", mock.address, None);
 
-    assert_refused(
-        "config set",
-        &output,
-        "",
-        &format!("{port}, cannot be reached"),
-    );
+    assert_refused("config set", &output, "", &format!("{port}, cannot be reached"));
 }
 
 #[test]

@@ -85,9 +85,7 @@ fn a_stalled_node_keeps_its_clients_and_catches_up() {
     freeze(nodes[2].pid());
     let served = |node: &Rollcall| http::get(node.addresses.session, "/api/servers/query").body;
     let frozen = nodes[2].addresses.bolt.to_string();
-    eventually("the frozen node is unlisted", || {
-        !served(&nodes[0]).contains(&frozen)
-    });
+    eventually("the frozen node is unlisted", || !served(&nodes[0]).contains(&frozen));
     first.publish_all(&services(), "first", 2, "meanwhile");
     assert_all_receive(&mut watching[..2], &["meanwhile", "second"]);
     signal(nodes[2].pid(), "CONT");

@@ -9,9 +9,7 @@ use rollcall_tests::{List, Options, RawClient, Registration, Rollcall, Text, cpu
 const GRACE: Duration = Duration::from_secs(10);
 
 fn services(count: usize) -> Vec<String> {
-    (0..count)
-        .map(|number| format!("service {number}"))
-        .collect()
+    (0..count).map(|number| format!("service {number}")).collect()
 }
 
 /// A client that publishes its own name to each service.
@@ -30,24 +28,15 @@ fn subscriber(node: &Rollcall, services: &[String]) -> RawClient {
 
 /// The version of the last list of each service.
 fn versions(lists: &[List]) -> BTreeMap<Text, i64> {
-    let versions = lists
-        .iter()
-        .map(|list| (list.data_id.clone(), list.version));
+    let versions = lists.iter().map(|list| (list.data_id.clone(), list.version));
     versions.collect()
 }
 
 /// Asserts that there is exactly one list per service and that none is older than in `before`.
 fn assert_whole(lists: &[List], count: usize, before: &BTreeMap<Text, i64>) {
-    assert_eq!(
-        lists.len(),
-        count,
-        "not one list of each service: {lists:#?}"
-    );
+    assert_eq!(lists.len(), count, "not one list of each service: {lists:#?}");
     for list in lists {
-        assert!(
-            list.version >= before[&list.data_id],
-            "{before:?} before {list:#?}"
-        );
+        assert!(list.version >= before[&list.data_id], "{before:?} before {list:#?}");
     }
 }
 
@@ -93,15 +82,8 @@ fn admin_settings_survive_a_kill_and_a_graceful_stop(cores: usize) {
     node.remove_config("removed", 9);
     node.stop_pushes(true);
     let listed = r#"{"FORBIDDEN_PUB":{"IP_FULL":["127.0.0.1"]}}"#;
-    assert_eq!(
-        post(node.addresses.meta, "/blacklist/update", listed).json()["success"],
-        true
-    );
-    let off = post_form(
-        node.addresses.meta,
-        "/api/clientManager/clientOff",
-        "ips=10.0.0.7",
-    );
+    assert_eq!(post(node.addresses.meta, "/blacklist/update", listed).json()["success"], true);
+    let off = post_form(node.addresses.meta, "/api/clientManager/clientOff", "ips=10.0.0.7");
     assert_eq!(off.json()["success"], true);
     let before = shown(&node);
     assert!(
@@ -111,9 +93,7 @@ fn admin_settings_survive_a_kill_and_a_graceful_stop(cores: usize) {
         "{before:?}"
     );
 
-    for end in [Rollcall::kill_now, |node: &mut Rollcall| {
-        assert!(node.stop().success())
-    }] {
+    for end in [Rollcall::kill_now, |node: &mut Rollcall| assert!(node.stop().success())] {
         end(&mut node);
         node.restart();
 
@@ -123,10 +103,7 @@ fn admin_settings_survive_a_kill_and_a_graceful_stop(cores: usize) {
     let mut client = node.client();
     client.register_ok(&Registration::new("black", "p").publish(Some(&["value".into()])));
     client.register_ok(&Registration::new("black", "s").subscribe("zone"));
-    assert!(
-        client.list().zones.is_empty(),
-        "every core knows the blacklist"
-    );
+    assert!(client.list().zones.is_empty(), "every core knows the blacklist");
 }
 on_one_and_two_cores!(admin_settings_survive_a_kill_and_a_graceful_stop);
 
@@ -140,10 +117,8 @@ fn a_disabled_application_at_a_shared_address_stays_disabled_after_a_restart(cor
     };
     let observe = |node: &Rollcall| subscriber(node, &["service".to_owned()]);
     let turn = |node: &Rollcall, turn: &str, app: &str| {
-        let (path, form) = (
-            format!("/api/clientManager/{turn}"),
-            format!("ips=127.0.0.1&app={app}"),
-        );
+        let (path, form) =
+            (format!("/api/clientManager/{turn}"), format!("ips=127.0.0.1&app={app}"));
         let told = rollcall_tests::http::post_form(node.addresses.meta, &path, &form);
         assert_eq!(told.json()["success"], true, "{told:?}");
     };
@@ -153,9 +128,7 @@ fn a_disabled_application_at_a_shared_address_stays_disabled_after_a_restart(cor
     turn(&node, "clientOff", "pay");
 
     observe(&node).list_of(&["shop"]);
-    eventually("the change is audited", || {
-        !node.logged("admin change").is_empty()
-    });
+    eventually("the change is audited", || !node.logged("admin change").is_empty());
     let line = node.logged("admin change").remove(0);
     assert_eq!(
         (&line["met"], &line["asked"]),
@@ -200,11 +173,7 @@ fn a_publisher_that_does_not_return_is_removed_in_one_push_after_the_grace_perio
     // During the grace period, every subscriber sees all publishers, whether or not they have
     // reconnected.
     let mut subscriber = subscriber(&node, &services);
-    assert_whole(
-        &subscriber.lists_until(&services, &everybody),
-        services.len(),
-        &before,
-    );
+    assert_whole(&subscriber.lists_until(&services, &everybody), services.len(), &before);
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 60);
     let _publishers = ["a", "b"].map(|name| publisher(&node, &services, name));
     eventually("only the dead publisher is awaited", || {
@@ -260,15 +229,9 @@ fn a_publisher_removed_before_a_crash_is_not_restored(cores: usize) {
         leaves.register_ok(&registration.version(2).publish(None));
     }
     leaves.close();
-    let left = [
-        (unregistered, &["stays"][..]),
-        (closed, &["stays"]),
-        (emptied, &[]),
-    ];
+    let left = [(unregistered, &["stays"][..]), (closed, &["stays"]), (emptied, &[])];
     let versions = left.map(|(service, strings)| {
-        subscriber(&node, &[service.to_owned()])
-            .list_of(strings)
-            .version
+        subscriber(&node, &[service.to_owned()]).list_of(strings).version
     });
 
     node.kill();
@@ -276,10 +239,7 @@ fn a_publisher_removed_before_a_crash_is_not_restored(cores: usize) {
 
     for ((service, strings), version) in left.into_iter().zip(versions) {
         let list = subscriber(&node, &[service.to_owned()]).list();
-        assert_eq!(
-            list.strings(),
-            strings.iter().map(|it| Text::from(*it)).collect::<Vec<_>>()
-        );
+        assert_eq!(list.strings(), strings.iter().map(|it| Text::from(*it)).collect::<Vec<_>>());
         assert_eq!(list.version, version, "nothing has changed");
     }
 }
@@ -312,10 +272,6 @@ fn lists_are_complete_after_a_restart_with_another_core_count() {
         held = subscriber.lists_until(&services, &[&value, "b"]);
         assert_whole(&held, services.len(), &versions(&lists));
     }
-    assert_eq!(
-        node.logged("journal damaged; keeping the intact records")
-            .len(),
-        0
-    );
+    assert_eq!(node.logged("journal damaged; keeping the intact records").len(), 0);
     drop(publishers);
 }

@@ -179,9 +179,7 @@ fn systemd_is_notified_at_an_abstract_socket() {
 }
 
 fn receives_ready(manager: &UnixDatagram) -> bool {
-    manager
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a timeout");
+    manager.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let mut message = [0; 1024];
     while let Ok(length) = manager.recv(&mut message) {
         if message[..length].starts_with(b"READY=1") {

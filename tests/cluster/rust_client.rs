@@ -60,10 +60,7 @@ impl Rust {
             tokio::Client::connect(settings.clone())
         };
         let waits = Client::connect(settings.clone());
-        [
-            Self::Waits(waits.expect("settings")),
-            Self::Tokio(runtime, on_tokio.expect("settings")),
-        ]
+        [Self::Waits(waits.expect("settings")), Self::Tokio(runtime, on_tokio.expect("settings"))]
     }
 
     fn publish(&self, service: &str, texts: &[&str]) -> Result<Publisher<'_>, Error> {
@@ -132,9 +129,7 @@ impl Subscriber<'_> {
 }
 
 fn at(node: &Rollcall) -> Settings {
-    Settings::from(node.addresses.session.to_string())
-        .app("tests")
-        .patience(WAIT_TIMEOUT)
+    Settings::from(node.addresses.session.to_string()).app("tests").patience(WAIT_TIMEOUT)
 }
 
 /// Adds an event handler to the settings and returns the receiver of its events.
@@ -159,20 +154,12 @@ fn a_subscriber_sees_publishers_register_change_and_leave(cores: usize) {
         let mut list = client.subscribe(SERVICE);
         assert_eq!(list.change(), Change::default());
 
-        let publisher = client
-            .publish(SERVICE, &["10.0.0.1:80", "10.0.0.1:81"])
-            .expect("accepted");
+        let publisher = client.publish(SERVICE, &["10.0.0.1:80", "10.0.0.1:81"]).expect("accepted");
         let change = list.change();
-        assert_eq!(
-            (change.list.len(), change.came.len(), change.went.len()),
-            (2, 2, 0)
-        );
+        assert_eq!((change.list.len(), change.came.len(), change.went.len()), (2, 2, 0));
         publisher.republish(&["10.0.0.1:81", "10.0.0.1:82"]);
         let change = list.change();
-        assert_eq!(
-            (&*change.came[0], &*change.went[0]),
-            ("10.0.0.1:82", "10.0.0.1:80")
-        );
+        assert_eq!((&*change.came[0], &*change.went[0]), ("10.0.0.1:82", "10.0.0.1:80"));
         publisher.unregister();
         assert_eq!(list.change().went.len(), 2);
 
@@ -206,10 +193,7 @@ fn a_long_list_arrives_compressed_and_complete(cores: usize) {
         let connections = details.as_array().expect("a list").iter();
         let sent = connections.filter_map(|it| it["sentBytes"].as_u64()).max();
         let whole: usize = texts.iter().map(|text| text.len()).sum();
-        assert!(
-            sent.is_some_and(|sent| sent < whole as u64 / 2),
-            "{details} of {whole}"
-        );
+        assert!(sent.is_some_and(|sent| sent < whole as u64 / 2), "{details} of {whole}");
         publisher.unregister();
     }
 }
@@ -219,9 +203,7 @@ fn the_client_reregisters_after_a_node_restart_and_no_list_shrinks(cores: usize)
     let mut node = Rollcall::start(cores);
     let (settings, events) = with_events(at(&node));
     for client in Rust::both(&settings) {
-        let services: Vec<_> = (0..MANY)
-            .map(|number| format!("service-{number}"))
-            .collect();
+        let services: Vec<_> = (0..MANY).map(|number| format!("service-{number}")).collect();
         let subscriber = Rust::both(&at(&node));
         let mut list = subscriber[0].subscribe(&services[MANY - 1]);
         let publishers: Vec<_> = match &client {
@@ -250,9 +232,7 @@ fn the_client_reregisters_after_a_node_restart_and_no_list_shrinks(cores: usize)
         node.restart();
 
         all_are_taken();
-        let one_more = client
-            .publish(&services[MANY - 1], &["there"])
-            .expect("accepted");
+        let one_more = client.publish(&services[MANY - 1], &["there"]).expect("accepted");
         assert_eq!(list.lists_until(&["here", "there"]), [2]);
         drop((publishers, one_more));
         list.lists_until(&[]);
@@ -263,26 +243,17 @@ on_one_and_two_cores!(the_client_reregisters_after_a_node_restart_and_no_list_sh
 fn a_key_allows_publishing_and_subscribing_and_a_missing_key_is_reported(cores: usize) {
     let node = Rollcall::start(cores);
     add_key(&node, "anonymous", &["--subscribe", "none"]);
-    let secret = add_key(
-        &node,
-        "orders",
-        &["--publish", "orders*", "--subscribe", "*"],
-    );
+    let secret = add_key(&node, "orders", &["--publish", "orders*", "--subscribe", "*"]);
 
     for client in Rust::both(&at(&node).key("orders", &secret)) {
-        let _publisher = client
-            .publish("orders", &["10.0.0.1:80"])
-            .expect("accepted");
+        let _publisher = client.publish("orders", &["10.0.0.1:80"]).expect("accepted");
         client.subscribe("orders").lists_until(&["10.0.0.1:80"]);
     }
 
     for client in Rust::both(&at(&node).patience(Duration::from_secs(2))) {
         // The call may time out before the node's refusal arrives.
         eventually("the error names the missing key", || {
-            let refused = client
-                .publish("orders", &["10.0.0.66:80"])
-                .err()
-                .expect("refused");
+            let refused = client.publish("orders", &["10.0.0.66:80"]).err().expect("refused");
             let Error::NotTaken { why, .. } = &refused else {
                 panic!("{refused}");
             };
@@ -297,12 +268,8 @@ fn the_client_uses_tls_and_verifies_the_server(cores: usize) {
     let options = Options::cores(cores).set("tls.bolt", "require");
     let node = Rollcall::with(certificates.with_client_tls(options));
     let authority = |name: &str| Tls::trusting(certificates.file(name));
-    let own = |tls: Tls| {
-        tls.showing(
-            certificates.file("client.pem"),
-            certificates.file("client.key"),
-        )
-    };
+    let own =
+        |tls: Tls| tls.showing(certificates.file("client.pem"), certificates.file("client.key"));
 
     for client in Rust::both(&at(&node).tls(own(authority("nodes-ca.pem")))) {
         let publisher = client.publish(SERVICE, &["10.0.0.1:80"]).expect("accepted");
@@ -342,12 +309,7 @@ fn a_node_that_dies_is_replaced_by_another() {
     let mut nodes = cluster.start_all();
     let observer = Client::connect(at(&nodes[1])).expect("settings");
     let mut list = observer.subscribe(SERVICE).expect("a name");
-    assert!(
-        list.next_within(WAIT_TIMEOUT)
-            .expect("a list")
-            .list
-            .is_empty()
-    );
+    assert!(list.next_within(WAIT_TIMEOUT).expect("a list").list.is_empty());
     let (settings, events) = with_events(at(&nodes[0]));
     let connected = || {
         until(&events, |event| match event {
@@ -365,9 +327,7 @@ fn a_node_that_dies_is_replaced_by_another() {
 
     assert_ne!(connected(), first);
     publisher.republish(["10.0.0.1:81"]).expect("accepted");
-    let seen = observer
-        .subscribe_in(Scope::Global, SERVICE)
-        .expect("a name");
+    let seen = observer.subscribe_in(Scope::Global, SERVICE).expect("a name");
     eventually("another node lists the publisher", || {
         let list = seen.peek().unwrap_or_default();
         list.len() == 1 && &*list[0] == "10.0.0.1:81"

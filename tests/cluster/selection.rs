@@ -46,10 +46,7 @@ fn assert_reports(command: Cli, code: &str, end: &str) {
     let output = command.output();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), code.parse().ok(), "{line}: {stderr}");
-    assert!(
-        stderr.lines().any(|it| it.ends_with(end)),
-        "{line}: {stderr}"
-    );
+    assert!(stderr.lines().any(|it| it.ends_with(end)), "{line}: {stderr}");
 }
 
 #[test]
@@ -61,10 +58,7 @@ fn a_selection_takes_effect_or_is_reported() {
         ("config set orders.yaml a:1 --namespace prod", "Stored"),
         ("subscribe shop --once --namespace prod", "127.0.0.7:80"),
         ("instance list cart --namespace public", "127.0.0.8:80"),
-        (
-            "instance weight cart 127.0.0.8:80 2 --pin --namespace=",
-            "weight 2",
-        ),
+        ("instance weight cart 127.0.0.8:80 2 --pin --namespace=", "weight 2"),
         ("list --namespace prod", "shop\n"),
     ] {
         let output = Cli::line(line).at(at).output();
@@ -77,11 +71,7 @@ fn a_selection_takes_effect_or_is_reported() {
     }
     let pin = Cli::line("instance offline shop 127.0.0.7:80 --pin");
     assert_eq!(pin.at(at).ok(), "");
-    for route in [
-        "/v1/instances/shop?",
-        "/v1/history/shop?",
-        "/api/instances?service=shop&",
-    ] {
+    for route in ["/v1/instances/shop?", "/v1/history/shop?", "/api/instances?service=shop&"] {
         let path = format!("{route}namespace=prod");
         eventually(&path, || http::get(at, &path).body.contains("127.0.0.7:80"));
         assert_eq!(http::get(at, &format!("{path}&instanceId=dev")).status, 400);
@@ -89,41 +79,23 @@ fn a_selection_takes_effect_or_is_reported() {
     let names = http::get(at, "/v1/services?namespace=prod&zone=east&a%0Ab=1");
     assert_eq!(names.json(), serde_json::json!(["shop"]));
     let warning = names.header("warning").expect("a warning");
-    assert!(
-        warning.contains("ignored parameters: zone, a?b;"),
-        "{warning}"
-    );
+    assert!(warning.contains("ignored parameters: zone, a?b;"), "{warning}");
 }
 
 #[test]
 fn a_pattern_covers_services_and_entries_alike_and_hints_stay_within_it() {
     let node = Rollcall::start(1);
-    register_services(
-        &node,
-        &Key::add(&node, "provider", &["--publish", "*"]).bearer(),
-    );
+    register_services(&node, &Key::add(&node, "provider", &["--publish", "*"]).bearer());
     let command = |line| Cli::line(line).at(node.addresses.session);
     command("config set cart 1").ok();
     command("config set card 2").ok();
     let pattern = "*t#@#public";
-    let key = Key::add(
-        &node,
-        "orders",
-        &["--subscribe", pattern, "--read-config", pattern],
-    );
+    let key = Key::add(&node, "orders", &["--subscribe", pattern, "--read-config", pattern]);
     let with_key = |line| command(line).key(Some(&key));
 
     assert_eq!(with_key("subscribe cart --once").ok(), "127.0.0.8:80\n");
     assert_eq!(with_key("config get cart").ok(), "1");
-    assert_reports(
-        with_key("subscribe cardt --once"),
-        "0",
-        "near matches: cart",
-    );
+    assert_reports(with_key("subscribe cardt --once"), "0", "near matches: cart");
     assert_reports(with_key("config get cardt"), "1", "near matches: cart");
-    assert_reports(
-        command("access remove-key order"),
-        "1",
-        "near matches: orders",
-    );
+    assert_reports(command("access remove-key order"), "1", "near matches: orders");
 }

@@ -24,9 +24,7 @@ fn states(node: &Rollcall, role: &str, center: &str) -> Vec<(String, String)> {
     let entries = list[center].as_object().into_iter().flatten();
     let state =
         |entry: &Json| format!("{} {}", entry["nodeStatus"], entry["state"]).replace('"', "");
-    entries
-        .map(|(key, entry)| (key.clone(), state(entry)))
-        .collect()
+    entries.map(|(key, entry)| (key.clone(), state(entry))).collect()
 }
 
 fn server_list(port: SocketAddr, role: &str) -> Json {
@@ -40,42 +38,26 @@ fn peers(node: &Rollcall) -> Json {
 /// The number of Raft members, including learners.
 fn raft_members(meta: &Rollcall) -> usize {
     let cluster = http::get(meta.addresses.meta, "/api/cluster").json();
-    cluster["raft"]["addresses"]
-        .as_object()
-        .map_or(0, |it| it.len())
+    cluster["raft"]["addresses"].as_object().map_or(0, |it| it.len())
 }
 
 fn manage(node: &Rollcall, action: &str, addresses: &str) -> Json {
-    let (path, form) = (
-        format!("/manage/{action}"),
-        format!("ipAddressList={addresses}"),
-    );
+    let (path, form) = (format!("/manage/{action}"), format!("ipAddressList={addresses}"));
     http::post_form(node.addresses.meta, &path, &form).json()
 }
 
 fn remove_peers(node: &Rollcall, named: &Json) -> Json {
-    http::post(
-        node.addresses.meta,
-        "/manage/removePeer",
-        &named.to_string(),
-    )
-    .json()
+    http::post(node.addresses.meta, "/manage/removePeer", &named.to_string()).json()
 }
 
 fn assert_refused(response: &Json, reason: &str) {
     let message = response["message"].as_str().unwrap_or_default();
-    assert!(
-        response["success"] == false && message.contains(reason),
-        "{response}"
-    );
+    assert!(response["success"] == false && message.contains(reason), "{response}");
 }
 
 fn add_center(node: &Rollcall, name: &str, server: &str) {
     let path = format!("/api/centers/add?name={name}&servers={server}");
-    assert_eq!(
-        http::post(node.addresses.meta, &path, "").json()["success"],
-        true
-    );
+    assert_eq!(http::post(node.addresses.meta, &path, "").json()["success"], true);
 }
 
 fn assert_lists_and_health(node: &Rollcall, own_role: &str) {
@@ -93,20 +75,14 @@ fn assert_lists_and_health(node: &Rollcall, own_role: &str) {
         server_list(node.addresses.data, "data")[HERE] == json!(vec![ip(5); others])
     });
     let at = node.addresses;
-    for (role, port) in [
-        ("meta", at.meta),
-        ("data", at.data),
-        ("session", at.session),
-    ] {
+    for (role, port) in [("meta", at.meta), ("data", at.data), ("session", at.session)] {
         let expected = if role == own_role { 200 } else { 404 };
         eventually("health is reported for the node's own role only", || {
             let reply = http::get(port, "/health/check");
             reply.status == expected && reply.json()["success"] == (role == own_role)
         });
     }
-    eventually("status shows the voters", || {
-        status(node).text.matches(" voter ").count() == 2
-    });
+    eventually("status shows the voters", || status(node).text.matches(" voter ").count() == 2);
 }
 
 #[test]
@@ -120,11 +96,7 @@ fn every_role_lists_all_nodes_and_reports_only_its_own_health() {
         assert_lists_and_health(&nodes[index], role);
     }
 
-    add_center(
-        &nodes[0],
-        "west",
-        &format!("http://{}", west.addresses.session),
-    );
+    add_center(&nodes[0], "west", &format!("http://{}", west.addresses.session));
     add_center(&nodes[0], "direct", &west.addresses.bolt.to_string());
     let one = |state: &str| [("127.0.0.1".to_owned(), state.to_owned())];
     for (index, _) in asked {
@@ -144,10 +116,7 @@ fn every_role_lists_all_nodes_and_reports_only_its_own_health() {
     nodes[7].terminate();
     nodes[5].kill();
 
-    let stopping = (
-        nodes[7].addresses.bolt.to_string(),
-        "INIT stopping".to_owned(),
-    );
+    let stopping = (nodes[7].addresses.bolt.to_string(), "INIT stopping".to_owned());
     eventually("the lists show the change", || {
         states(&nodes[0], "session", HERE).contains(&stopping)
             && server_list(nodes[6].addresses.session, "session") == json!(["127.0.0.1"])
@@ -160,24 +129,14 @@ fn assert_impossible_changes_change_nothing(node: &Rollcall, meta: &Rollcall, da
     let replace = format!("{},{data}", ips(&[2, 3]));
     for (action, addresses, reason) in [
         ("changePeer", &*replace, "stop the node first"),
-        (
-            "changePeer",
-            &format!("{replace},{}", ips(&[4, 9])),
-            "no node has the address",
-        ),
+        ("changePeer", &format!("{replace},{}", ips(&[4, 9])), "no node has the address"),
         ("changePeer", &ips(&[2, 3, 4, 5]), "several nodes"),
         ("resetPeer", &ips(&[2, 3]), "must be only"),
     ] {
         assert_refused(&manage(node, action, addresses), reason);
     }
-    assert_refused(
-        &remove_peers(node, &json!({ ip(4): HERE })),
-        "stop the node first",
-    );
-    assert_refused(
-        &remove_peers(node, &json!({ ip(4): "west" })),
-        "data center",
-    );
+    assert_refused(&remove_peers(node, &json!({ ip(4): HERE })), "stop the node first");
+    assert_refused(&remove_peers(node, &json!({ ip(4): "west" })), "data center");
     let command = Cli::line("meta replace n2 data-0").at(node.addresses.meta);
     assert_eq!(command.output().status.code(), Some(1));
     assert_eq!(peers(node), json!([ip(2), ip(3), ip(4)]));
@@ -192,9 +151,7 @@ fn voters_that_have_no_other_role_change_completely_or_not_at_all() {
         assert_eq!(raft_members(meta), 3, "the Raft status is up to date");
     }
     let listed = http::get(nodes[0].addresses.meta, "/digest/data/node/query").json();
-    let data = listed[HERE][ip(5)]["address"]
-        .as_str()
-        .expect("the data node");
+    let data = listed[HERE][ip(5)]["address"].as_str().expect("the data node");
     assert_impossible_changes_change_nothing(&nodes[4], &nodes[0], data);
 
     nodes[2].stop();

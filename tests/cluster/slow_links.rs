@@ -33,9 +33,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
     let listen = free_port(own_ip(5));
     let proxy = Relay::to(listen);
     let options = cluster.non_meta_options("far").set("node.roles", "session");
-    let options = options
-        .set("cluster.listen", listen)
-        .set("cluster.advertise", proxy.address);
+    let options = options.set("cluster.listen", listen).set("cluster.advertise", proxy.address);
     let nodes = [cluster.start(0), Rollcall::with(options)];
     wait_until_settled(&nodes);
     let [owner, far] = &nodes;
@@ -68,12 +66,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
     proxy.set_rate(Direction::ToServer, None);
     subscriber.lists_until(&services[..1], &["last"]);
     let (bytes, changed) = (received() - before, version.cast_unsigned() * TEXT_BYTES);
-    assert!(
-        bytes < changed * 3 / 4,
-        "{bytes} bytes for changes of {changed}"
-    );
-    eventually("the queue is empty", || {
-        owner.metric("rollcall_link_queue_bytes") == 0
-    });
+    assert!(bytes < changed * 3 / 4, "{bytes} bytes for changes of {changed}");
+    eventually("the queue is empty", || owner.metric("rollcall_link_queue_bytes") == 0);
     assert_eq!(owner.metric("rollcall_link_overloads_total"), 0);
 }

@@ -20,9 +20,7 @@ fn fail_over_and_commit(mut nodes: Vec<Rollcall>, slow_down: impl FnOnce()) {
         http::get(nodes[0].addresses.meta, "/stopPushDataSwitch/open").status == 200
     });
     eventually("the other node has the change", || {
-        http::get(nodes[1].addresses.meta, "/digest/pushSwitch")
-            .body
-            .contains("closed")
+        http::get(nodes[1].addresses.meta, "/digest/pushSwitch").body.contains("closed")
     });
 }
 

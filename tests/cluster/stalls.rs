@@ -54,24 +54,16 @@ fn a_process_pause_removes_no_live_publisher(cores: usize) {
         }
     });
 
-    let _beats: Vec<_> = clients
-        .iter()
-        .chain([&observer])
-        .map(Heartbeats::start)
-        .collect();
+    let _beats: Vec<_> = clients.iter().chain([&observer]).map(Heartbeats::start).collect();
     // In the end only the dead client is missing, and no live one is ever missing.
-    let all: Vec<Text> = (0..12)
-        .map(|number| value(number).as_str().into())
-        .collect();
+    let all: Vec<Text> = (0..12).map(|number| value(number).as_str().into()).collect();
     observer.list_until(|list| {
         let listed = list.strings();
         assert!(all.iter().all(|living| listed.contains(living)), "{list:?}");
         listed.len() == all.len()
     });
     let told = "event loop stalled; draining pending input and resetting idle timers";
-    eventually("every core logs the stall", || {
-        node.logged(told).len() == cores
-    });
+    eventually("every core logs the stall", || node.logged(told).len() == cores);
     assert!(node.metric("rollcall_standstills_total") >= 1);
     assert!(node.metric("rollcall_standstill_milliseconds_total") >= 4_000);
 }

@@ -13,21 +13,12 @@ const UNAVAILABLE: i32 = 69;
 
 /// Runs the command and returns its exit code and standard error.
 fn outcome(command: &mut Command) -> (Option<i32>, String) {
-    let output = command
-        .env("RUST_BACKTRACE", "0")
-        .output()
-        .expect("the server's binary runs");
-    (
-        output.status.code(),
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-    )
+    let output = command.env("RUST_BACKTRACE", "0").output().expect("the server's binary runs");
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 fn one_line(said: &str) -> &str {
-    let lines: Vec<_> = said
-        .lines()
-        .filter(|line| line.starts_with("rollcall: "))
-        .collect();
+    let lines: Vec<_> = said.lines().filter(|line| line.starts_with("rollcall: ")).collect();
     assert_eq!(lines.len(), 1, "{said}");
     assert!(!said.contains("panicked"), "{said}");
     lines[0]
@@ -40,31 +31,14 @@ fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
     let free = Addresses::free();
 
     for addresses in [
-        Addresses {
-            bolt: taken.bolt,
-            ..free
-        },
-        Addresses {
-            session: taken.session,
-            ..free
-        },
-        Addresses {
-            meta: taken.meta,
-            ..free
-        },
-        Addresses {
-            data: taken.data,
-            ..free
-        },
+        Addresses { bolt: taken.bolt, ..free },
+        Addresses { session: taken.session, ..free },
+        Addresses { meta: taken.meta, ..free },
+        Addresses { data: taken.data, ..free },
     ] {
         let (code, said) = outcome(&mut Options::cores(cores).command(&addresses, data_dir.path()));
         assert_eq!(code, Some(UNAVAILABLE), "{said}");
-        let ports = [
-            addresses.bolt,
-            addresses.session,
-            addresses.meta,
-            addresses.data,
-        ];
+        let ports = [addresses.bolt, addresses.session, addresses.meta, addresses.data];
         let port = ports
             .iter()
             .find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
@@ -97,10 +71,7 @@ fn damaged_admin_settings_fail_the_start(cores: usize) {
         outcome(&mut Options::cores(cores).command(&Addresses::free(), data_dir.path()));
 
     assert_eq!(code, Some(UNAVAILABLE), "{said}");
-    assert!(
-        one_line(&said).contains("operators.redb: damaged"),
-        "{said}"
-    );
+    assert!(one_line(&said).contains("operators.redb: damaged"), "{said}");
 }
 on_one_and_two_cores!(damaged_admin_settings_fail_the_start);
 
@@ -109,9 +80,7 @@ fn the_bound_port_is_logged(cores: usize) {
     let port = node.addresses.bolt.port().to_string();
 
     assert!(
-        node.log()
-            .iter()
-            .any(|line| line.contains("listening") && line.contains(&port)),
+        node.log().iter().any(|line| line.contains("listening") && line.contains(&port)),
         "{:#?}",
         node.log()
     );
@@ -127,11 +96,7 @@ fn a_node_is_ready_soon(cores: usize) {
     let took = started.elapsed();
     node.client().heartbeat();
     // The target is 100 ms on an idle machine.
-    timing::report(
-        &format!("a node is ready, {cores} cores"),
-        took,
-        Duration::from_secs(3),
-    );
+    timing::report(&format!("a node is ready, {cores} cores"), took, Duration::from_secs(3));
 }
 on_one_and_two_cores!(a_node_is_ready_soon);
 
@@ -186,15 +151,11 @@ fn sighup_reloads_the_log_filter_and_keeps_connections_open() {
 
     std::fs::write(&file, "[log]\nfilter = \"debug\"\n").expect("a writable folder");
     signal(node.pid(), "HUP");
-    eventually("the filter is reloaded", || {
-        !node.logged("log settings reloaded").is_empty()
-    });
+    eventually("the filter is reloaded", || !node.logged("log settings reloaded").is_empty());
     let mut late = node.client();
     late.heartbeat();
 
-    eventually("debug lines are logged", || {
-        !node.logged("client connected").is_empty()
-    });
+    eventually("debug lines are logged", || !node.logged("client connected").is_empty());
     std::fs::write(&file, "[log]\nfilter = \"loud\"\n").expect("a writable folder");
     signal(node.pid(), "HUP");
     eventually("the error is logged", || {
@@ -219,20 +180,16 @@ fn systemd_gets_a_timeout_extension_before_the_ready_notification() {
     }
 
     let waits = said.find("EXTEND_TIMEOUT_USEC=60000000");
-    assert!(
-        waits.is_some_and(|at| at < said.find("READY=1").expect("just found")),
-        "{said}"
-    );
+    assert!(waits.is_some_and(|at| at < said.find("READY=1").expect("just found")), "{said}");
 }
 
 /// This applies only if io_uring is required. Otherwise the node falls back to epoll.
 #[test]
 fn a_filter_that_forbids_io_uring_is_one_line_and_exit_code_69() {
     let data_dir = tempfile::tempdir().expect("a temporary folder");
-    for (errno, why) in [
-        (seccomp::EPERM, "seccomp profile"),
-        (seccomp::ENOSYS, "io_uring is not available"),
-    ] {
+    for (errno, why) in
+        [(seccomp::EPERM, "seccomp profile"), (seccomp::ENOSYS, "io_uring is not available")]
+    {
         let options = Options::cores(1).set("node.runtime", "io_uring");
         let mut node = options.command(&Addresses::free(), data_dir.path());
 

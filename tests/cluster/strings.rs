@@ -31,18 +31,14 @@ fn the_bytes_of_a_string_are_those_that_were_sent(cores: usize) {
         .position(|bytes| bytes == mark)
         .expect("the encoded string");
     let mut sent = whole;
-    sent.content
-        .splice(at..at + mark.len(), chunks.iter().copied());
+    sent.content.splice(at..at + mark.len(), chunks.iter().copied());
 
     publisher.send_bytes(&sent.encode());
     assert!(publisher.registered(sent.id).success);
 
     let pushed = subscriber.push("ReceivedData");
     assert!(
-        pushed
-            .content
-            .windows(chunks.len())
-            .any(|bytes| bytes == chunks),
+        pushed.content.windows(chunks.len()).any(|bytes| bytes == chunks),
         "{:02x?}",
         pushed.content
     );

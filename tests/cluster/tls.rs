@@ -11,10 +11,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     let node = Rollcall::with(certificates.with_client_tls(options));
     let status = |name| {
         let asked = certificates.run_as_operator(name, &["status"], node.addresses.meta);
-        (
-            asked.status.success(),
-            String::from_utf8_lossy(&asked.stderr).into_owned(),
-        )
+        (asked.status.success(), String::from_utf8_lossy(&asked.stderr).into_owned())
     };
     certificates.run_tls("sign", &["another", "--for", "operator"]);
     assert!(status("operator").0 && status("another").0);
@@ -30,25 +27,14 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     certificates.run_tls("revoke", &["another"]);
     signal(node.pid(), "HUP");
     eventually("the certificate is refused", || !status("another").0);
-    assert!(
-        status("another").1.contains("CertificateRevoked"),
-        "{:?}",
-        status("another")
-    );
+    assert!(status("another").1.contains("CertificateRevoked"), "{:?}", status("another"));
     assert!(status("operator").0);
     cpu::release();
 
     // The node detects a replaced file without a signal.
-    certificates.run_tls(
-        "sign",
-        &["node", "--for", "node", "--hosts", "elsewhere.example"],
-    );
+    certificates.run_tls("sign", &["node", "--for", "node", "--hosts", "elsewhere.example"]);
     eventually("the node changes its certificate", || !status("operator").0);
-    assert!(
-        status("operator").1.contains("certificate"),
-        "{:?}",
-        status("operator")
-    );
+    assert!(status("operator").1.contains("certificate"), "{:?}", status("operator"));
 }
 
 #[test]
@@ -91,9 +77,7 @@ fn a_node_trusts_both_authorities_of_a_rotation_and_keeps_their_revocations() {
     old.run_tls("revoke", &["leaked"]);
     for name in ["nodes-ca.pem", "clients-ca.pem"] {
         let files = [old.file(name), next.file(name)];
-        let both = files
-            .each_ref()
-            .map(|file| std::fs::read(file).expect("a CA file"));
+        let both = files.each_ref().map(|file| std::fs::read(file).expect("a CA file"));
         for file in files {
             std::fs::write(file, both.concat()).expect("a writable file");
         }
@@ -101,11 +85,9 @@ fn a_node_trusts_both_authorities_of_a_rotation_and_keeps_their_revocations() {
 
     let node = Rollcall::with(old.with_client_tls(Options::cores(1)));
 
-    for (issuer, name, is_accepted) in [
-        (&old, "operator", true),
-        (&next, "operator", true),
-        (&old, "leaked", false),
-    ] {
+    for (issuer, name, is_accepted) in
+        [(&old, "operator", true), (&next, "operator", true), (&old, "leaked", false)]
+    {
         let output = issuer.run_as_operator(name, &["status"], node.addresses.meta);
         assert_eq!(output.status.success(), is_accepted, "{name}: {output:?}");
     }
@@ -125,9 +107,6 @@ fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() 
 
     assert_eq!(revoke(&["clinet"]), Some(64));
     assert_eq!(revoke(&["clients-ca"]), Some(64));
-    assert_eq!(
-        (revoke(&["clinet", "--anyway"]), has_list()),
-        (Some(0), false)
-    );
+    assert_eq!((revoke(&["clinet", "--anyway"]), has_list()), (Some(0), false));
     assert_eq!((revoke(&["node"]), has_list()), (Some(0), true));
 }

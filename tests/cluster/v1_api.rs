@@ -63,10 +63,7 @@ fn publish_registers_while_its_command_runs_and_other_commands_show_the_provider
     let mut said = said.lines().map(|line| line.expect("text"));
 
     let until_told = "read line; exit 3";
-    let mut provide = rollcall(
-        &node,
-        &["publish", "shop", "10.0.0.1:80", "--while", until_told],
-    );
+    let mut provide = rollcall(&node, &["publish", "shop", "10.0.0.1:80", "--while", until_told]);
     let mut provide = provide.stdin(Stdio::piped()).spawn().expect("it runs");
     assert_eq!(said.next().as_deref(), Some("+ 10.0.0.1:80"));
     let names = rollcall(&node, &["list"]).output().expect("it runs");
@@ -74,10 +71,7 @@ fn publish_registers_while_its_command_runs_and_other_commands_show_the_provider
 
     let tables = |words: &[&str]| Cli::new(words).at(node.addresses.session).ok();
     let who_does = tables(&["show", "shop"]);
-    assert!(
-        who_does.contains("publisher") && who_does.contains("10.0.0.1:80"),
-        "{who_does}"
-    );
+    assert!(who_does.contains("publisher") && who_does.contains("10.0.0.1:80"), "{who_does}");
     assert!(tables(&["clients"]).lines().count() > 1);
     let does_what = tables(&["who", "127.0.0.1"]);
     assert!(does_what.contains("shop (DEFAULT_GROUP)"), "{does_what}");
@@ -104,26 +98,16 @@ fn shell_commands_survive_a_restart_of_their_node() {
     let mut watch = watch.stdout(Stdio::piped()).spawn().expect("it runs");
     let said = BufReader::new(watch.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
-    let mut provide = rollcall(
-        &node,
-        &["publish", "shop", "10.0.0.1:80", "--while", "read line"],
-    );
+    let mut provide = rollcall(&node, &["publish", "shop", "10.0.0.1:80", "--while", "read line"]);
     let mut provide = provide.stdin(Stdio::piped()).spawn().expect("it runs");
     assert_eq!(said.next().as_deref(), Some("+ 10.0.0.1:80"));
 
     node.stop();
-    provide
-        .stdin
-        .take()
-        .expect("piped")
-        .write_all(b"end\n")
-        .expect("a write");
+    provide.stdin.take().expect("piped").write_all(b"end\n").expect("a write");
     assert_eq!(provide.wait().expect("it exits").code(), Some(0));
 
     node.restart();
-    eventually("the node serves", || {
-        put(node.nacos(), "10.0.0.2:80", "ttl=600").status == 200
-    });
+    eventually("the node serves", || put(node.nacos(), "10.0.0.2:80", "ttl=600").status == 200);
     assert!(said.any(|line| line == "+ 10.0.0.2:80"));
     watch.kill().expect("it runs");
     watch.wait().expect("it exits");
@@ -150,9 +134,7 @@ fn the_demo_prints_new_providers_and_exits_on_sigint() {
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
 
-    let token = said
-        .find(|line| line.contains("admin token"))
-        .and(said.nth(1));
+    let token = said.find(|line| line.contains("admin token")).and(said.nth(1));
     let form = format!("secret={}", token.expect("a token").trim());
     let console: SocketAddr = format!("{at}:9603").parse().expect("an address");
     let headers =
@@ -163,9 +145,7 @@ fn the_demo_prints_new_providers_and_exits_on_sigint() {
     assert!(seen.is_some_and(|line| line.contains("+ 127.0.0.1:")));
     let entry = Cli::line("config get orders.yaml").at(console).ok();
     assert!(entry.starts_with("timeout-ms: "), "{entry}");
-    let instances = Cli::line("instance list com.example.Orders --json")
-        .at(console)
-        .ok();
+    let instances = Cli::line("instance list com.example.Orders --json").at(console).ok();
     assert!(instances.contains(r#""track":"stable""#), "{instances}");
 
     signal(demo.id(), "INT");

@@ -30,18 +30,13 @@ fn clients_publish_and_subscribe_as_their_keys_allow(cores: usize) {
     let mut stranger = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     stranger.subscribe("sees", "orders", "dataCenter");
 
-    eventually("the anonymous client connects", || {
-        node.metric("rollcall_connections") == 1
-    });
+    eventually("the anonymous client connects", || node.metric("rollcall_connections") == 1);
 
     // The first key would lock out anonymous clients, so the command refuses to do that by
     // accident.
     let refused = run_access(&node, &["add-key", "orders", "--publish", "orders*"]);
     let why = String::from_utf8_lossy(&refused.stderr);
-    assert!(
-        !refused.status.success() && why.contains("anonymous"),
-        "{why}"
-    );
+    assert!(!refused.status.success() && why.contains("anonymous"), "{why}");
     add_key(&node, "anonymous", &["--subscribe", "*"]);
     let secret = add_key(&node, "orders", &["--publish", "orders*"]);
 
@@ -68,18 +63,10 @@ fn clients_publish_and_subscribe_as_their_keys_allow(cores: usize) {
     }
     stranger.lists_until_strings("sees", &all);
     let instance = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.0.66&port=80";
+    assert_eq!(http::request(node.nacos(), "POST", instance, None).status, 403);
     assert_eq!(
-        http::request(node.nacos(), "POST", instance, None).status,
-        403
-    );
-    assert_eq!(
-        http::request(
-            node.nacos(),
-            "POST",
-            &format!("{instance}&rollcall.who=orders"),
-            None
-        )
-        .status,
+        http::request(node.nacos(), "POST", &format!("{instance}&rollcall.who=orders"), None)
+            .status,
         403
     );
 

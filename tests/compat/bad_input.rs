@@ -19,9 +19,7 @@ fn an_incomplete_frame_times_out_and_closes_its_connection(cores: usize) {
         })
         .collect();
 
-    clients
-        .iter_mut()
-        .for_each(|client| assert!(client.until_closed(CLOSE_TIMEOUT).is_empty()));
+    clients.iter_mut().for_each(|client| assert!(client.until_closed(CLOSE_TIMEOUT).is_empty()));
 
     neighbour.assert_unaffected();
 }

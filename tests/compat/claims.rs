@@ -32,9 +32,7 @@ fn third_party_clients_that_reconnect_during_a_stall_are_listed_again(cores: usi
         signal(node.pid(), "CONT");
         relay.release();
 
-        eventually("only the client is connected", || {
-            node.metric("rollcall_connections") == 1
-        });
+        eventually("only the client is connected", || node.metric("rollcall_connections") == 1);
         all_listed(&node, &services);
     }
 }

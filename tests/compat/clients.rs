@@ -10,10 +10,7 @@ use rollcall_tests::{
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
 fn connected(node: &Rollcall, kinds: &[ClientKind]) -> Vec<SimClient> {
-    kinds
-        .iter()
-        .map(|kind| SimClient::connected_to(*kind, node))
-        .collect()
+    kinds.iter().map(|kind| SimClient::connected_to(*kind, node)).collect()
 }
 
 /// The strings that the client with this index publishes. Their number equals the index.
@@ -24,9 +21,7 @@ fn strings_of(place: usize, round: usize) -> Vec<Text> {
 }
 
 fn everyones_strings(count: usize, round: usize) -> Vec<Text> {
-    (0..count)
-        .flat_map(|place| strings_of(place, round))
-        .collect()
+    (0..count).flat_map(|place| strings_of(place, round)).collect()
 }
 
 fn all_see(clients: &mut [SimClient], strings: &[Text]) {
@@ -42,14 +37,9 @@ fn every_third_party_client_sees_every_other_register_change_and_leave(cores: us
     let mut clients = connected(&node, &EVERY_CLIENT);
 
     for client in &mut clients {
-        SCOPES
-            .iter()
-            .for_each(|scope| client.subscribe(scope, "shared", scope));
+        SCOPES.iter().for_each(|scope| client.subscribe(scope, "shared", scope));
         SCOPES.iter().for_each(|scope| {
-            assert!(
-                client.list(scope).zones.is_empty(),
-                "the first push is empty"
-            )
+            assert!(client.list(scope).zones.is_empty(), "the first push is empty")
         });
     }
     let publish = |(place, client): (usize, &mut SimClient)| {
@@ -64,9 +54,7 @@ fn every_third_party_client_sees_every_other_register_change_and_leave(cores: us
     clients.iter_mut().enumerate().map(republish).for_each(drop);
     all_see(&mut clients, &everyones_strings(EVERY_CLIENT.len(), 1));
 
-    clients
-        .iter_mut()
-        .for_each(|client| client.unregister("shared"));
+    clients.iter_mut().for_each(|client| client.unregister("shared"));
     for client in &mut clients {
         SCOPES
             .iter()
@@ -82,9 +70,7 @@ fn a_late_subscriber_gets_the_current_list_in_its_first_push(cores: usize) {
     publisher.wait_for_ack("service", "service");
 
     for mut client in connected(&node, &EVERY_CLIENT) {
-        SCOPES
-            .iter()
-            .for_each(|scope| client.subscribe(scope, "service", scope));
+        SCOPES.iter().for_each(|scope| client.subscribe(scope, "service", scope));
         for scope in SCOPES {
             let lists = client.lists_until_strings(scope, &["one", "two"]);
             // A push for one scope makes the Node client call the observers of all.
@@ -108,24 +94,14 @@ fn scope_zone_shows_the_subscribers_own_zone_and_wider_scopes_show_all(cores: us
 
         here.publish("service", service.as_str(), &["here".into()]);
         there.publish("service", service.as_str(), &["there".into()]);
-        SCOPES
-            .iter()
-            .for_each(|scope| here.subscribe(scope, service.as_str(), scope));
+        SCOPES.iter().for_each(|scope| here.subscribe(scope, service.as_str(), scope));
 
         let own = here.lists_until_strings("zone", &["here"]);
-        assert_eq!(
-            own.last().expect("the last one").local_zone.as_deref(),
-            Some("ZONE_HERE")
-        );
-        assert!(
-            own.iter()
-                .all(|seen| !seen.zones.contains_key("ZONE_THERE"))
-        );
+        assert_eq!(own.last().expect("the last one").local_zone.as_deref(), Some("ZONE_HERE"));
+        assert!(own.iter().all(|seen| !seen.zones.contains_key("ZONE_THERE")));
         for scope in ["dataCenter", "global"] {
-            let wide = here
-                .lists_until_strings(scope, &["here", "there"])
-                .pop()
-                .expect("the last one");
+            let wide =
+                here.lists_until_strings(scope, &["here", "there"]).pop().expect("the last one");
             assert_eq!(wide.zones["ZONE_THERE"], ["there"]);
             assert_eq!(wide.local_zone.as_deref(), Some("ZONE_HERE"));
         }
@@ -209,9 +185,7 @@ fn a_hundred_republishes_end_with_the_last(cores: usize) {
 
         let lists = observer.lists_until_strings("list", &["100"]);
         let round = |strings: &[Text]| {
-            strings
-                .first()
-                .map_or(-1, |text| text.to_string().parse::<i32>().expect("a round"))
+            strings.first().map_or(-1, |text| text.to_string().parse::<i32>().expect("a round"))
         };
         let rounds: Vec<_> = lists.iter().map(|seen| round(&seen.strings())).collect();
         assert!(rounds.is_sorted(), "a list went back: {rounds:?}");
@@ -223,21 +197,15 @@ fn two_hundred_subscribers_of_one_client_are_all_notified(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     let mut client = SimClient::connected_to(ClientKind::Java("5.4.2"), &node);
-    let names: Vec<_> = (0..200)
-        .map(|number| format!("subscriber {number}"))
-        .collect();
+    let names: Vec<_> = (0..200).map(|number| format!("subscriber {number}")).collect();
     for (number, name) in names.iter().enumerate() {
         client.subscribe(name, "popular", SCOPES[number % 3]);
     }
-    names
-        .iter()
-        .for_each(|name| assert!(client.list(name).zones.is_empty()));
+    names.iter().for_each(|name| assert!(client.list(name).zones.is_empty()));
 
     publisher.publish("popular", "popular", &["news".into()]);
 
-    names
-        .iter()
-        .for_each(|name| drop(client.lists_until_strings(name, &["news"])));
+    names.iter().for_each(|name| drop(client.lists_until_strings(name, &["news"])));
 }
 on_one_and_two_cores!(two_hundred_subscribers_of_one_client_are_all_notified);
 

@@ -15,11 +15,8 @@ fn a_browser_shows_live_providers_and_needs_the_token_for_changes() {
     let mut browser = Browser::start();
     let node = Rollcall::with(Options::cores(2).set("admin.token", TOKEN));
     let at = |path: &str| format!("http://{}/console{path}", node.addresses.meta);
-    let is_off = || {
-        http::get(node.addresses.meta, "/api/clientManager/query")
-            .body
-            .contains("10.0.0.7")
-    };
+    let is_off =
+        || http::get(node.addresses.meta, "/api/clientManager/query").body.contains("10.0.0.7");
 
     for (path, text) in [
         ("", "Connections"),
@@ -47,12 +44,7 @@ fn a_browser_shows_live_providers_and_needs_the_token_for_changes() {
     browser.click("Sign in");
     browser.wait_for("[role=alert]", "invalid token or access key");
     // The browser also logs the 401 response as an error.
-    assert!(
-        browser
-            .take_errors()
-            .iter()
-            .all(|fault| fault.contains("401"))
-    );
+    assert!(browser.take_errors().iter().all(|fault| fault.contains("401")));
 
     browser.fill("Secret", TOKEN);
     browser.click("Sign in");
@@ -207,18 +199,10 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
     let mut browser = Browser::start();
     let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
     let list = format!("http://{}/console/configs", node.addresses.meta);
-    set_shop(
-        &node,
-        "\r\n# </textarea><i>服务</i> &amp;\r\nport: 1\n\tend ",
-    );
+    set_shop(&node, "\r\n# </textarea><i>服务</i> &amp;\r\nport: 1\n\tend ");
     let entry = |n| json!({"namespace": "dev", "dataId": format!("e{n:02}"), "content": "1"});
     let entries: Vec<_> = (0..60).map(entry).collect();
-    call(
-        &node,
-        "POST",
-        "configs/import",
-        &json!({ "configs": entries }),
-    );
+    call(&node, "POST", "configs/import", &json!({ "configs": entries }));
 
     browser.open(&list);
     browser.choose("Namespace", "dev");
@@ -291,10 +275,8 @@ fn a_browser_keeps_a_bad_edit_through_failures_publishes_it_and_rolls_it_back() 
     let node = Rollcall::with(Options::cores(1).with_nacos().set("admin.token", TOKEN));
     set_shop(&node, GOOD);
     let open_editor = |browser: &mut Browser| {
-        browser.open(&format!(
-            "http://{}/console/config/edit?dataId=shop.yml",
-            node.addresses.meta
-        ));
+        browser
+            .open(&format!("http://{}/console/config/edit?dataId=shop.yml", node.addresses.meta));
         browser.click("Sign in");
         browser.fill("Secret", TOKEN);
         browser.click("Sign in");
@@ -315,12 +297,7 @@ fn a_browser_keeps_a_bad_edit_through_failures_publishes_it_and_rolls_it_back() 
     browser.click("Publish anyway");
     browser.wait_for("#failure", "not signed in");
     browser.screenshot("config-review");
-    assert!(
-        browser
-            .take_errors()
-            .iter()
-            .all(|it| it.contains("Failed to load"))
-    );
+    assert!(browser.take_errors().iter().all(|it| it.contains("Failed to load")));
 
     open_editor(&mut browser);
     browser.wait_for("#restored", "draft is restored");

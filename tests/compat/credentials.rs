@@ -39,29 +39,18 @@ fn no_output_repeats_a_credential() {
     let update = format!("{instance}&metadata=%7B%22password%22:%22{PASSWORD}%22%7D");
     assert_eq!(http::request(nacos, "PUT", &update, None).status, 200);
     let page = |path| http::request_with(admin, "GET", path, &bearer).body;
-    eventually("the update is recorded", || {
-        page("/api/history").contains("password")
-    });
+    eventually("the update is recorded", || page("/api/history").contains("password"));
     outputs.extend(["/api/history", "/console/history", "/console/operators"].map(page));
 
-    let moved = http::get(
-        nacos,
-        &format!("{RELOAD}?username=ops&password={secret}&count=77"),
-    );
+    let moved = http::get(nacos, &format!("{RELOAD}?username=ops&password={secret}&count=77"));
     let location = moved.header("location").expect("a redirect");
     let path = location.trim_start_matches(&format!("http://{admin}"));
     assert_eq!(http::get(admin, path).status, 200);
-    eventually("the change is audited", || {
-        node.log().concat().contains("count=77")
-    });
+    eventually("the change is audited", || node.log().concat().contains("count=77"));
 
     outputs.extend(node.log());
     let proof = token.rsplit(':').next().expect("a proof");
-    outputs.retain(|text| {
-        [secret, proof, TOKEN, PASSWORD]
-            .iter()
-            .any(|it| text.contains(it))
-    });
+    outputs.retain(|text| [secret, proof, TOKEN, PASSWORD].iter().any(|it| text.contains(it)));
     assert!(outputs.is_empty(), "{} leaks: {outputs:#?}", outputs.len());
 }
 
@@ -75,10 +64,7 @@ fn send_everywhere(node: &Rollcall, bearer: &str, given: &str) -> Vec<String> {
         ("GET", "/nacos/v1/missing;"),
         ("GET", "/v1/missing;"),
         ("POST", "/api/access/remove?name="),
-        (
-            "POST",
-            "/nacos/v2/ns/instance?serviceName=a&ip=127.0.0.1&port=",
-        ),
+        ("POST", "/nacos/v2/ns/instance?serviceName=a&ip=127.0.0.1&port="),
     ] {
         for port in [node.addresses.session, node.nacos()] {
             for headers in [bearer, "Origin: http://localhost\r\n"] {

@@ -23,11 +23,7 @@ fn other_core(core: usize, cores: usize) -> usize {
 
 fn a_third_party_client_reconnects_without_affecting_subscribers(cores: usize) {
     let node = Rollcall::start(cores);
-    for kind in [
-        ClientKind::Java("5.4.2"),
-        ClientKind::Java("6.5.6"),
-        ClientKind::Node,
-    ] {
+    for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node] {
         let service = format!("cut {kind:?}");
         let relay = Relay::to(node.addresses.bolt);
         relay.land_on(node.addresses, 0);
@@ -43,11 +39,7 @@ fn a_third_party_client_reconnects_without_affecting_subscribers(cores: usize) {
         relay.cut_clients();
         // The client has reconnected once it receives a change made after the cut.
         let mut other = node.client();
-        publish(
-            &mut other,
-            &Registration::new(&service, "other"),
-            &["after the cut"],
-        );
+        publish(&mut other, &Registration::new(&service, "other"), &["after the cut"]);
         client.lists_until_strings("list", &["mine", "after the cut"]);
         client.republish("service", &["mine again".into()]);
         let seen = observer.list_until(|list| list.strings().contains(&"mine again".into()));
@@ -71,11 +63,7 @@ fn a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period(cores:
     let node = Rollcall::with(Options::cores(cores).set("session.grace_ms", 60_000));
     let mut observer = observer_of(&node, "of the slow");
     let mut slow = node.client();
-    publish(
-        &mut slow,
-        &Registration::new("of the slow", "p"),
-        &["value"],
-    );
+    publish(&mut slow, &Registration::new("of the slow", "p"), &["value"]);
     observer.list_of(&["value"]);
     let address = slow.address();
 
@@ -91,21 +79,11 @@ fn a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period(cores:
         slow.send(&Registration::new(service, service).subscribe("zone"));
     }
     cpu::release();
-    eventually("the stalled reader is disconnected", || {
-        node.addresses.core_of(address).is_none()
-    });
+    eventually("the stalled reader is disconnected", || node.addresses.core_of(address).is_none());
 
     let mut back = node.client();
-    publish(
-        &mut back,
-        &Registration::new("of the slow", "p"),
-        &["value"],
-    );
+    publish(&mut back, &Registration::new("of the slow", "p"), &["value"]);
     publish(&mut back, &Registration::new("of the slow", "q"), &["news"]);
-    assert_eq!(
-        observer.list().strings(),
-        ["news", "value"],
-        "the publisher stayed listed"
-    );
+    assert_eq!(observer.list().strings(), ["news", "value"], "the publisher stayed listed");
 }
 on_one_and_two_cores!(a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period);

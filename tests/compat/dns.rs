@@ -61,39 +61,24 @@ fn status(server: SocketAddr, words: &[&str]) -> String {
 fn a_provider_resolves_while_it_is_connected(cores: usize) {
     let (node, at) = serving(Options::cores(cores));
     let mut one = node.client();
-    publish(
-        &mut one,
-        &Registration::new(ECHO, "one"),
-        "10.0.0.1:12200?weight=2",
-    );
+    publish(&mut one, &Registration::new(ECHO, "one"), "10.0.0.1:12200?weight=2");
     let mut other = node.client();
-    publish(
-        &mut other,
-        &Registration::new(ECHO, "other"),
-        "bolt://[fd00::2]:12201",
-    );
+    publish(&mut other, &Registration::new(ECHO, "other"), "bolt://[fd00::2]:12201");
 
     let name = "com.example.Echo.rollcall";
     assert_eq!(answers(at, &[name]), ["10.0.0.1"]);
     assert_eq!(answers(at, &[name, "AAAA"]), ["fd00::2"]);
-    let places = [
-        "0 10 12201 fd00--2--ip.rollcall.",
-        "0 20 12200 10-0-0-1--ip.rollcall.",
-    ];
+    let places = ["0 10 12201 fd00--2--ip.rollcall.", "0 20 12200 10-0-0-1--ip.rollcall."];
     assert_eq!(answers(at, &[name, "SRV"]), places);
     assert_eq!(answers(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
     let texts = ["\"10.0.0.1:12200?weight=2\"", "\"bolt://[fd00::2]:12201\""];
     assert_eq!(answers(at, &["+tcp", name, "TXT"]), texts);
 
     one.close();
-    eventually("the closed provider is removed", || {
-        answers(at, &[name]).is_empty()
-    });
+    eventually("the closed provider is removed", || answers(at, &[name]).is_empty());
     assert_eq!(status(at, &[name]), "NOERROR");
     publish(&mut other, &Registration::new(ECHO, "third"), "10.0.0.3:80");
-    eventually("the new provider resolves", || {
-        answers(at, &[name]) == ["10.0.0.3"]
-    });
+    eventually("the new provider resolves", || answers(at, &[name]) == ["10.0.0.3"]);
 }
 on_one_and_two_cores!(a_provider_resolves_while_it_is_connected);
 
@@ -107,22 +92,13 @@ fn a_name_resolves_to_exactly_one_service(cores: usize) {
     publish(&mut client, &grouped("DEFAULT_GROUP", "one"), "10.0.0.1:80");
     publish(&mut client, &grouped("blue", "other"), "10.0.0.2:80");
 
-    assert_eq!(
-        answers(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]),
-        ["10.0.0.1"]
-    );
-    assert_eq!(
-        answers(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]),
-        ["10.0.0.2"]
-    );
+    assert_eq!(answers(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]), ["10.0.0.2"]);
 
     assert_eq!(status(at, &["nobody.rollcall"]), "NXDOMAIN");
     assert_eq!(status(at, &["example.com"]), "REFUSED");
     assert_eq!(status(at, &["rollcall", "NS"]), "NOERROR");
-    assert_eq!(
-        answers(at, &["rollcall", "NS"]),
-        ["127-0-0-1--ip.rollcall."]
-    );
+    assert_eq!(answers(at, &["rollcall", "NS"]), ["127-0-0-1--ip.rollcall."]);
 }
 on_one_and_two_cores!(a_name_resolves_to_exactly_one_service);
 
@@ -131,11 +107,7 @@ fn a_service_resolves_case_insensitively_and_by_its_hash(cores: usize) {
     let mut client = node.client();
     publish(&mut client, &Registration::new(ECHO, "one"), "10.0.0.1:80");
     let long = format!("com.example.{}", "x".repeat(200));
-    publish(
-        &mut client,
-        &Registration::new(&long, "long"),
-        "10.0.0.2:80",
-    );
+    publish(&mut client, &Registration::new(&long, "long"), "10.0.0.2:80");
 
     assert_eq!(answers(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
     assert_eq!(answers(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
@@ -144,9 +116,7 @@ fn a_service_resolves_case_insensitively_and_by_its_hash(cores: usize) {
     assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
     let hash = "$(printf %s \"$0#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP\" | sha256sum | cut -c -32)";
     let mut name = Command::new("sh");
-    let name = name
-        .args(["-c", &format!("echo {hash}--hash.rollcall"), &long])
-        .output();
+    let name = name.args(["-c", &format!("echo {hash}--hash.rollcall"), &long]).output();
     let name = String::from_utf8(name.expect("a shell").stdout).expect("text");
     assert_eq!(answers(at, &[name.trim()]), ["10.0.0.2"]);
 }
@@ -174,22 +144,12 @@ fn own_zone_only_prefers_the_providers_in_the_zone_of_the_client() {
     let options = Options::cores(1).set("dns.zones", "127.0.0.0/8=east");
     let (node, at) = serving(options.set("dns.own_zone_only", true));
     let mut client = node.client();
-    publish(
-        &mut client,
-        &Registration::new("shop", "far").zone("west"),
-        "10.0.0.1:80",
-    );
+    publish(&mut client, &Registration::new("shop", "far").zone("west"), "10.0.0.1:80");
     assert_eq!(answers(at, &["shop.rollcall"]), ["10.0.0.1"]);
 
-    publish(
-        &mut client,
-        &Registration::new("shop", "near").zone("east"),
-        "10.0.0.2:80",
-    );
+    publish(&mut client, &Registration::new("shop", "near").zone("east"), "10.0.0.2:80");
 
-    eventually("the provider resolves", || {
-        answers(at, &["shop.rollcall"]) == ["10.0.0.2"]
-    });
+    eventually("the provider resolves", || answers(at, &["shop.rollcall"]) == ["10.0.0.2"]);
 }
 
 #[test]
@@ -201,13 +161,9 @@ fn queries_have_the_permissions_of_the_anonymous_key() {
         assert_eq!(answers(at, &[&format!("{name}.rollcall")]), ["10.0.0.1"]);
     }
 
-    Cli::line("access add-key anonymous --subscribe shop --publish *")
-        .at(node.addresses.meta)
-        .ok();
+    Cli::line("access add-key anonymous --subscribe shop --publish *").at(node.addresses.meta).ok();
 
-    eventually("the forbidden name is refused", || {
-        status(at, &["orders.rollcall"]) == "REFUSED"
-    });
+    eventually("the forbidden name is refused", || status(at, &["orders.rollcall"]) == "REFUSED");
     assert_eq!(answers(at, &["shop.rollcall"]), ["10.0.0.1"]);
 }
 
@@ -215,30 +171,16 @@ fn queries_have_the_permissions_of_the_anonymous_key() {
 #[test]
 fn the_server_passes_the_conformance_tests_for_dns_and_edns() {
     let (_node, at) = serving(Options::cores(1));
-    let (answer, opt) = (
-        "flags: qr aa; QUERY: 1, ANSWER: 1",
-        "EDNS: version: 0, flags:;",
-    );
-    let (badvers, with_do) = (
-        "flags: qr; QUERY: 1, ANSWER: 0",
-        "EDNS: version: 0, flags: do;",
-    );
+    let (answer, opt) = ("flags: qr aa; QUERY: 1, ANSWER: 1", "EDNS: version: 0, flags:;");
+    let (badvers, with_do) = ("flags: qr; QUERY: 1, ANSWER: 0", "EDNS: version: 0, flags: do;");
     let cases: [(&str, &[&str], &[&str]); 19] = [
         ("+noedns soa", &["NOERROR", answer], &["OPT"]),
-        (
-            "+noedns type1000",
-            &["NOERROR", "ANSWER: 0, AUTHORITY: 1"],
-            &["OPT"],
-        ),
+        ("+noedns type1000", &["NOERROR", "ANSWER: 0, AUTHORITY: 1"], &["OPT"]),
         ("+noedns +cd soa", &["NOERROR", "ANSWER: 1"], &[]),
         ("+noedns +ad soa", &["NOERROR", answer], &[]),
         ("+noedns +zflag soa", &["NOERROR", answer], &["MBZ"]),
         ("+noedns +rec soa", &["NOERROR", "flags: qr aa rd;"], &[]),
-        (
-            "+noedns +opcode=15 +header-only",
-            &["RESERVED15, status: NOTIMP", "QUERY: 0"],
-            &[" aa"],
-        ),
+        ("+noedns +opcode=15 +header-only", &["RESERVED15, status: NOTIMP", "QUERY: 0"], &[" aa"]),
         ("+noedns +tcp soa", &["NOERROR", answer], &[]),
         ("+edns=0 soa", &["NOERROR", answer, opt, "udp: 1232"], &[]),
         ("+edns=1 +noednsneg soa", &["BADVERS", badvers, opt], &[]),
@@ -250,24 +192,15 @@ fn the_server_passes_the_conformance_tests_for_dns_and_edns() {
             &["MBZ", "OPT=100"],
         ),
         ("+dnssec soa", &["NOERROR", answer, with_do], &[]),
-        (
-            "+edns=1 +noednsneg +dnssec soa",
-            &["BADVERS", badvers, with_do],
-            &[],
-        ),
-        (
-            "+cookie +nsid +expire +subnet=0.0.0.0/0 soa",
-            &["NOERROR", answer, opt],
-            &[],
-        ),
+        ("+edns=1 +noednsneg +dnssec soa", &["BADVERS", badvers, with_do], &[]),
+        ("+cookie +nsid +expire +subnet=0.0.0.0/0 soa", &["NOERROR", answer, opt], &[]),
         ("+bufsize=0 soa", &["NOERROR", answer], &[]),
         ("ch txt", &["REFUSED", "QUERY: 1", opt], &[]),
         ("axfr", &["Transfer failed"], &["SOA"]),
     ];
     for (options, expected, unexpected) in cases {
-        let words = ["+nocookie", "+noad", "+norec", "rollcall"]
-            .into_iter()
-            .chain(options.split(' '));
+        let words =
+            ["+nocookie", "+noad", "+norec", "rollcall"].into_iter().chain(options.split(' '));
         let text = dig(at, &words.collect::<Vec<_>>());
 
         let is_right = expected.iter().all(|it| text.contains(it))
@@ -317,18 +250,10 @@ fn malformed_queries_do_not_block_valid_ones() {
         "an oversized query closes the connection"
     );
 
-    eventually("the name does not exist", || {
-        status(at, &["shop.rollcall"]) == "NXDOMAIN"
-    });
+    eventually("the name does not exist", || status(at, &["shop.rollcall"]) == "NXDOMAIN");
     assert!(node.metric("rollcall_dns_questions_total{answer=\"malformed\"}") > 0);
     let mut client = node.client();
-    publish(
-        &mut client,
-        &Registration::new("shop", "one"),
-        "10.0.0.1:80",
-    );
-    eventually("the provider resolves", || {
-        answers(at, &["shop.rollcall"]) == ["10.0.0.1"]
-    });
+    publish(&mut client, &Registration::new("shop", "one"), "10.0.0.1:80");
+    eventually("the provider resolves", || answers(at, &["shop.rollcall"]) == ["10.0.0.1"]);
     assert!(node.metric("rollcall_dns_names") <= 4_096);
 }

@@ -18,17 +18,7 @@ fn failures(server: SocketAddr, path: &str) -> Vec<String> {
     let (host, port) = (server.ip().to_string(), server.port().to_string());
     let mut h2spec = drivers::h2spec();
     // A case that passes never waits for the timeout.
-    h2spec.args([
-        "--strict",
-        "--timeout",
-        "60",
-        "--host",
-        &host,
-        "--port",
-        &port,
-        "--path",
-        path,
-    ]);
+    h2spec.args(["--strict", "--timeout", "60", "--host", &host, "--port", &port, "--path", path]);
     let output = h2spec.output().expect("h2spec runs");
     let report = String::from_utf8_lossy(&output.stdout);
     println!("{report}");
@@ -36,9 +26,9 @@ fn failures(server: SocketAddr, path: &str) -> Vec<String> {
     let failed = cases.lines().filter_map(|line| line.split_once("× "));
     let failed: Vec<_> = failed.map(|(_, name)| name.trim().to_owned()).collect();
     let (passed, failures) = (CASES - failed.len(), failed.len());
-    assert!(report.contains(&format!(
-        "{CASES} tests, {passed} passed, 0 skipped, {failures} failed"
-    )));
+    assert!(
+        report.contains(&format!("{CASES} tests, {passed} passed, 0 skipped, {failures} failed"))
+    );
     failed
 }
 

@@ -14,10 +14,8 @@ const IDLE: Duration = Duration::from_secs(100);
 #[test]
 fn an_idle_publisher_stays() {
     let node = Rollcall::start(2);
-    let mut publishers: Vec<_> = ONE_OF_EACH
-        .iter()
-        .map(|kind| SimClient::connected_to(*kind, &node))
-        .collect();
+    let mut publishers: Vec<_> =
+        ONE_OF_EACH.iter().map(|kind| SimClient::connected_to(*kind, &node)).collect();
     let mut observer = SimClient::connected_to(ClientKind::Java("5.4.3"), &node);
     observer.subscribe("list", "idle", "global");
     observer.subscribe("empty", "nobody publishes this", "global");
@@ -33,18 +31,9 @@ fn an_idle_publisher_stays() {
 
     // After 30 s the client fetches the available segments and calls its observers again with the
     // cached lists.
-    assert!(
-        meanwhile
-            .iter()
-            .all(|seen| seen.strings().len() == all.len()),
-        "{meanwhile:#?}"
-    );
+    assert!(meanwhile.iter().all(|seen| seen.strings().len() == all.len()), "{meanwhile:#?}");
     assert!(observer.peek("empty").is_empty());
-    assert_eq!(
-        node.addresses.connections("").len(),
-        connections,
-        "no client was disconnected"
-    );
+    assert_eq!(node.addresses.connections("").len(), connections, "no client was disconnected");
     publishers[0].republish("service", &["news".into()]);
     observer.lists_until_strings("list", &["news", "publisher 1", "publisher 2"]);
 }

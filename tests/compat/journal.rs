@@ -21,9 +21,6 @@ fn a_list_is_held_for_ten_seconds_at_most(cores: usize) {
     assert!(took >= Duration::from_secs(10), "{took:?}");
     timing::report("a held list is released", took, Duration::from_secs(15));
     assert_eq!(list.strings(), ["before"], "the restored list is pushed");
-    assert!(
-        list.version > version_limit.wire(),
-        "the version must exceed the limit"
-    );
+    assert!(list.version > version_limit.wire(), "the version must exceed the limit");
 }
 on_one_and_two_cores!(a_list_is_held_for_ten_seconds_at_most);

@@ -60,37 +60,21 @@ fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
     let node = node(cores);
     let clients = EVERY_NACOS_CLIENT.map(|kind| SimClient::connected_to(kind, &node));
     let mut clients: Vec<_> = clients.into();
-    clients
-        .iter_mut()
-        .for_each(|client| client.subscribe("sees", "shop", ""));
+    clients.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
 
     for (number, client) in (1..).zip(&mut clients) {
-        client.publish(
-            "serves",
-            "shop",
-            &[format!("10.0.0.{number}:80?version=1").into()],
-        );
+        client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
     }
     let all = 1..=clients.len();
-    let first: Vec<_> = all
-        .clone()
-        .map(|number| format!("10.0.0.{number}:80?version=1"))
-        .collect();
+    let first: Vec<_> = all.clone().map(|number| format!("10.0.0.{number}:80?version=1")).collect();
     all_see(&mut clients, &first);
 
     for (number, client) in (1..).zip(&mut clients) {
-        let instances = [
-            format!("10.0.0.{number}:80?version=2"),
-            format!("10.0.0.{number}:81"),
-        ];
+        let instances = [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
         client.republish("serves", &instances.map(Into::into));
     }
-    let of = |number: usize| {
-        [
-            format!("10.0.0.{number}:80?version=2"),
-            format!("10.0.0.{number}:81"),
-        ]
-    };
+    let of =
+        |number: usize| [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
     let second: Vec<_> = all.clone().flat_map(of).collect();
     all_see(&mut clients, &second);
     for client in &mut clients {
@@ -110,9 +94,7 @@ fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
     clients[0].unregister("serves");
     clients[0].lists_until("sees", |seen| seen.strings().is_empty());
     // The drivers report an error of the library's `unsubscribe`.
-    clients
-        .iter_mut()
-        .for_each(|client| client.unregister("sees"));
+    clients.iter_mut().for_each(|client| client.unregister("sees"));
 }
 on_one_and_two_cores!(every_nacos_client_sees_every_other_register_change_and_leave);
 
@@ -131,15 +113,8 @@ fn nacos_and_sofaregistry_clients_discover_each_other(cores: usize) {
         &["bolt://10.0.0.2:12200?app=shop".into(), "no address".into()],
     );
 
-    nacos.lists_until_strings(
-        "sees",
-        &["10.0.0.1:80?version=1", "10.0.0.2:12200?app=shop"],
-    );
-    let all = [
-        "10.0.0.1:80?version=1",
-        "bolt://10.0.0.2:12200?app=shop",
-        "no address",
-    ];
+    nacos.lists_until_strings("sees", &["10.0.0.1:80?version=1", "10.0.0.2:12200?app=shop"]);
+    let all = ["10.0.0.1:80?version=1", "bolt://10.0.0.2:12200?app=shop", "no address"];
     other.lists_until_strings("sees", &all);
 
     provider.kill();
@@ -159,9 +134,7 @@ fn live_nacos_instances_stay_listed_through_a_kill_or_stop_of_the_node(cores: us
     for (number, provider) in (1..).zip(&mut providers) {
         provider.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
     }
-    let all: Vec<_> = (1..=providers.len())
-        .map(|number| format!("10.0.0.{number}:80"))
-        .collect();
+    let all: Vec<_> = (1..=providers.len()).map(|number| format!("10.0.0.{number}:80")).collect();
     observer.lists_until_strings("sees", &all);
     let others = &all[1..];
 
@@ -175,9 +148,7 @@ fn live_nacos_instances_stay_listed_through_a_kill_or_stop_of_the_node(cores: us
 
         // A reconnecting client rejects calls. It republishes its instances on its own.
         let published = format!("Publisher count: {}", all.len());
-        eventually("all clients reregister", || {
-            node.counts().contains(&published)
-        });
+        eventually("all clients reregister", || node.counts().contains(&published));
         let newer = format!("10.0.0.1:{port}");
         providers[0].republish("serves", &[newer.as_str().into()]);
         let seen = observer.lists_until_strings("sees", &[&[newer], others].concat());
@@ -206,9 +177,8 @@ fn persistent_instances_outlive_their_clients_and_their_node() {
         .collect();
     let mut observer = SimClient::connected_to(NEWEST, &nodes[0]);
     observer.subscribe("sees", "shop", "");
-    let instances: Vec<_> = (1..=clients.len())
-        .map(|number| format!("provider-{number}:80?persistent=true"))
-        .collect();
+    let instances: Vec<_> =
+        (1..=clients.len()).map(|number| format!("provider-{number}:80?persistent=true")).collect();
 
     for (client, instance) in clients.iter_mut().zip(&instances) {
         client.publish("serves", "shop", &[instance.as_str().into()]);
@@ -221,11 +191,7 @@ fn persistent_instances_outlive_their_clients_and_their_node() {
     // Wait longer than the grace period for the clients of a lost node.
     nodes.remove(1).kill_now();
     let seen = observer.lists_during("sees", Duration::from_secs(20));
-    assert!(
-        seen.iter()
-            .all(|list| list.strings().len() == instances.len()),
-        "{seen:?}"
-    );
+    assert!(seen.iter().all(|list| list.strings().len() == instances.len()), "{seen:?}");
     clients[0].unregister("serves");
     let rest = [&instances[..3], &instances[4..]].concat();
     observer.lists_until_strings("sees", &rest);
@@ -309,12 +275,9 @@ fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
         .map(|(&kind, node)| SimClient::connected_to(kind, node))
         .collect();
 
-    clients
-        .iter_mut()
-        .for_each(|client| client.subscribe("sees", "shop", ""));
-    let instances: Vec<_> = (1..=clients.len())
-        .map(|number| format!("10.0.0.{number}:80"))
-        .collect();
+    clients.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
+    let instances: Vec<_> =
+        (1..=clients.len()).map(|number| format!("10.0.0.{number}:80")).collect();
     for (client, instance) in clients.iter_mut().zip(&instances) {
         client.publish("serves", "shop", &[instance.as_str().into()]);
     }

@@ -54,10 +54,7 @@ fn every_overlapping_call_succeeds_and_is_about_its_own_service() {
     let writes = (0..90).map(|number| {
         let kind = ["registerInstance", "registerInstance", "deregisterInstance"][number % 3];
         let service = format!("written-{}", number / 9);
-        (
-            "InstanceRequest",
-            json!({"serviceName": service, "type": kind, "instance": instance(80)}),
-        )
+        ("InstanceRequest", json!({"serviceName": service, "type": kind, "instance": instance(80)}))
     });
     for response in client.call_at_once(&Vec::from_iter(writes)) {
         assert_eq!(response["resultCode"], 200, "{response}");

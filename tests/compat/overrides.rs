@@ -16,10 +16,7 @@ fn an_override_ends_a_minute_after_its_instance_unless_it_is_pinned_or_the_insta
     };
     let providers = [returning, pinned, gone].map(provider);
     for arguments in [&[returning][..], &[pinned, "--pin"], &[gone]] {
-        Cli::line("instance offline shop")
-            .args(arguments)
-            .at(node.addresses.meta)
-            .ok();
+        Cli::line("instance offline shop").args(arguments).at(node.addresses.meta).ok();
     }
     let ends = || {
         let lines = node.logged("admin change").into_iter();

@@ -18,11 +18,7 @@ use tempfile::TempDir;
 fn program() -> PathBuf {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/tools");
     let unpacked = tools.join("prometheus/usr/bin/prometheus");
-    if unpacked.exists() {
-        unpacked
-    } else {
-        "prometheus".into()
-    }
+    if unpacked.exists() { unpacked } else { "prometheus".into() }
 }
 
 /// A Prometheus server with one job. It is killed on drop.
@@ -62,11 +58,7 @@ impl Prometheus {
             .stderr(Stdio::null())
             .spawn()
             .expect("Prometheus starts; `.ci/run compat` provides it");
-        let prometheus = Self {
-            process,
-            address,
-            _directory: directory,
-        };
+        let prometheus = Self { process, address, _directory: directory };
         cpu::release();
         eventually("Prometheus is ready", || {
             TcpStream::connect(address).is_ok() && http::get(address, "/-/ready").status == 200
@@ -101,10 +93,7 @@ fn prometheus_logs_in_and_scrapes_the_instances_of_every_protocol() {
     bolt.register_ok(&Registration::new("bolt", "one").publish(Some(&value)));
     let mut grpc = NacosGrpcClient::connect(node.nacos_grpc());
     let metadata = json!({"区域": "east", "a b/c": "d"});
-    grpc.register(
-        "grpc",
-        &json!({"ip": at.ip(), "port": at.port(), "metadata": metadata}),
-    );
+    grpc.register("grpc", &json!({"ip": at.ip(), "port": at.port(), "metadata": metadata}));
     let lease = format!("/v1/services/http/{at}?ttl=3600");
     assert_eq!(http::request(node.nacos(), "PUT", &lease, None).status, 200);
 
@@ -113,9 +102,7 @@ fn prometheus_logs_in_and_scrapes_the_instances_of_every_protocol() {
     eventually("each target is scraped", || {
         let targets = prometheus.targets();
         let up = targets.iter().filter(|it| it["health"] == "up");
-        let mut services: Vec<_> = up
-            .filter_map(|it| it["labels"]["service"].as_str())
-            .collect();
+        let mut services: Vec<_> = up.filter_map(|it| it["labels"]["service"].as_str()).collect();
         services.sort_unstable();
         services == ["bolt", "grpc", "http"]
     });
@@ -134,9 +121,7 @@ fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
         provider.borrow_mut().heartbeat();
         prometheus.targets().len()
     };
-    eventually("all targets are found", || {
-        count_targets() == services.len()
-    });
+    eventually("all targets are found", || count_targets() == services.len());
 
     nodes[2].kill();
 

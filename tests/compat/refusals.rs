@@ -25,9 +25,7 @@ fn a_client_whose_connection_is_refused_comes_back_when_there_is_room() {
         let refused = node.metric(OVER_LIMIT);
         let mut client = SimClient::connected_to(kind, &node);
         client.subscribe("watch", "service", "zone");
-        eventually("a connection is refused", || {
-            node.metric(OVER_LIMIT) > refused
-        });
+        eventually("a connection is refused", || node.metric(OVER_LIMIT) > refused);
         client
     });
 
@@ -63,11 +61,7 @@ fn no_third_party_client_retries_a_permanent_refusal(cores: usize) {
         (&lines[0]["service"], &lines[0]["app"]),
         (&"x".repeat(256).into(), &"tests".into())
     );
-    assert!(
-        lines[0]["reason"]
-            .as_str()
-            .is_some_and(|reason| reason.contains("1024"))
-    );
+    assert!(lines[0]["reason"].as_str().is_some_and(|reason| reason.contains("1024")));
 }
 on_one_and_two_cores!(no_third_party_client_retries_a_permanent_refusal);
 
@@ -83,9 +77,7 @@ fn a_publisher_refused_by_a_full_list_is_accepted_once_there_is_room(cores: usiz
         let refused = node.metric(REFUSED);
 
         client.publish("mine", "service", &large);
-        eventually("the client has retried", || {
-            node.metric(REFUSED) >= refused + 2
-        });
+        eventually("the client has retried", || node.metric(REFUSED) >= refused + 2);
         first.close();
 
         client.subscribe("watch", "service", "zone");

@@ -10,26 +10,20 @@ fn value_of(place: usize) -> Text {
 /// client sees all publishers, and no list was ever shorter.
 fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
     let mut node = Rollcall::start(cores);
-    let mut clients: Vec<_> = EVERY_CLIENT
-        .iter()
-        .map(|kind| SimClient::connected_to(*kind, &node))
-        .collect();
+    let mut clients: Vec<_> =
+        EVERY_CLIENT.iter().map(|kind| SimClient::connected_to(*kind, &node)).collect();
     let values: Vec<_> = (0..clients.len()).map(value_of).collect();
     for (place, client) in clients.iter_mut().enumerate() {
         client.subscribe("list", "service", "global");
         client.publish("service", "service", &[value_of(place)]);
     }
-    clients
-        .iter_mut()
-        .for_each(|client| drop(client.lists_until_strings("list", &values)));
+    clients.iter_mut().for_each(|client| drop(client.lists_until_strings("list", &values)));
 
     end(&mut node);
     node.restart();
     // After reconnecting, each client makes a change that must reach all clients.
-    let changed: Vec<_> = values
-        .iter()
-        .map(|value| Text::from(format!("{value} changed")))
-        .collect();
+    let changed: Vec<_> =
+        values.iter().map(|value| Text::from(format!("{value} changed"))).collect();
     for (client, value) in clients.iter_mut().zip(&changed) {
         client.republish("service", std::slice::from_ref(value));
     }

@@ -6,11 +6,7 @@ use rollcall_tests::{ClientKind, Rollcall, SimClient, Text};
 fn strings_of_any_utf_16_arrive_in_order_as_they_were_sent(cores: usize) {
     let node = Rollcall::start(cores);
     let mut observer = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
-    for kind in [
-        ClientKind::Java("5.4.2"),
-        ClientKind::Java("6.3.0"),
-        ClientKind::Node,
-    ] {
+    for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.3.0"), ClientKind::Node] {
         let service = format!("hard strings of {kind:?}");
         let mut publisher = SimClient::connected_to(kind, &node);
         observer.subscribe(&service, service.as_str(), "zone");
@@ -28,11 +24,7 @@ on_one_and_two_cores!(strings_of_any_utf_16_arrive_in_order_as_they_were_sent);
 
 fn a_publisher_without_strings_leaves_its_zone_with_an_empty_list(cores: usize) {
     let node = Rollcall::start(cores);
-    for kind in [
-        ClientKind::Java("5.4.2"),
-        ClientKind::Java("6.5.6"),
-        ClientKind::Node,
-    ] {
+    for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node] {
         let service = format!("no strings of {kind:?}");
         let mut client = SimClient::connected_to(kind, &node);
         client.subscribe("list", service.as_str(), "zone");
@@ -52,10 +44,7 @@ fn a_megabyte_of_text_arrives(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     client.subscribe("list", "large", "zone");
-    let large = [
-        Text::from("x".repeat(1 << 20)),
-        Text::from("漢".repeat((1 << 20) / 3)),
-    ];
+    let large = [Text::from("x".repeat(1 << 20)), Text::from("漢".repeat((1 << 20) / 3))];
 
     client.publish("service", "large", &large);
 

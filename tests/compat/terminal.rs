@@ -27,16 +27,8 @@ fn path() -> OsString {
 /// Types this text into bash on a pseudo-terminal and returns the output.
 fn bash(typed: &str) -> String {
     let mut shell = Command::new("script");
-    shell.args([
-        "--quiet",
-        "--command",
-        "bash --norc --noprofile -i",
-        "/dev/null",
-    ]);
-    shell
-        .env("PATH", path())
-        .env("INPUTRC", "/dev/null")
-        .env("TERM", "dumb");
+    shell.args(["--quiet", "--command", "bash --norc --noprofile -i", "/dev/null"]);
+    shell.env("PATH", path()).env("INPUTRC", "/dev/null").env("TERM", "dumb");
     let shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut shell = shell.expect("`script` is installed");
     let mut keys = shell.stdin.take().expect("piped");
@@ -55,17 +47,10 @@ fn bash_completes_names_that_the_node_knows() {
     let at = node.addresses.session;
 
     // The completed command is executed, so its output shows the completion.
-    let list = bash(&format!(
-        "rollcall subscr\t --once --http {at} com.ex\tEcho:\t"
-    ));
+    let list = bash(&format!("rollcall subscr\t --once --http {at} com.ex\tEcho:\t"));
     assert!(list.contains("\n10.0.0.7:12200"), "{list}");
-    let shown = bash(&format!(
-        "rollcall show --http {at} com.example.Echo:1.0@\t"
-    ));
+    let shown = bash(&format!("rollcall show --http {at} com.example.Echo:1.0@\t"));
     assert!(shown.contains("publisher"), "{shown}");
     let does = bash(&format!("rollcall who --http {at} 127\t"));
-    assert!(
-        does.contains("com.example.Orders (DEFAULT_GROUP)"),
-        "{does}"
-    );
+    assert!(does.contains("com.example.Orders (DEFAULT_GROUP)"), "{does}");
 }

@@ -17,9 +17,7 @@ const OF_SOFAREGISTRY: [ClientKind; 2] = [ClientKind::Java("6.5.6"), ClientKind:
 
 fn node(cores: usize, certificates: &Certificates) -> Rollcall {
     let options = Options::cores(cores).with_nacos();
-    let options = options
-        .set("tls.bolt", "require")
-        .set("tls.nacos", "require");
+    let options = options.set("tls.bolt", "require").set("tls.nacos", "require");
     Rollcall::with(certificates.with_client_tls(options))
 }
 
@@ -37,31 +35,19 @@ fn third_party_clients_discover_each_other_when_tls_is_required(cores: usize) {
         clients.push(client);
     }
     let (of_nacos, of_sofaregistry) = clients.split_at_mut(OF_NACOS.len());
-    of_nacos
-        .iter_mut()
-        .for_each(|client| client.subscribe("sees", "shop", ""));
-    of_sofaregistry
-        .iter_mut()
-        .for_each(|client| client.subscribe("sees", "shop", "dataCenter"));
+    of_nacos.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
+    of_sofaregistry.iter_mut().for_each(|client| client.subscribe("sees", "shop", "dataCenter"));
 
     for (number, client) in (1..).zip(&mut clients) {
-        client.publish(
-            "serves",
-            "shop",
-            &[format!("10.0.0.{number}:80?version=1").into()],
-        );
+        client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
     }
 
-    let all: Vec<_> = (1..=clients.len())
-        .map(|number| format!("10.0.0.{number}:80?version=1"))
-        .collect();
+    let all: Vec<_> =
+        (1..=clients.len()).map(|number| format!("10.0.0.{number}:80?version=1")).collect();
     for client in &mut clients {
         client.lists_until_strings("sees", &all);
     }
-    assert_eq!(
-        node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"),
-        0
-    );
+    assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 0);
     assert!(
         node.metric("rollcall_tls_connections_total{outcome=\"opened\"}") >= clients.len() as u64
     );
@@ -77,18 +63,12 @@ fn clients_without_tls_or_without_a_certificate_are_refused(cores: usize) {
     let mut plain = TcpStream::connect(node.addresses.bolt).expect("an open port");
     plain.write_all(&[1, 0, 1, 0]).expect("a write");
     assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
-    assert_eq!(
-        node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"),
-        1
-    );
+    assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 1);
 
     // This client trusts the node but presents no certificate.
     let mut curl = std::process::Command::new("curl");
-    curl.args(["--silent", "--show-error", "--cacert"])
-        .arg(certificates.file("nodes-ca.pem"));
-    let asked = curl
-        .arg(format!("https://{}/livez", node.addresses.session))
-        .output();
+    curl.args(["--silent", "--show-error", "--cacert"]).arg(certificates.file("nodes-ca.pem"));
+    let asked = curl.arg(format!("https://{}/livez", node.addresses.session)).output();
     let said = String::from_utf8_lossy(&asked.expect("curl runs").stderr).into_owned();
     assert!(said.contains("certificate required"), "{said}");
 }
@@ -99,9 +79,8 @@ on_one_and_two_cores!(clients_without_tls_or_without_a_certificate_are_refused);
 fn the_nacos_rust_client_uses_tls_if_client_certificates_are_optional() {
     let certificates = Certificates::new();
     let options = Options::cores(1).with_nacos().set("tls.nacos", "require");
-    let options = certificates
-        .with_client_tls(options)
-        .set("tls.client_certificate_optional", true);
+    let options =
+        certificates.with_client_tls(options).set("tls.client_certificate_optional", true);
     let node = Rollcall::with(options);
     let authority = certificates.file("nodes-ca.pem").display().to_string();
     let known_by = [("NACOS_CLIENT_TLS_CA_CERT".to_owned(), authority)];

@@ -62,23 +62,12 @@ fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
     let node = Rollcall::with(certificates.with_client_tls(Options::cores(cores)));
     let at = node.addresses.session;
     assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
-    let paths = [
-        SHOP,
-        "/livez",
-        "/api/servers/query",
-        "/v1/services",
-        "/v1/openapi.json",
-        "/livez",
-        SHOP,
-    ];
+    let paths =
+        [SHOP, "/livez", "/api/servers/query", "/v1/services", "/v1/openapi.json", "/livez", SHOP];
 
     for scheme in ["http", "https"] {
         let mut curl = Command::new("curl");
-        curl.args([
-            "--silent",
-            "--write-out",
-            "%{stderr}%{http_code} %{num_connects},",
-        ]);
+        curl.args(["--silent", "--write-out", "%{stderr}%{http_code} %{num_connects},"]);
         curl.arg("--cacert").arg(certificates.file("nodes-ca.pem"));
         curl.arg("--cert").arg(certificates.file("client.pem"));
         curl.arg("--key").arg(certificates.file("client.key"));
@@ -86,10 +75,7 @@ fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
         let asked = curl.output().expect("curl runs");
 
         let answers = String::from_utf8_lossy(&asked.stderr).into_owned();
-        assert_eq!(
-            answers, "200 1,200 0,200 0,200 0,200 0,200 0,200 0,",
-            "{scheme}"
-        );
+        assert_eq!(answers, "200 1,200 0,200 0,200 0,200 0,200 0,200 0,", "{scheme}");
         let said = String::from_utf8_lossy(&asked.stdout).into_owned();
         assert_eq!(said.matches("10.0.0.1:80").count(), 2, "{said}");
     }

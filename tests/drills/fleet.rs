@@ -109,9 +109,7 @@ impl Fleet {
             }
         }
         self.report.add(self.wrong_providers());
-        self.applications
-            .iter_mut()
-            .for_each(Application::start_calls);
+        self.applications.iter_mut().for_each(Application::start_calls);
     }
 
     /// Kills an application. Its instances may stay listed until [`Self::expect_removal`] sets a limit.
@@ -137,19 +135,11 @@ impl Fleet {
     /// Checks that the excused listeners also end with the newest content.
     fn finish(&mut self) {
         self.report.begin("end");
-        let last_due = self
-            .applications
-            .iter()
-            .filter_map(|it| it.settings_due)
-            .max();
-        let timeout = last_due.map_or(Duration::ZERO, |due| {
-            due.saturating_duration_since(Instant::now())
-        });
+        let last_due = self.applications.iter().filter_map(|it| it.settings_due).max();
+        let timeout =
+            last_due.map_or(Duration::ZERO, |due| due.saturating_duration_since(Instant::now()));
         self.watch_until(timeout, |fleet| {
-            let mut excused = fleet
-                .applications
-                .iter()
-                .filter(|it| it.is_listener_excused());
+            let mut excused = fleet.applications.iter().filter(|it| it.is_listener_excused());
             excused.all(|it| fleet.expected.has_newest_settings(it))
         });
         self.report.add(self.current_violations());
@@ -169,8 +159,7 @@ impl Fleet {
     pub(crate) fn poll(&mut self) {
         for application in &mut self.applications {
             self.report.add(self.expected.check_events(application));
-            self.report
-                .add_warnings(application.sdk, application.warnings.take());
+            self.report.add_warnings(application.sdk, application.warnings.take());
         }
         // Only now, because a queued list can be older than a deadline.
         self.expected.apply_deadlines();
@@ -224,25 +213,17 @@ impl Fleet {
     ) {
         let applications = self.applications.iter_mut();
         let working = applications.filter(|it| !self.broken.contains(it.sdk.name));
-        self.report
-            .add(concurrently(working, check).into_iter().flatten());
+        self.report.add(concurrently(working, check).into_iter().flatten());
     }
 
     fn current_violations(&self) -> Vec<Violation> {
         let applications = self.applications.iter();
-        let checks = |it| {
-            [
-                self.expected.check_providers(it),
-                self.expected.check_change(it),
-            ]
-        };
+        let checks = |it| [self.expected.check_providers(it), self.expected.check_change(it)];
         applications.flat_map(checks).flatten().collect()
     }
 
     fn wrong_providers(&self) -> Vec<Violation> {
         let applications = self.applications.iter();
-        applications
-            .flat_map(|it| self.expected.check_providers(it))
-            .collect()
+        applications.flat_map(|it| self.expected.check_providers(it)).collect()
     }
 }

@@ -32,9 +32,7 @@ fn follow(page: &'static str) {
     assert!(!steps.is_empty(), "the page does not run its program");
     let directory = TempDir::new().expect("a temporary directory");
     write_files(page, directory.path());
-    run(Command::new("bash")
-        .args(["-e", "-c", build.script])
-        .current_dir(directory.path()));
+    run(Command::new("bash").args(["-e", "-c", build.script]).current_dir(directory.path()));
 
     let mut reader = Reader::in_directory(directory).start_node(README);
     for step in steps {

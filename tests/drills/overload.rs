@@ -34,10 +34,7 @@ const EVICTED: &str = "the cluster declared this node dead; rejoining with a new
 #[test]
 fn overload_and_the_loss_of_a_node_break_no_application() {
     // Balancing closes connections on purpose.
-    fleet::run_with(
-        &[("session.balance_after_ms", "0")],
-        &[("overload", overload)],
-    );
+    fleet::run_with(&[("session.balance_after_ms", "0")], &[("overload", overload)]);
 }
 
 fn overload(fleet: &mut Fleet) {
@@ -86,10 +83,7 @@ impl<'a> OverloadDrill<'a> {
             failures: Vec::new(),
             writers: Writers::start(nodes, victim),
             flood: Flood::start(nodes),
-            quotas: nodes
-                .iter()
-                .map(|it| CpuQuota::limit(it.pid(), millicpus))
-                .collect(),
+            quotas: nodes.iter().map(|it| CpuQuota::limit(it.pid(), millicpus)).collect(),
             fleet,
         }
     }
@@ -123,8 +117,7 @@ impl<'a> OverloadDrill<'a> {
         self.sockets.excuse_node(node.nacos().ip());
         self.living.retain(|&it| it != self.victim);
         self.fleet.report.note(&format!("n{} is down", self.victim));
-        self.fleet
-            .excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
+        self.fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
     }
 
     fn run_minute(&mut self, minute: usize) {
@@ -132,16 +125,12 @@ impl<'a> OverloadDrill<'a> {
         self.fleet.report.note(&format!("minute {minute} begins"));
         // The SDKs must notice a dead node before a call reveals it to them.
         self.fleet.watch(MINUTE / 3);
-        self.writers
-            .write_through_sdks(&mut self.fleet.applications, minute);
+        self.writers.write_through_sdks(&mut self.fleet.applications, minute);
         self.fleet.change_everything();
-        self.fleet
-            .watch(end.saturating_duration_since(Instant::now()));
+        self.fleet.watch(end.saturating_duration_since(Instant::now()));
 
         self.check_overload(minute);
-        self.fleet
-            .report
-            .add(self.sockets.check(&self.fleet.applications));
+        self.fleet.report.add(self.sockets.check(&self.fleet.applications));
         for (kind, count) in self.writers.take_counts() {
             self.fleet.report.note(&format!("{kind:?}: {count:?}"));
             self.require(
@@ -153,10 +142,7 @@ impl<'a> OverloadDrill<'a> {
 
     fn check_overload(&mut self, minute: usize) {
         let samples = self.flood.take_samples();
-        assert!(
-            samples.len() >= SAMPLES_PER_REFUSAL,
-            "the flood has stopped"
-        );
+        assert!(samples.len() >= SAMPLES_PER_REFUSAL, "the flood has stopped");
         for index in self.living.clone() {
             let node = &self.fleet.site.nodes[index];
             let total = node.metric_sum(SHED);
@@ -171,14 +157,8 @@ impl<'a> OverloadDrill<'a> {
             let mut periods = counts.windows(SAMPLES_PER_REFUSAL);
             for (holds, failure) in [
                 (shed > 0, "counted no shed request"),
-                (
-                    periods.all(|it| it.iter().any(|it| it.refused > 0)),
-                    "stopped refusing requests",
-                ),
-                (
-                    counts.iter().all(|it| it.closed == 0),
-                    "closed connections of the flood",
-                ),
+                (periods.all(|it| it.iter().any(|it| it.refused > 0)), "stopped refusing requests"),
+                (counts.iter().all(|it| it.closed == 0), "closed connections of the flood"),
             ] {
                 self.require(holds, format!("n{index} {failure} in minute {minute}"));
             }
@@ -196,9 +176,7 @@ impl<'a> OverloadDrill<'a> {
         });
         self.require(has_recovered, "requests still fail at a low load");
         self.fleet.verify();
-        self.fleet
-            .report
-            .add(self.sockets.check(&self.fleet.applications));
+        self.fleet.report.add(self.sockets.check(&self.fleet.applications));
     }
 
     fn restore_cluster(&mut self) {
@@ -224,10 +202,7 @@ impl<'a> OverloadDrill<'a> {
         let examples = &lost[..lost.len().min(20)];
         self.require(
             lost.is_empty(),
-            format!(
-                "n{index} lacks {} acknowledged writes, such as {examples:?}",
-                lost.len()
-            ),
+            format!("n{index} lacks {} acknowledged writes, such as {examples:?}", lost.len()),
         );
     }
 
@@ -239,10 +214,7 @@ impl<'a> OverloadDrill<'a> {
         );
         for index in self.living.clone() {
             let evictions = self.fleet.site.nodes[index].logged(EVICTED);
-            self.require(
-                evictions.is_empty(),
-                format!("n{index} was evicted: {evictions:?}"),
-            );
+            self.require(evictions.is_empty(), format!("n{index} was evicted: {evictions:?}"));
         }
     }
 }

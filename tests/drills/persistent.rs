@@ -53,10 +53,7 @@ impl Population {
     fn expected(&self, service: usize) -> Health {
         let dead = (service < SERVICES_WITH_DEAD).then_some((self.dead, false));
         let living = self.living.iter().map(|&it| (it, true));
-        dead.into_iter()
-            .chain(living)
-            .take(self.living.len())
-            .collect()
+        dead.into_iter().chain(living).take(self.living.len()).collect()
     }
 
     fn store(&self, nodes: &[Rollcall], services: Range<usize>) {
@@ -87,14 +84,9 @@ impl Population {
         let listed = wait_for("the list is served", || list(server, service));
         let mut wrong = self.expected(service);
         wrong.retain(|address, health| {
-            listed
-                .get(address)
-                .is_none_or(|it| self.checks_health && it != health)
+            listed.get(address).is_none_or(|it| self.checks_health && it != health)
         });
-        assert!(
-            wrong.is_empty(),
-            "service {service} at {server} lacks {wrong:?}"
-        );
+        assert!(wrong.is_empty(), "service {service} at {server} lacks {wrong:?}");
         assert_eq!(listed.len(), self.living.len());
     }
 
@@ -167,9 +159,7 @@ fn write(server: SocketAddr, method: &str, service: usize, address: SocketAddr) 
 /// `None` if the server asks for a retry.
 fn list(server: SocketAddr, service: usize) -> Option<Health> {
     let path = format!("/nacos/v1/ns/instance/list?serviceName=s{service}");
-    let list = Some(http::get(server, &path))
-        .filter(|it| it.status == 200)?
-        .json();
+    let list = Some(http::get(server, &path)).filter(|it| it.status == 200)?.json();
     let hosts = list["hosts"].as_array().expect("a list").iter().map(|it| {
         let address = format!("{}:{}", it["ip"].as_str().expect("a host"), it["port"]);
         (address.parse().expect("an address"), it["healthy"] == true)

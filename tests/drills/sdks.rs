@@ -31,9 +31,7 @@ const DENIED_WARNINGS_MAX: usize = 60;
 fn no_ordinary_event_breaks_an_application() {
     fleet::run(&[
         ("quiet", quiet),
-        ("quick-restart", |fleet| {
-            restart_each_node(fleet, Duration::ZERO)
-        }),
+        ("quick-restart", |fleet| restart_each_node(fleet, Duration::ZERO)),
         ("slow-restart", |fleet| restart_each_node(fleet, DOWNTIME)),
         ("balancing", balance_with_an_unreachable_node),
         ("first-key", add_the_first_key),
@@ -84,9 +82,7 @@ fn balance_with_an_unreachable_node(fleet: &mut Fleet) {
 
 fn balancing_rounds(fleet: &Fleet) -> usize {
     let lines = fleet.site.nodes.iter().flat_map(|node| node.log());
-    lines
-        .filter(|line| line.contains("rebalancing clients:"))
-        .count()
+    lines.filter(|line| line.contains("rebalancing clients:")).count()
 }
 
 fn add_the_first_key(fleet: &mut Fleet) {
@@ -98,9 +94,7 @@ fn add_the_first_key(fleet: &mut Fleet) {
 /// The applications keep their password, which stays valid for the overlap.
 fn rotate_the_keys(fleet: &mut Fleet) {
     fleet.site.require_logins();
-    fleet
-        .site
-        .for_each_key("rotate-key --overlap 1h", "the-next-password");
+    fleet.site.for_each_key("rotate-key --overlap 1h", "the-next-password");
     fleet.watch(OBSERVATION);
     fleet.verify();
 }

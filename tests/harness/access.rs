@@ -17,10 +17,7 @@ pub struct Key {
 impl Key {
     /// Creates a key with these flags of `add-key`, on a node that trusts its own host.
     pub fn add(node: &Rollcall, name: &str, permissions: &[&str]) -> Self {
-        Self {
-            name: name.to_owned(),
-            secret: add_key(node, name, permissions),
-        }
+        Self { name: name.to_owned(), secret: add_key(node, name, permissions) }
     }
 
     /// The `Authorization` header, with its line end.
@@ -39,10 +36,7 @@ impl Key {
 
 /// Runs `rollcall access` with these arguments against the node.
 pub fn run_access(node: &Rollcall, args: &[&str]) -> Output {
-    Cli::line("access")
-        .args(args)
-        .at(node.addresses.meta)
-        .output()
+    Cli::line("access").args(args).at(node.addresses.meta).output()
 }
 
 /// Runs `rollcall access`, asserts that it succeeds and returns its output.

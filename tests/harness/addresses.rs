@@ -51,10 +51,7 @@ pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
     context::with(|test| {
         loop {
             let ports = test.reservation.unused_ports.by_ref();
-            match ports
-                .map(|port| SocketAddr::from((ip, port)))
-                .find(|address| is_free(*address))
-            {
+            match ports.map(|port| SocketAddr::from((ip, port))).find(|address| is_free(*address)) {
                 Some(address) => return address,
                 None => test.reservation.add_block(),
             }
@@ -90,11 +87,7 @@ mod tests {
     fn the_threads_of_a_test_share_its_network_and_another_test_gets_its_own() {
         let own = own_ip(1);
         let ip_on = |builder: thread::Builder| {
-            builder
-                .spawn(|| own_ip(1))
-                .expect("a thread")
-                .join()
-                .expect("an address")
+            builder.spawn(|| own_ip(1)).expect("a thread").join().expect("an address")
         };
         assert_eq!(ip_on(thread::Builder::new()), own);
         assert_ne!(ip_on(thread::Builder::new().name("another".into())), own);

@@ -32,24 +32,16 @@ pub fn example(name: &str) -> PathBuf {
 /// `cargo test --workspace` does and reuses that build.
 fn build() -> PathBuf {
     let test = std::env::current_exe().expect("this process has a binary");
-    let profile = test
-        .ancestors()
-        .nth(2)
-        .expect("target/<profile>/deps/<test>");
+    let profile = test.ancestors().nth(2).expect("target/<profile>/deps/<test>");
     let target = profile.parent().expect("target/<profile>");
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--quiet", "--workspace"]);
     command.args(["--bin", "rollcall", "--examples"]);
     command.arg("--target-dir").arg(target);
     if profile.file_name().is_some_and(|name| name != "debug") {
-        command
-            .arg("--profile")
-            .arg(profile.file_name().expect("it has a name"));
+        command.arg("--profile").arg(profile.file_name().expect("it has a name"));
     }
-    let status = command
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .status()
-        .expect("cargo runs");
+    let status = command.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo runs");
     assert!(status.success(), "the programs do not build");
     profile.to_owned()
 }

@@ -24,11 +24,7 @@ impl Browser {
         let mut process = command.spawn().expect("Node.js starts");
         let commands = process.stdin.take();
         let events = BufReader::new(process.stdout.take().expect("it was piped")).lines();
-        Self {
-            process,
-            commands,
-            events,
-        }
+        Self { process, commands, events }
     }
 
     /// Opens a URL.

@@ -16,18 +16,14 @@ impl Bystander {
         let mut client = node.client();
         client.register_ok(&Registration::new("neighbour", "s").subscribe("zone"));
         client.list();
-        Self {
-            client,
-            service: Registration::new("neighbour", "p").version(0),
-        }
+        Self { client, service: Registration::new("neighbour", "p").version(0) }
     }
 
     /// Asserts that it can still publish and receive pushes.
     pub fn assert_unaffected(&mut self) {
         self.service.version += 1;
         let value = format!("value {}", self.service.version);
-        self.client
-            .register_ok(&self.service.publish(Some(&[value.as_str().into()])));
+        self.client.register_ok(&self.service.publish(Some(&[value.as_str().into()])));
         assert_eq!(self.client.list().strings(), [value.as_str()]);
         self.client.heartbeat();
     }

@@ -65,10 +65,7 @@ impl Cli {
 
     /// Closes standard input and captures both outputs, also if the command is spawned.
     pub fn piped(mut self) -> Self {
-        self.0
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        self.0.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         self
     }
 

@@ -148,10 +148,7 @@ impl SimClient {
 
     /// Points the client at a server discovery endpoint.
     pub fn connect(&mut self, endpoint: SocketAddr, zone: &str, instance: Option<&str>) {
-        let (host, port) = (
-            Text::from(endpoint.ip().to_string()).json(),
-            endpoint.port(),
-        );
+        let (host, port) = (Text::from(endpoint.ip().to_string()).json(), endpoint.port());
         let instance = instance.map_or("null".to_owned(), |instance| Text::from(instance).json());
         let zone = Text::from(zone).json();
         self.send_command(
@@ -176,11 +173,7 @@ impl SimClient {
     /// Replaces a publisher's strings. Returns the time, in nanoseconds.
     pub fn republish(&mut self, name: &str, strings: &[Text]) -> u64 {
         *self.publications.entry(name.to_owned()).or_default() += 1;
-        self.send_named_command(
-            "republish",
-            name,
-            &format!(r#","values":{}"#, json(strings)),
-        )
+        self.send_named_command("republish", name, &format!(r#","values":{}"#, json(strings)))
     }
 
     /// Changes an instance through the Java client's `NamingMaintainService`.
@@ -240,10 +233,7 @@ impl SimClient {
     pub fn services(&mut self) -> Vec<Text> {
         self.send_named_command("services", "all", "");
         let event = self.wait_for_event("all services", |event| event.event == "services");
-        event
-            .zones
-            .and_then(|mut zones| zones.remove("all"))
-            .unwrap_or_default()
+        event.zones.and_then(|mut zones| zones.remove("all")).unwrap_or_default()
     }
 
     /// Waits for the next list that a subscriber's observer receives.
@@ -331,10 +321,7 @@ impl SimClient {
     pub fn command(&mut self, what: &str, fields: Json) {
         if let Err(error) = self.try_command(what, fields.clone()) {
             let errors = self.logged_errors();
-            panic!(
-                "{:?}: {what} {fields}: {error}; logged: {errors:#?}",
-                self.kind
-            );
+            panic!("{:?}: {what} {fields}: {error}; logged: {errors:#?}", self.kind);
         }
     }
 
@@ -352,10 +339,7 @@ impl SimClient {
     pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<ObservedList> {
         let deadline = Instant::now() + time;
         loop {
-            match self
-                .events
-                .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-            {
+            match self.events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(event) => self.unread.push_back(event),
                 Err(RecvTimeoutError::Timeout) => break,
                 Err(RecvTimeoutError::Disconnected) => panic!("{:?} ended", self.kind),
@@ -425,17 +409,13 @@ impl SimClient {
         let commands = self.commands.as_mut().expect("stdin is open");
         writeln!(commands, r#"{{"id":{id},"do":"{what}",{rest}}}"#)
             .expect("the driver reads its commands");
-        self.wait_for_event(&format!("the answer to {what}"), |event| {
-            event.id == Some(id)
-        })
+        self.wait_for_event(&format!("the answer to {what}"), |event| event.id == Some(id))
     }
 
     /// Removes and returns the unread events of this kind and name.
     fn take_unread(&mut self, kind: &str, name: &str) -> VecDeque<DriverEvent> {
-        let (wanted, others) = self
-            .unread
-            .drain(..)
-            .partition(|event| event.event == kind && event.name == name);
+        let (wanted, others) =
+            self.unread.drain(..).partition(|event| event.event == kind && event.name == name);
         self.unread = others;
         wanted
     }
@@ -445,13 +425,9 @@ impl SimClient {
         wanted: &str,
         is_match: impl Fn(&DriverEvent) -> bool,
     ) -> DriverEvent {
-        self.next_event(WAIT_TIMEOUT, is_match)
-            .unwrap_or_else(|why| {
-                panic!(
-                    "{:?}: {wanted} did not come ({why}); unread: {:#?}",
-                    self.kind, self.unread
-                )
-            })
+        self.next_event(WAIT_TIMEOUT, is_match).unwrap_or_else(|why| {
+            panic!("{:?}: {wanted} did not come ({why}); unread: {:#?}", self.kind, self.unread)
+        })
     }
 
     fn next_event(

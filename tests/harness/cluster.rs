@@ -112,11 +112,7 @@ impl Cluster {
 
     /// The options of meta node `index`.
     pub fn options(&self, index: usize) -> Options {
-        let list: Vec<_> = self
-            .peer_addresses
-            .iter()
-            .map(ToString::to_string)
-            .collect();
+        let list: Vec<_> = self.peer_addresses.iter().map(ToString::to_string).collect();
         let options = match self.hosts.get(index) {
             Some(host) => Options::cores(1).on_host(host),
             None => Options::cores(1),
@@ -134,10 +130,7 @@ impl Cluster {
             .set("cluster.name", "prod")
             .set("cluster.meta", list.join(","))
             .set("cluster.listen", self.peer_addresses[index])
-            .set(
-                "cluster.secret_file",
-                self.folder.path().join(SECRET).display(),
-            )
+            .set("cluster.secret_file", self.folder.path().join(SECRET).display())
             .set("node.name", format!("n{index}"))
     }
 
@@ -181,9 +174,7 @@ impl Cluster {
     pub fn start_unsettled(&self, adjust: impl Fn(usize, Options) -> Options) -> Vec<Rollcall> {
         let indexes = 0..self.peer_addresses.len();
         let options = indexes.map(|index| (index, adjust(index, self.options(index))));
-        concurrently(options, |(index, options)| {
-            Rollcall::on(options, &self.data_dir(index))
-        })
+        concurrently(options, |(index, options)| Rollcall::on(options, &self.data_dir(index)))
     }
 
     /// Starts single-role nodes: three meta nodes, then `data` data nodes and `sessions` session
@@ -251,13 +242,8 @@ pub fn concurrently<T: Send, R: Send>(
     start: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
     std::thread::scope(|scope| {
-        let starting: Vec<_> = items
-            .into_iter()
-            .map(|item| scope.spawn(|| start(item)))
-            .collect();
+        let starting: Vec<_> = items.into_iter().map(|item| scope.spawn(|| start(item))).collect();
         let started = starting.into_iter().map(|node| node.join());
-        started
-            .map(|node| node.expect("no thread panics"))
-            .collect()
+        started.map(|node| node.expect("no thread panics")).collect()
     })
 }

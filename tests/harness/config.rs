@@ -39,10 +39,7 @@ pub fn publish(node: &Rollcall, data_id: &str, content: &str) {
 
 /// Reads an entry over HTTP.
 pub fn get(node: &Rollcall, data_id: &str) -> Reply {
-    http::get(
-        node.nacos(),
-        &format!("{V1}?dataId={data_id}&group={GROUP}"),
-    )
+    http::get(node.nacos(), &format!("{V1}?dataId={data_id}&group={GROUP}"))
 }
 
 /// The fields that name an entry in a gRPC request.
@@ -97,14 +94,8 @@ pub fn export(server: SocketAddr, query: &str, headers: &str) -> Vec<u8> {
     // HTTP/1.0 has no chunks.
     let request = format!("GET {V1}?{query} HTTP/1.0\r\nHost: {server}\r\n{headers}\r\n");
     let mut bytes = Vec::new();
-    http::begin(server, request.as_bytes())
-        .read_to_end(&mut bytes)
-        .expect("a response");
-    assert!(
-        bytes.starts_with(b"HTTP/1.0 200"),
-        "{}",
-        String::from_utf8_lossy(&bytes)
-    );
+    http::begin(server, request.as_bytes()).read_to_end(&mut bytes).expect("a response");
+    assert!(bytes.starts_with(b"HTTP/1.0 200"), "{}", String::from_utf8_lossy(&bytes));
     let end = bytes.windows(4).position(|it| it == b"\r\n\r\n");
     bytes.split_off(end.expect("a head") + 4)
 }

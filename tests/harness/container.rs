@@ -46,9 +46,7 @@ impl Image {
     /// Starts a container with the seccomp profile that allows io_uring. The calling thread joins
     /// its network namespace until it is dropped.
     pub fn run(&self) -> Container<'_> {
-        self.run_with(&format!(
-            "--security-opt seccomp={PROJECT}/tuning/container/seccomp.json"
-        ))
+        self.run_with(&format!("--security-opt seccomp={PROJECT}/tuning/container/seccomp.json"))
     }
 
     /// Like [`Self::run`], with the engine's default profile, which refuses io_uring.
@@ -57,41 +55,26 @@ impl Image {
     }
 
     fn run_with(&self, flags: &str) -> Container<'_> {
-        self.podman(&format!(
-            "run --detach --name rollcall {FLAGS} {flags} rollcall"
-        ));
+        self.podman(&format!("run --detach --name rollcall {FLAGS} {flags} rollcall"));
         let process = self.podman("inspect --format {{.State.Pid}} rollcall");
         let original_namespace =
             File::open("/proc/thread-self/ns/net").expect("a network namespace");
         let network = File::open(format!("/proc/{process}/ns/net"));
         enter_namespace(&network.unwrap_or_else(|_| panic!("{}", self.podman("logs rollcall"))));
-        let container = Container {
-            image: self,
-            process,
-            original_namespace,
-        };
-        eventually("the node serves", || {
-            TcpStream::connect(BOLT_ADDRESS).is_ok()
-        });
+        let container = Container { image: self, process, original_namespace };
+        eventually("the node serves", || TcpStream::connect(BOLT_ADDRESS).is_ok());
         container
     }
 
     /// Runs the engine, which must succeed, and returns its output.
     pub fn podman(&self, args: &str) -> String {
-        self.try_podman(args)
-            .unwrap_or_else(|why| panic!("podman {args}: {why}"))
+        self.try_podman(args).unwrap_or_else(|why| panic!("podman {args}: {why}"))
     }
 
     /// The last lines that a container has logged.
     pub fn logs(&self, container: &str) -> String {
-        let logs = self
-            .engine()
-            .args(["logs", "--tail", "40", container])
-            .output();
-        logs.map_or_else(
-            |error| error.to_string(),
-            |it| String::from_utf8_lossy(&it.stderr).into(),
-        )
+        let logs = self.engine().args(["logs", "--tail", "40", container]).output();
+        logs.map_or_else(|error| error.to_string(), |it| String::from_utf8_lossy(&it.stderr).into())
     }
 
     fn engine(&self) -> Command {
@@ -148,19 +131,15 @@ impl Container<'_> {
     pub fn is_read_only(&self) -> bool {
         let mounts = fs::read_to_string(format!("/proc/{}/mounts", self.process));
         let mounts = mounts.expect("it runs");
-        let root = mounts
-            .lines()
-            .find(|line| line.split(' ').nth(1) == Some("/"));
+        let root = mounts.lines().find(|line| line.split(' ').nth(1) == Some("/"));
         root.is_some_and(|line| line.contains(" ro,"))
     }
 
     /// Stops the container through the engine and returns its exit code.
     pub fn stop(self) -> String {
         let timeout_secs = WAIT_TIMEOUT.as_secs();
-        self.image
-            .podman(&format!("stop --time {timeout_secs} rollcall"));
-        self.image
-            .podman("inspect --format {{.State.ExitCode}} rollcall")
+        self.image.podman(&format!("stop --time {timeout_secs} rollcall"));
+        self.image.podman("inspect --format {{.State.ExitCode}} rollcall")
     }
 }
 

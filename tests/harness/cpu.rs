@@ -26,9 +26,7 @@ thread_local! {
 /// The allowed CPUs, but no more than the CPU quota. The order differs between processes, so that they do not all prefer the same CPU.
 fn usable_cpus() -> Vec<usize> {
     let allowed = sched_getaffinity(None).expect("a thread has an affinity");
-    let mut cpus: Vec<_> = (0..CpuSet::MAX_CPU)
-        .filter(|&cpu| allowed.is_set(cpu))
-        .collect();
+    let mut cpus: Vec<_> = (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_set(cpu)).collect();
     let first = std::process::id() as usize % cpus.len();
     cpus.rotate_left(first);
     cpus.truncate(thread::available_parallelism().map_or(1, NonZero::get));

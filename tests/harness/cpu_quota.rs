@@ -23,11 +23,7 @@ impl CpuQuota {
     pub fn limit(pid: u32, millicpus: u32) -> Self {
         require_root("CPU quotas");
         let is_v1 = Path::new(V1_ROOT).join("cpu.cfs_quota_us").exists();
-        let (root, controller) = if is_v1 {
-            (V1_ROOT, "cpu")
-        } else {
-            (V2_ROOT, "")
-        };
+        let (root, controller) = if is_v1 { (V1_ROOT, "cpu") } else { (V2_ROOT, "") };
         let quota = Self {
             group: Path::new(root).join(format!("rollcall-test-{pid}")),
             previous_group: Path::new(root).join(group_of(pid, controller)),
@@ -49,9 +45,7 @@ impl CpuQuota {
         let text = fs::read_to_string(self.group.join("cpu.stat")).expect("the cgroup exists");
         let count = |name: &str| -> u64 {
             let value = text.lines().find_map(|line| line.strip_prefix(name));
-            value
-                .and_then(|it| it.trim().parse().ok())
-                .expect("a count of periods")
+            value.and_then(|it| it.trim().parse().ok()).expect("a count of periods")
         };
         100 * count("nr_throttled") / count("nr_periods").max(1)
     }
@@ -83,9 +77,7 @@ impl Drop for CpuQuota {
 /// The cgroup of a process, relative to the root. The line of cgroup v2 names no controller.
 fn group_of(pid: u32, controller: &str) -> String {
     let text = fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("a live process");
-    let mut groups = text
-        .lines()
-        .filter_map(|line| line.split_once(':')?.1.split_once(":/"));
+    let mut groups = text.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
     let group = groups.find(|(controllers, _)| controllers.split(',').any(|it| it == controller));
     group.expect("the process is in a cgroup").1.to_owned()
 }

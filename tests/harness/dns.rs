@@ -22,10 +22,7 @@ impl DnsPort {
     /// Starts a node that serves DNS on a free port.
     pub fn start(options: Options) -> (Rollcall, Self) {
         let address = free_port(Ipv4Addr::LOCALHOST);
-        (
-            Rollcall::with(options.set("dns.listen", address)),
-            Self(address),
-        )
+        (Rollcall::with(options.set("dns.listen", address)), Self(address))
     }
 
     /// Sends a query over UDP. Like a resolver, it repeats a query that is lost or times out.
@@ -35,9 +32,7 @@ impl DnsPort {
             let started_at = Instant::now();
             assert!(started_at < deadline, "no response to {query:?}");
             let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-            socket
-                .set_read_timeout(Some(SERVER_TIMEOUT))
-                .expect("a timeout");
+            socket.set_read_timeout(Some(SERVER_TIMEOUT)).expect("a timeout");
             socket.send_to(query, self.0).expect("the query is sent");
             let mut response = vec![0; 65_535];
             if let Ok(length) = socket.recv(&mut response)
@@ -67,9 +62,7 @@ impl DnsPort {
     /// Opens a TCP connection.
     pub fn connect(self) -> DnsStream {
         let stream = TcpStream::connect(self.0).expect("the node listens");
-        stream
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a timeout");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         DnsStream(stream)
     }
 
@@ -98,9 +91,7 @@ pub struct DnsStream(pub TcpStream);
 impl DnsStream {
     /// Sends the queries in one write. A closed connection shows in [`Self::receive`].
     pub fn send(&mut self, queries: &[Vec<u8>]) {
-        let framed = queries
-            .iter()
-            .map(|it| [&(it.len() as u16).to_be_bytes()[..], it].concat());
+        let framed = queries.iter().map(|it| [&(it.len() as u16).to_be_bytes()[..], it].concat());
         let _ = self.0.write_all(&framed.flatten().collect::<Vec<_>>());
     }
 
@@ -140,11 +131,7 @@ pub fn decode(response: &[u8]) -> Message {
 
 /// The data of a response's answer records, sorted.
 pub fn sorted_answers(response: &Message) -> Vec<String> {
-    let mut records: Vec<_> = response
-        .answers
-        .iter()
-        .map(|it| it.data.to_string())
-        .collect();
+    let mut records: Vec<_> = response.answers.iter().map(|it| it.data.to_string()).collect();
     records.sort();
     records
 }

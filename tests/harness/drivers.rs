@@ -90,11 +90,8 @@ pub const EVERY_NACOS_CLIENT: [ClientKind; 9] = [
 
 /// The oldest and newest Java clients and the Node client, for tests that gain nothing from running
 /// all five.
-pub const ONE_OF_EACH: [ClientKind; 3] = [
-    ClientKind::Java("5.4.2"),
-    ClientKind::Java("6.5.6"),
-    ClientKind::Node,
-];
+pub const ONE_OF_EACH: [ClientKind; 3] =
+    [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node];
 
 impl ClientKind {
     /// Whether this is a Nacos client.
@@ -152,25 +149,15 @@ fn java_command(module: &str, program: &str) -> Command {
     let mut command = Command::new("java");
     // Many drivers share a few cores, so use a small heap, the serial collector and only the C1
     // compiler.
-    command.args([
-        "-XX:+UseSerialGC",
-        "-XX:TieredStopAtLevel=1",
-        "-Xmx256m",
-        "-cp",
-    ]);
-    command
-        .arg(format!("{0}/classes:{0}/lib/*", target.display()))
-        .arg(program);
+    command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m", "-cp"]);
+    command.arg(format!("{0}/classes:{0}/lib/*", target.display())).arg(program);
     command
 }
 
 /// Builds the Maven project in the folder `project`, which consists of these modules.
 fn build_java(project: &str, modules: &[&str]) {
     require("the Java clients", &["java", "javac", "mvn"]);
-    let outputs: Vec<_> = modules
-        .iter()
-        .map(|module| format!("{module}/target/classes"))
-        .collect();
+    let outputs: Vec<_> = modules.iter().map(|module| format!("{module}/target/classes")).collect();
     let sources = ["pom.xml", "src"].iter().chain(modules);
     let sources: Vec<_> = sources.map(|&it| it.to_owned()).collect();
     build(&clients().join("java"), &outputs, &sources, |folder| {
@@ -197,12 +184,7 @@ fn run_maven(folder: &Path, project: &str, modules: &[&str]) {
             .lines()
             .count();
         let fetched = fs::read_dir(jars).expect("the build copied jars").count();
-        assert_eq!(
-            fetched,
-            locked,
-            "{} holds jars that are not in its lock",
-            module.display()
-        );
+        assert_eq!(fetched, locked, "{} holds jars that are not in its lock", module.display());
     }
 }
 
@@ -295,14 +277,7 @@ static NACOS_GO: NativeDriver = NativeDriver {
     what: "the Go client",
     tools: &["go"],
     folder: "go",
-    sources: &[
-        "go.mod",
-        "go.sum",
-        "main.go",
-        "config.go",
-        "lookups.go",
-        "protocol.go",
-    ],
+    sources: &["go.mod", "go.sum", "main.go", "config.go", "lookups.go", "protocol.go"],
     build: &["build", "-o", "target/driver", "."],
     output: "target/driver",
     built: OnceLock::new(),
@@ -317,11 +292,7 @@ static NACOS_GO_1: NativeDriver = NativeDriver {
 
 static NACOS_GO_2_2_5: NativeDriver = NativeDriver {
     sources: &["."],
-    build: &[
-        "build",
-        "-modfile=nacos-2.2.5.mod",
-        "-o=target/driver-2.2.5",
-    ],
+    build: &["build", "-modfile=nacos-2.2.5.mod", "-o=target/driver-2.2.5"],
     output: "target/driver-2.2.5",
     built: OnceLock::new(),
     ..NACOS_GO
@@ -329,11 +300,7 @@ static NACOS_GO_2_2_5: NativeDriver = NativeDriver {
 
 static NACOS_GO_2_3_5: NativeDriver = NativeDriver {
     sources: &["."],
-    build: &[
-        "build",
-        "-modfile=nacos-2.3.5.mod",
-        "-o=target/driver-2.3.5",
-    ],
+    build: &["build", "-modfile=nacos-2.3.5.mod", "-o=target/driver-2.3.5"],
     output: "target/driver-2.3.5",
     built: OnceLock::new(),
     ..NACOS_GO
@@ -373,12 +340,7 @@ static H2SPEC: NativeDriver = NativeDriver {
     tools: &["go"],
     folder: "h2spec",
     sources: &["go.mod", "go.sum", "tools.go"],
-    build: &[
-        "build",
-        "-o",
-        "target/h2spec",
-        "github.com/summerwind/h2spec/cmd/h2spec",
-    ],
+    build: &["build", "-o", "target/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"],
     output: "target/h2spec",
     built: OnceLock::new(),
 };
@@ -394,9 +356,7 @@ fn program(program: &'static NativeDriver) -> Command {
         require(program.what, program.tools);
         let sources: Vec<_> = program.sources.iter().map(|&it| it.to_owned()).collect();
         build(&folder, &[program.output.to_owned()], &sources, |folder| {
-            run(Command::new(program.tools[0])
-                .args(program.build)
-                .current_dir(folder));
+            run(Command::new(program.tools[0]).args(program.build).current_dir(folder));
         });
     });
     Command::new(folder.join(program.output))
@@ -456,15 +416,11 @@ fn build(folder: &Path, outputs: &[String], sources: &[String], make: impl FnOnc
 
 fn stamp(folder: &Path, sources: &[String]) -> String {
     let mut files = BTreeSet::new();
-    sources
-        .iter()
-        .for_each(|source| collect(&folder.join(source), &mut files));
+    sources.iter().for_each(|source| collect(&folder.join(source), &mut files));
     let mut hasher = DefaultHasher::new();
     for file in files {
         file.hash(&mut hasher);
-        fs::read(&file)
-            .expect("a source of a driver")
-            .hash(&mut hasher);
+        fs::read(&file).expect("a source of a driver").hash(&mut hasher);
     }
     format!("{:016x}", hasher.finish())
 }
@@ -475,9 +431,7 @@ fn collect(path: &Path, files: &mut BTreeSet<PathBuf>) {
     } else if path.file_name().is_some_and(|name| name != "target") {
         let entries =
             fs::read_dir(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        entries
-            .filter_map(Result::ok)
-            .for_each(|entry| collect(&entry.path(), files));
+        entries.filter_map(Result::ok).for_each(|entry| collect(&entry.path(), files));
     }
 }
 

@@ -35,31 +35,18 @@ impl SseStream {
     /// Resumes a stream from `version`, at which the providers were `values`.
     pub fn resume(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
         let mut socket = TcpStream::connect(node).expect("an open port");
-        socket
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a socket");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         let head = format!(
             "GET {path} HTTP/1.1\r\nHost: {node}\r\nAccept: text/event-stream\r\nLast-Event-ID: {version}\r\n\r\n"
         );
         socket.write_all(head.as_bytes()).expect("a write");
-        Self {
-            socket: BufReader::new(socket),
-            values,
-            version: version.to_owned(),
-        }
+        Self { socket: BufReader::new(socket), values, version: version.to_owned() }
     }
 
     /// Waits for the next event, applies it and returns the provider values.
-    #[expect(
-        clippy::should_implement_trait,
-        reason = "the result borrows from the stream"
-    )]
+    #[expect(clippy::should_implement_trait, reason = "the result borrows from the stream")]
     pub fn next(&mut self) -> Vec<&str> {
-        let mut lines = self
-            .socket
-            .by_ref()
-            .lines()
-            .map(|line| line.expect("a line"));
+        let mut lines = self.socket.by_ref().lines().map(|line| line.expect("a line"));
         let json = lines.find_map(|line| line.strip_prefix("data: ").map(str::to_owned));
         let event: Json = serde_json::from_str(&json.expect("an event")).expect("JSON");
         let named = |what: &str| event[what].as_array().map(|_| values(&event[what]));

@@ -58,15 +58,9 @@ pub struct Frame {
 impl fmt::Debug for Frame {
     /// Prints only the header, because contents are long and a failing test prints many frames.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (class, bytes) = (
-            self.class.rsplit('.').next().unwrap_or_default(),
-            self.content.len(),
-        );
-        write!(
-            f,
-            "{:?} {:?} {} {class} of {bytes} bytes",
-            self.layout, self.kind, self.id
-        )
+        let (class, bytes) =
+            (self.class.rsplit('.').next().unwrap_or_default(), self.content.len());
+        write!(f, "{:?} {:?} {} {class} of {bytes} bytes", self.layout, self.kind, self.id)
     }
 }
 
@@ -88,20 +82,12 @@ impl Frame {
 
     /// A heartbeat as the Java client sends it.
     pub fn heartbeat(id: u32) -> Self {
-        Self {
-            command: HEARTBEAT,
-            timeout_ms: -1,
-            ..Self::request(id, "", Vec::new())
-        }
+        Self { command: HEARTBEAT, timeout_ms: -1, ..Self::request(id, "", Vec::new()) }
     }
 
     /// Builds the response to this request.
     pub fn response(&self, status: u16, class: &str, content: Vec<u8>) -> Self {
-        let command = if self.command == HEARTBEAT {
-            HEARTBEAT
-        } else {
-            RESPONSE
-        };
+        let command = if self.command == HEARTBEAT { HEARTBEAT } else { RESPONSE };
         Self {
             kind: FrameKind::Response(status),
             command,
@@ -134,16 +120,10 @@ impl Frame {
             FrameKind::Response(status) => out.extend(status.to_be_bytes()),
             _ => out.extend(self.timeout_ms.to_be_bytes()),
         }
-        out.extend(
-            u16::try_from(self.class.len())
-                .expect("class names are short")
-                .to_be_bytes(),
-        );
+        out.extend(u16::try_from(self.class.len()).expect("class names are short").to_be_bytes());
         out.extend([0, 0]);
         out.extend(
-            u32::try_from(self.content.len())
-                .expect("tests send less than 4 GiB")
-                .to_be_bytes(),
+            u32::try_from(self.content.len()).expect("tests send less than 4 GiB").to_be_bytes(),
         );
         out.extend(self.class.bytes());
         out.extend(&self.content);
@@ -171,9 +151,7 @@ impl Frame {
             return None;
         }
         let number = |at: usize, length: usize| {
-            bytes[at..at + length]
-                .iter()
-                .fold(0_u32, |number, byte| number << 8 | u32::from(*byte))
+            bytes[at..at + length].iter().fold(0_u32, |number, byte| number << 8 | u32::from(*byte))
         };
         let size =
             |at: usize, length: usize| usize::try_from(number(at, length)).expect("32 bits fit");
@@ -185,11 +163,7 @@ impl Frame {
             return None;
         }
         if layout == Layout::V2Crc {
-            assert_eq!(
-                number(end, 4),
-                crc_32(&bytes[..end]),
-                "the server's checksum"
-            );
+            assert_eq!(number(end, 4), crc_32(&bytes[..end]), "the server's checksum");
         }
         let narrow = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let frame = Self {
@@ -202,11 +176,7 @@ impl Frame {
             command: narrow(start + 1),
             id: number(start + 4, 4),
             codec: bytes[start + 8],
-            timeout_ms: if response {
-                0
-            } else {
-                number(codec_end, 4).cast_signed()
-            },
+            timeout_ms: if response { 0 } else { number(codec_end, 4).cast_signed() },
             class: String::from_utf8_lossy(&bytes[body..body + class]).into_owned(),
             content: bytes[end - content..end].to_vec(),
         };
@@ -217,15 +187,9 @@ impl Frame {
 /// The CRC-32 of zlib, computed bit by bit.
 pub fn crc_32(bytes: &[u8]) -> u32 {
     let step = |crc: u32| {
-        if crc & 1 == 1 {
-            crc >> 1 ^ 0xedb8_8320
-        } else {
-            crc >> 1
-        }
+        if crc & 1 == 1 { crc >> 1 ^ 0xedb8_8320 } else { crc >> 1 }
     };
-    !bytes.iter().fold(!0, |crc, byte| {
-        (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc))
-    })
+    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))
 }
 
 #[cfg(test)]
@@ -239,33 +203,22 @@ mod tests {
 
     #[test]
     fn a_heartbeat_looks_like_that_of_the_java_client() {
-        let bytes = [
-            1, 1, 0, 0, 1, 0, 0, 0, 5, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0,
-        ];
+        let bytes = [1, 1, 0, 0, 1, 0, 0, 0, 5, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0];
         assert_eq!(Frame::heartbeat(5).encode(), bytes);
     }
 
     #[test]
     fn frames_survive_in_every_layout() {
         for layout in [Layout::V1, Layout::V2, Layout::V2Crc] {
-            let request = Frame {
-                layout,
-                ..Frame::request(7, "a.Class", vec![1, 2, 3])
-            };
+            let request = Frame { layout, ..Frame::request(7, "a.Class", vec![1, 2, 3]) };
             let answer = request.response(2, "b.Class", vec![9; 40]);
             let bytes = [request.encode(), answer.encode()].concat();
             let first = request.encode().len();
 
             assert_eq!(Frame::decode(&bytes), Some((request, first)));
             assert_eq!(Frame::decode(&bytes[first..bytes.len() - 1]), None);
-            let answer = Frame {
-                timeout_ms: 0,
-                ..answer
-            };
-            assert_eq!(
-                Frame::decode(&bytes[first..]),
-                Some((answer, bytes.len() - first))
-            );
+            let answer = Frame { timeout_ms: 0, ..answer };
+            assert_eq!(Frame::decode(&bytes[first..]), Some((answer, bytes.len() - first)));
         }
     }
 }

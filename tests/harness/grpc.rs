@@ -325,12 +325,8 @@ impl Reader {
 pub fn preface_with_open_windows() -> Vec<u8> {
     let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
     let increment = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
-    [
-        PREFACE,
-        &frame(SETTINGS, 0, 0, &initial_window),
-        &frame(WINDOW_UPDATE, 0, 0, &increment),
-    ]
-    .concat()
+    [PREFACE, &frame(SETTINGS, 0, 0, &initial_window), &frame(WINDOW_UPDATE, 0, 0, &increment)]
+        .concat()
 }
 
 /// An HTTP/2 frame.

@@ -32,9 +32,7 @@ pub fn wait_for_fault(node: &Rollcall, parts: &[&str]) {
 /// Waits until every node is ready and `rollcall status` succeeds there.
 pub fn wait_until_healthy(nodes: &[Rollcall]) {
     for node in nodes {
-        eventually("the node is healthy", || {
-            is_ready(node) && status(node).code == Some(0)
-        });
+        eventually("the node is healthy", || is_ready(node) && status(node).code == Some(0));
     }
 }
 

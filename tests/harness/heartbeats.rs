@@ -21,10 +21,7 @@ impl Heartbeats {
         let mut writer = client.writer();
         std::thread::spawn(move || {
             while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                if writer
-                    .write_all(&Frame::heartbeat(1_000_000).encode())
-                    .is_err()
-                {
+                if writer.write_all(&Frame::heartbeat(1_000_000).encode()).is_err() {
                     return;
                 }
             }

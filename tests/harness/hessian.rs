@@ -38,10 +38,7 @@ impl Value {
             panic!("{self:?} has no fields, wanted {name}")
         };
         assert!(!fields.is_empty(), "{class} has no fields at all");
-        fields
-            .iter()
-            .find(|(field, _)| field == name)
-            .map_or(&Self::Null, |(_, value)| value)
+        fields.iter().find(|(field, _)| field == name).map_or(&Self::Null, |(_, value)| value)
     }
 
     /// Returns the string, if the value is one.
@@ -78,13 +75,7 @@ impl Value {
 
     /// Decodes the value at the start of `bytes`.
     pub fn decode(bytes: &[u8]) -> Self {
-        Reader {
-            bytes,
-            at: 0,
-            classes: Vec::new(),
-            references: Vec::new(),
-        }
-        .value()
+        Reader { bytes, at: 0, classes: Vec::new(), references: Vec::new() }.value()
     }
 }
 
@@ -109,9 +100,7 @@ impl Writer {
             Value::List(items) => {
                 self.out.extend([b'V', b'l']);
                 self.out.extend(
-                    i32::try_from(items.len())
-                        .expect("lists of tests are short")
-                        .to_be_bytes(),
+                    i32::try_from(items.len()).expect("lists of tests are short").to_be_bytes(),
                 );
                 items.iter().for_each(|item| self.value(item));
                 self.out.push(b'z');
@@ -135,9 +124,7 @@ impl Writer {
             self.int(i32::try_from(class.len()).expect("class names are short"));
             self.out.extend(class.bytes());
             self.int(i32::try_from(fields.len()).expect("classes have few fields"));
-            fields
-                .iter()
-                .for_each(|(name, _)| self.text(Text::from(name.as_str()).units()));
+            fields.iter().for_each(|(name, _)| self.text(Text::from(name.as_str()).units()));
             self.classes.push(class.to_owned());
             self.classes.len() - 1
         });
@@ -210,10 +197,7 @@ impl Reader<'_> {
             b'o' => self.object(),
             b'J' => self.back_reference(1),
             b'K' => self.back_reference(2),
-            other => panic!(
-                "tag {other:#04x} at {} begins no value the tests know",
-                self.at - 1
-            ),
+            other => panic!("tag {other:#04x} at {} begins no value the tests know", self.at - 1),
         }
     }
 
@@ -362,10 +346,7 @@ mod tests {
     #[test]
     fn values_survive() {
         let boxed = |text: &str| {
-            Value::Object(
-                "Box".into(),
-                vec![("data".into(), Value::Text(Text::from(text)))],
-            )
+            Value::Object("Box".into(), vec![("data".into(), Value::Text(Text::from(text)))])
         };
         let value = Value::Object(
             "Whole".into(),
@@ -381,12 +362,7 @@ mod tests {
                 ),
                 (
                     "list".into(),
-                    Value::List(vec![
-                        boxed("one"),
-                        boxed("two"),
-                        Value::Null,
-                        Value::Bool(true),
-                    ]),
+                    Value::List(vec![boxed("one"), boxed("two"), Value::Null, Value::Bool(true)]),
                 ),
                 (
                     "map".into(),

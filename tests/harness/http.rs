@@ -28,10 +28,7 @@ impl Reply {
 
     /// The value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers
-            .iter()
-            .find(|(known, _)| known == name)
-            .map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -44,9 +41,7 @@ pub fn get(server: SocketAddr, path: &str) -> Reply {
 /// replaced, because the kernel may have assigned it to that core.
 pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
     let mut replies = (0..100).filter_map(|_| try_get(server, path, Duration::from_secs(1)));
-    replies
-        .next()
-        .unwrap_or_else(|| panic!("no core answers {path}"))
+    replies.next().unwrap_or_else(|| panic!("no core answers {path}"))
 }
 
 /// Sends a GET request. Returns `None` if the server is unreachable or does not respond in time.
@@ -87,10 +82,7 @@ pub fn request_with(server: SocketAddr, method: &str, path: &str, headers: &str)
 /// Sends a request with an optional JSON body.
 pub fn request(server: SocketAddr, method: &str, path: &str, json: Option<&str>) -> Reply {
     let body = json.map_or(String::new(), |json| {
-        format!(
-            "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{json}",
-            json.len()
-        )
+        format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{json}", json.len())
     });
     let end = if json.is_some() { "" } else { "\r\n" };
     exchange(
@@ -115,9 +107,7 @@ pub fn send(server: SocketAddr, method: &str, path: &str, headers: &str, body: &
 pub fn begin(server: SocketAddr, bytes: &[u8]) -> TcpStream {
     let mut stream =
         TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port is open");
-    stream
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     let _ = stream.write_all(bytes);
     stream
 }
@@ -129,11 +119,7 @@ pub fn peek_status(stream: &TcpStream) -> Option<u16> {
     let peeked = stream.peek(&mut start);
     stream.set_nonblocking(false).expect("a socket");
     let code = start.get(9..peeked.ok()?)?;
-    str::from_utf8(code)
-        .ok()?
-        .parse()
-        .ok()
-        .filter(|&it| it >= 100)
+    str::from_utf8(code).ok()?.parse().ok().filter(|&it| it >= 100)
 }
 
 /// Sends a raw request and reads the response.
@@ -153,36 +139,24 @@ pub(crate) fn read_reply(mut stream: TcpStream, timeout: Duration) -> Option<Rep
     // A server that rejects a partly read request resets the connection. A response received before
     // the reset still counts.
     let _ = stream.read_to_end(&mut bytes);
-    bytes
-        .windows(4)
-        .any(|window| window == HEAD_END)
-        .then(|| parse(&bytes))
+    bytes.windows(4).any(|window| window == HEAD_END).then(|| parse(&bytes))
 }
 
 fn parse(bytes: &[u8]) -> Reply {
-    let end = bytes
-        .windows(4)
-        .position(|window| window == HEAD_END)
-        .expect("an HTTP answer has a head");
+    let end =
+        bytes.windows(4).position(|window| window == HEAD_END).expect("an HTTP answer has a head");
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
-    let status = lines
-        .next()
-        .and_then(|line| line.split(' ').nth(1))
-        .and_then(|code| code.parse().ok());
+    let status =
+        lines.next().and_then(|line| line.split(' ').nth(1)).and_then(|code| code.parse().ok());
     let headers: Vec<_> = lines
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
         .collect();
-    let chunked = headers
-        .iter()
-        .any(|(name, value)| name == "transfer-encoding" && value == "chunked");
+    let chunked =
+        headers.iter().any(|(name, value)| name == "transfer-encoding" && value == "chunked");
     let body = &bytes[end + 4..];
-    let body = if chunked {
-        unchunk(body)
-    } else {
-        body.to_vec()
-    };
+    let body = if chunked { unchunk(body) } else { body.to_vec() };
     Reply {
         status: status.expect("an HTTP answer has a status"),
         headers,
@@ -193,10 +167,8 @@ fn parse(bytes: &[u8]) -> Reply {
 fn unchunk(mut rest: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     loop {
-        let line = rest
-            .windows(2)
-            .position(|window| window == b"\r\n")
-            .expect("a chunk has a length");
+        let line =
+            rest.windows(2).position(|window| window == b"\r\n").expect("a chunk has a length");
         let length = usize::from_str_radix(String::from_utf8_lossy(&rest[..line]).trim(), 16)
             .expect("hexadecimal digits");
         if length == 0 {

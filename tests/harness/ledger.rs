@@ -43,10 +43,7 @@ impl Ledger {
     /// published yet.
     pub fn new(services: usize, publishers: usize) -> Arc<Self> {
         let rounds = (0..services * publishers).map(|_| AtomicU64::new(0));
-        Arc::new(Self {
-            publishers,
-            rounds: rounds.collect(),
-        })
+        Arc::new(Self { publishers, rounds: rounds.collect() })
     }
 
     /// The names of all services, indexed by service number.
@@ -102,9 +99,7 @@ fn published_value(service: usize, publisher: usize, round: u64) -> Text {
 fn parse(text: &Text) -> Option<(usize, usize, u64)> {
     let text = text.to_string();
     let (_, parameters) = text.split_once('?')?;
-    let mut values = parameters
-        .split('&')
-        .map(|pair| Some(pair.split_once('=')?.1));
+    let mut values = parameters.split('&').map(|pair| Some(pair.split_once('=')?.1));
     let mut next = || values.next().flatten();
     let (service, publisher) = (next()?.parse().ok()?, next()?.parse().ok()?);
     Some((service, publisher, next()?.parse().ok()?))
@@ -125,9 +120,7 @@ impl SubscriberChecker {
     /// previous one and push an older list first. All SOFARegistry clients ignore such a list,
     /// because they hold a higher version.
     pub fn on_reconnect(&mut self) {
-        self.states
-            .iter_mut()
-            .for_each(|held| held.server_version = 0);
+        self.states.iter_mut().for_each(|held| held.server_version = 0);
     }
 
     /// Checks a received list, with its version if the client exposes it. An error describes the
@@ -245,17 +238,9 @@ mod tests {
             (6, vec![new.clone()], "publisher 1 is missing"),
             (6, vec![new.clone(), new.clone()], "twice"),
             (6, vec![new.clone(), of_other_service], "another service"),
-            (
-                6,
-                vec![published_value(1, 0, 9), other.clone()],
-                "has not said",
-            ),
+            (6, vec![published_value(1, 0, 9), other.clone()], "has not said"),
             (4, full.to_vec(), "version went back"),
-            (
-                5,
-                vec![ledger.next_value(1, 0), other.clone()],
-                "same version",
-            ),
+            (5, vec![ledger.next_value(1, 0), other.clone()], "same version"),
             (6, vec![old.clone(), other.clone()], "went back"),
         ] {
             let error = checker.on_list("1", Some(version), &list).expect_err(wrong);

@@ -36,25 +36,13 @@ const LONG_RUNNING: [&str; 9] = [
 /// The expected output of commands for which the page shows none. Later steps check the effect of those that print nothing.
 const UNSHOWN_OUTPUT: [(&str, &str); 8] = [
     ("cargo run --release", "\"ready\""),
-    (
-        "cargo run --profile quick -- demo",
-        "subscribers receive + 127.",
-    ),
-    (
-        "cargo run -p rollcall-client --example echo",
-        "10.0.0.7:12200 ... DEFAULT_ZONE",
-    ),
+    ("cargo run --profile quick -- demo", "subscribers receive + 127."),
+    ("cargo run -p rollcall-client --example echo", "10.0.0.7:12200 ... DEFAULT_ZONE"),
     ("curl -X PUT ", "\"success\":true"),
     ("rollcall publish ", ""),
-    (
-        "rollcall clients",
-        "127.0.0.1 ... com.example.Echo ... 10.0.0.7:12200",
-    ),
+    ("rollcall clients", "127.0.0.1 ... com.example.Echo ... 10.0.0.7:12200"),
     ("rollcall top", "com.example.Echo"),
-    (
-        "source <(rollcall completions bash)",
-        "complete ... rollcall",
-    ),
+    ("source <(rollcall completions bash)", "complete ... rollcall"),
 ];
 
 /// One `sh` block and the output that it must print.
@@ -73,11 +61,9 @@ impl Step {
         let mut steps: Vec<Self> = Vec::new();
         for block in page.split("```").skip(1).step_by(2) {
             match block.split_once('\n').expect("a fenced block") {
-                ("sh", script) => steps.push(Self {
-                    script: script.trim(),
-                    shown: None,
-                    reaction: None,
-                }),
+                ("sh", script) => {
+                    steps.push(Self { script: script.trim(), shown: None, reaction: None })
+                }
                 ("text", output) => {
                     let step = steps.last_mut().expect("output follows a command");
                     let block = match step.shown {
@@ -149,11 +135,7 @@ impl Reader {
     /// A reader who has prepared files, but has not started a node.
     pub fn in_directory(directory: TempDir) -> Self {
         symlink(binary(), directory.path().join("rollcall")).expect("a symlink");
-        Self {
-            running: Vec::new(),
-            directory,
-            _network: Network::of(0),
-        }
+        Self { running: Vec::new(), directory, _network: Network::of(0) }
     }
 
     /// A reader who has started a node with the README's command.
@@ -200,10 +182,7 @@ impl Reader {
         command.env("CURL_HOME", here).current_dir(here);
         // The SDKs keep logs and caches in the home directory.
         command.env("HOME", here);
-        command.env(
-            "JAVA_TOOL_OPTIONS",
-            format!("-Duser.home={}", here.display()),
-        );
+        command.env("JAVA_TOOL_OPTIONS", format!("-Duser.home={}", here.display()));
         command.stdin(Stdio::null());
         command.stderr(file.try_clone().expect("a second descriptor"));
         (command.stdout(file).spawn().expect("bash starts"), output)
@@ -241,10 +220,7 @@ impl Reader {
         if let Some(reaction) = step.reaction {
             let output = self.output_file(self.running.len() - 1);
             eventually(&format!("the running program prints {reaction}"), || {
-                is_match(
-                    &fs::read_to_string(&output).expect("the output is text"),
-                    reaction,
-                )
+                is_match(&fs::read_to_string(&output).expect("the output is text"), reaction)
             });
         }
     }

@@ -62,18 +62,12 @@ impl Registration {
 
     /// Sets the zone.
     pub fn zone(self, zone: &str) -> Self {
-        Self {
-            zone: zone.into(),
-            ..self
-        }
+        Self { zone: zone.into(), ..self }
     }
 
     /// Sets the application.
     pub fn app(self, app: &str) -> Self {
-        Self {
-            app: app.into(),
-            ..self
-        }
+        Self { app: app.into(), ..self }
     }
 
     /// Signs the registration with an access key. The signature is valid for the default tenant.
@@ -87,28 +81,17 @@ impl Registration {
             ("!Signature", credentials.signature),
         ];
         let attributes = attributes.map(|(name, value)| (name.to_owned(), value.into_owned()));
-        Self {
-            attributes: attributes.into(),
-            ..self
-        }
+        Self { attributes: attributes.into(), ..self }
     }
 
     /// Builds a `PublisherRegister`. With `None`, it unregisters the publisher.
     pub fn publish(&self, strings: Option<&[Text]>) -> Value {
-        let event = if strings.is_some() {
-            "REGISTER"
-        } else {
-            "UNREGISTER"
-        };
+        let event = if strings.is_some() { "REGISTER" } else { "UNREGISTER" };
         let boxed = |text: &Text| {
-            Value::Object(
-                class("DataBox"),
-                vec![("data".into(), Value::Text(text.clone()))],
-            )
+            Value::Object(class("DataBox"), vec![("data".into(), Value::Text(text.clone()))])
         };
-        let list = strings.map_or(Value::Null, |strings| {
-            Value::List(strings.iter().map(boxed).collect())
-        });
+        let list =
+            strings.map_or(Value::Null, |strings| Value::List(strings.iter().map(boxed).collect()));
         let mut fields = self.fields(event);
         fields.push(("dataList".into(), list));
         Value::Object(class("PublisherRegister"), fields)
@@ -165,10 +148,7 @@ pub fn sync_config() -> Value {
     let field = |name: &str, value: &str| (name.to_owned(), Value::Text(value.into()));
     Value::Object(
         class("SyncConfigRequest"),
-        vec![
-            field("dataCenter", "DefaultDataCenter"),
-            field("zone", "DEFAULT_ZONE"),
-        ],
+        vec![field("dataCenter", "DefaultDataCenter"), field("zone", "DEFAULT_ZONE")],
     )
 }
 
@@ -183,17 +163,10 @@ pub fn cancel_addresses(connections: &[&str]) -> Value {
 
 /// The acknowledgement of a push.
 pub fn result(success: bool) -> Value {
-    let message = if success {
-        Value::Null
-    } else {
-        Value::Text("".into())
-    };
+    let message = if success { Value::Null } else { Value::Text("".into()) };
     Value::Object(
         class("Result"),
-        vec![
-            ("success".into(), Value::Bool(success)),
-            ("message".into(), message),
-        ],
+        vec![("success".into(), Value::Bool(success)), ("message".into(), message)],
     )
 }
 
@@ -218,10 +191,7 @@ impl RegisterResult {
         Self {
             success: value.field("success") == &Value::Bool(true),
             regist_id: value.field("registId").text(),
-            version: value
-                .field("version")
-                .number()
-                .expect("a response has a version"),
+            version: value.field("version").number().expect("a response has a version"),
             refused: value.field("refused") == &Value::Bool(true),
             message: value.field("message").text(),
         }
@@ -258,10 +228,7 @@ impl List {
     /// Decodes a `ReceivedData`.
     pub fn of(value: &Value) -> Self {
         let text = |name: &str| {
-            value
-                .field(name)
-                .text()
-                .unwrap_or_else(|| panic!("a list without {name}: {value:?}"))
+            value.field(name).text().unwrap_or_else(|| panic!("a list without {name}: {value:?}"))
         };
         let Value::Map(zones) = value.field("data") else {
             panic!("a list without data: {value:?}")
@@ -272,10 +239,7 @@ impl List {
             instance: text("instanceId"),
             segment: text("segment"),
             scope: text("scope"),
-            version: value
-                .field("version")
-                .number()
-                .expect("a list has a version"),
+            version: value.field("version").number().expect("a list has a version"),
             local_zone: text("localZone"),
             regist_ids: value
                 .field("subscriberRegistIds")
@@ -294,14 +258,9 @@ impl List {
 }
 
 fn zone((name, boxes): &(Value, Value)) -> (String, Vec<Text>) {
-    let Value::List(boxes) = boxes else {
-        panic!("zone {name:?} has no list")
-    };
+    let Value::List(boxes) = boxes else { panic!("zone {name:?} has no list") };
     let string = |item: &Value| item.field("data").text().expect("a box has a string");
-    (
-        name.text().expect("a zone has a name").to_string(),
-        boxes.iter().map(string).collect(),
-    )
+    (name.text().expect("a zone has a name").to_string(), boxes.iter().map(string).collect())
 }
 
 /// The strings of all zones, sorted.
@@ -337,11 +296,7 @@ impl PushedConfig {
                 .iter()
                 .filter_map(Value::text)
                 .collect(),
-            value: if boxed == &Value::Null {
-                None
-            } else {
-                boxed.field("data").text()
-            },
+            value: if boxed == &Value::Null { None } else { boxed.field("data").text() },
         }
     }
 }

@@ -119,13 +119,8 @@ impl Network {
             random: Random::new(network.into()),
             test_ip: test_host.ip,
         }));
-        let mut network = Self {
-            original_namespace,
-            links,
-            forwarders: Vec::new(),
-            hosts,
-            test_host,
-        };
+        let mut network =
+            Self { original_namespace, links, forwarders: Vec::new(), hosts, test_host };
         network.connect();
         network
     }
@@ -133,12 +128,7 @@ impl Network {
     /// Spawns one reader thread per host and one delivery thread. Leaves the calling thread on the
     /// test's host.
     fn connect(&mut self) {
-        let all: Vec<_> = self
-            .hosts
-            .iter()
-            .chain([&self.test_host])
-            .cloned()
-            .collect();
+        let all: Vec<_> = self.hosts.iter().chain([&self.test_host]).cloned().collect();
         let ends = all.iter().map(|host| (host.ip, Arc::new(interface(host))));
         let ends: BTreeMap<_, _> = ends.collect();
         let (sender, in_flight) = channel();
@@ -147,8 +137,7 @@ impl Network {
             let carry = move || read_packets(from, &end, &wires, &sender);
             self.forwarders.push(thread::spawn(carry));
         }
-        self.forwarders
-            .push(thread::spawn(move || deliver(&ends, &in_flight)));
+        self.forwarders.push(thread::spawn(move || deliver(&ends, &in_flight)));
     }
 
     fn links(&self) -> MutexGuard<'_, LinkConditions> {
@@ -200,11 +189,7 @@ impl LinkConditions {
         if [from, to].contains(&self.test_ip) {
             return vec![Duration::ZERO];
         }
-        let PacketFaults {
-            lost_per_mille,
-            duplicated_per_mille,
-            delay_max,
-        } = self.faults;
+        let PacketFaults { lost_per_mille, duplicated_per_mille, delay_max } = self.faults;
         let copies = match self.random.below(1_000) {
             drawn if drawn < lost_per_mille => 0,
             drawn if drawn < lost_per_mille + duplicated_per_mille => 2,
@@ -224,9 +209,7 @@ impl Drop for Network {
             // Deleting the interface fails the reader thread's `recv`, which ends that thread.
             let gone = ["-n", namespace, "link", "del", "wire"];
             let _ = Command::new("ip").args(gone).status();
-            let _ = Command::new("ip")
-                .args(["netns", "del", namespace])
-                .status();
+            let _ = Command::new("ip").args(["netns", "del", namespace]).status();
         }
         for carrier in self.forwarders.drain(..) {
             let _ = carrier.join();
@@ -236,9 +219,7 @@ impl Drop for Network {
 
 /// Creates a host's namespace and interface, and moves the calling thread into the namespace.
 fn interface(host: &Host) -> SyncDevice {
-    let Host {
-        namespace, ip: at, ..
-    } = host;
+    let Host { namespace, ip: at, .. } = host;
     ip(&format!("netns add {namespace}"));
     ip(&format!("-n {namespace} link set lo up"));
     enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it exists"));
@@ -266,10 +247,7 @@ fn read_packets(
             continue;
         };
         let to = Ipv4Addr::new(a, b, c, d);
-        let delays = wires
-            .lock()
-            .expect("an unpoisoned lock")
-            .delivery_delays(from, to);
+        let delays = wires.lock().expect("an unpoisoned lock").delivery_delays(from, to);
         for delay in delays {
             let arrival = (Instant::now() + delay, number, to, packet.to_vec());
             if in_flight.send(arrival).is_err() {
@@ -284,9 +262,7 @@ fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, in_flight: &Receiver<InFl
     let mut waiting: BinaryHeap<Reverse<InFlightPacket>> = BinaryHeap::new();
     loop {
         let next = waiting.peek().map(|Reverse((due, ..))| *due);
-        let rest = next.map_or(Duration::MAX, |due| {
-            due.saturating_duration_since(Instant::now())
-        });
+        let rest = next.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
         match in_flight.recv_timeout(rest) {
             Ok(arrival) => waiting.push(Reverse(arrival)),
             Err(RecvTimeoutError::Timeout) => {

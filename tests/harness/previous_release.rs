@@ -36,10 +36,7 @@ fn build_once() -> PathBuf {
         .args(["archive", COMMIT, "--output"])
         .arg(&archive)
         .current_dir(repository));
-    run(Command::new("tar")
-        .arg("-xf")
-        .arg(archive)
-        .current_dir(&source));
+    run(Command::new("tar").arg("-xf").arg(archive).current_dir(&source));
     run(Command::new("cargo")
         .args(["build", "--release", "--locked", "--bin", "rollcall"])
         .args(["--target-dir", "target"])

@@ -38,23 +38,13 @@ impl Addresses {
     /// Free ports on the local host. See [`free_port`].
     pub fn free() -> Self {
         let free = || free_port(Ipv4Addr::LOCALHOST);
-        Self {
-            bolt: free(),
-            session: free(),
-            meta: free(),
-            data: free(),
-        }
+        Self { bolt: free(), session: free(), meta: free(), data: free() }
     }
 
     /// The default ports, for a host on which nothing else runs.
     pub fn default_ports(ip: Ipv4Addr) -> Self {
         let at = |port: u16| SocketAddr::from((ip, port));
-        Self {
-            bolt: at(9600),
-            session: at(9603),
-            meta: at(9615),
-            data: at(9622),
-        }
+        Self { bolt: at(9600), session: at(9603), meta: at(9615), data: at(9622) }
     }
 
     /// The core that owns the connection from this client address, or `None` if there is no such
@@ -69,9 +59,7 @@ impl Addresses {
     pub fn connections(&self, query: &str) -> Vec<Json> {
         let reply = http::get(self.session, &format!("/connections/details{query}"));
         assert_eq!(reply.status, 200, "{reply:?}");
-        let Json::Array(connections) = reply.json() else {
-            panic!("no list: {reply:?}")
-        };
+        let Json::Array(connections) = reply.json() else { panic!("no list: {reply:?}") };
         connections
     }
 }
@@ -157,8 +145,7 @@ impl Options {
     }
 
     pub(crate) fn has_role(&self, role: &str) -> bool {
-        self.get("node.roles")
-            .is_none_or(|roles| roles.contains(role))
+        self.get("node.roles").is_none_or(|roles| roles.contains(role))
     }
 
     /// Enables the Nacos ports. See [`Rollcall::nacos`].
@@ -206,17 +193,11 @@ impl Options {
             command.env("ROLLCALL__ACCESS__OPEN", "bolt,nacos");
         }
         for (key, value) in &self.settings {
-            command.env(
-                format!("ROLLCALL__{}", key.replace('.', "__").to_uppercase()),
-                value,
-            );
+            command.env(format!("ROLLCALL__{}", key.replace('.', "__").to_uppercase()), value);
         }
         let variables = self.variables.iter();
         command.envs(variables.map(|(name, value)| (*name, value)));
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped());
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         command
     }
 }
@@ -373,13 +354,7 @@ impl Rollcall {
 
     /// Restarts the stopped node with the same ports and data directory.
     pub fn restart(&mut self) {
-        self.process = launch(
-            &self.options,
-            &self.addresses,
-            &self.data_dir,
-            &self.log,
-            READY,
-        );
+        self.process = launch(&self.options, &self.addresses, &self.data_dir, &self.log, READY);
     }
 
     /// Restarts the stopped node with `cores` cores and kills it once `after` has passed, whether
@@ -392,10 +367,7 @@ impl Rollcall {
         // Wait out the deadline even if the node gets ready. The loop ends early only if the
         // process has exited.
         let deadline = Instant::now() + after;
-        while ready
-            .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-            .is_ok()
-        {}
+        while ready.recv_timeout(deadline.saturating_duration_since(Instant::now())).is_ok() {}
         self.kill_now();
     }
 
@@ -419,9 +391,7 @@ impl Rollcall {
     /// The log lines so far that have this message.
     pub fn logged(&self, wanted: &str) -> Vec<Json> {
         let log = self.log();
-        let lines = log
-            .iter()
-            .filter_map(|line| serde_json::from_str(line).ok());
+        let lines = log.iter().filter_map(|line| serde_json::from_str(line).ok());
         let is_wanted = |line: &Json| message(line) == Some(wanted);
         lines.filter(is_wanted).collect()
     }
@@ -429,15 +399,9 @@ impl Rollcall {
     /// The value of a metric. `name` includes the labels exactly as `/metrics` prints them.
     pub fn metric(&self, name: &str) -> u64 {
         let text = http::get(self.addresses.data, "/metrics").body;
-        let mut values = text
-            .lines()
-            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let value = values
-            .next()
-            .unwrap_or_else(|| panic!("no {name} in\n{text}"));
-        value
-            .parse()
-            .unwrap_or_else(|error| panic!("{name} {value}: {error}"))
+        let mut values = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let value = values.next().unwrap_or_else(|| panic!("no {name} in\n{text}"));
+        value.parse().unwrap_or_else(|error| panic!("{name} {value}: {error}"))
     }
 
     /// The sum of a metric over all its labels. Waits for it, because a node with a stalled core omits its totals.
@@ -479,12 +443,7 @@ impl Rollcall {
 
     /// Stores a configuration value.
     pub fn put_config(&self, data_id: &str, version: u64, value: &str) {
-        self.post_config(
-            "/persistentData/put",
-            data_id,
-            version,
-            &format!("{value:?}"),
-        );
+        self.post_config("/persistentData/put", data_id, version, &format!("{value:?}"));
     }
 
     /// Removes a configuration value.
@@ -497,27 +456,15 @@ impl Rollcall {
             r#"{{"dataId":{data_id:?},"group":"DEFAULT_GROUP","instanceId":"DEFAULT_INSTANCE_ID","version":{version},"data":{value}}}"#
         );
         let reply = http::post(self.addresses.meta, path, &body);
-        assert_eq!(
-            (reply.status, &reply.json()["success"]),
-            (200, &Json::Bool(true)),
-            "{reply:?}"
-        );
+        assert_eq!((reply.status, &reply.json()["success"]), (200, &Json::Bool(true)), "{reply:?}");
     }
 
     /// Stops or resumes all pushes.
     pub fn stop_pushes(&self, stop: bool) {
         // In SOFARegistry's terms, an "open" switch stops pushes.
-        let path = if stop {
-            "/stopPushDataSwitch/open"
-        } else {
-            "/stopPushDataSwitch/close"
-        };
+        let path = if stop { "/stopPushDataSwitch/open" } else { "/stopPushDataSwitch/close" };
         let reply = http::get(self.addresses.meta, path);
-        assert_eq!(
-            (reply.status, &reply.json()["success"]),
-            (200, &Json::Bool(true)),
-            "{reply:?}"
-        );
+        assert_eq!((reply.status, &reply.json()["success"]), (200, &Json::Bool(true)), "{reply:?}");
     }
 
     /// The CPU time used so far, in ticks of 10 ms.
@@ -538,10 +485,7 @@ impl Rollcall {
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
             .expect("a live process has memory");
-        line.trim()
-            .trim_end_matches(" kB")
-            .parse()
-            .expect("a number")
+        line.trim().trim_end_matches(" kB").parse().expect("a number")
     }
 }
 
@@ -659,8 +603,6 @@ fn spawn_log_reader(
 
 /// The message of a JSON log line.
 fn message(line: &Json) -> Option<&str> {
-    let message = line
-        .get("message")
-        .or_else(|| line.get("fields")?.get("message"))?;
+    let message = line.get("message").or_else(|| line.get("fields")?.get("message"))?;
     message.as_str()
 }

@@ -92,15 +92,10 @@ impl RawClient {
         let socket = Socket::new(Domain::for_address(session), Type::STREAM, None);
         let socket = socket.expect("a descriptor is left");
         socket.set_recv_buffer_size(64 << 10).expect("a socket");
-        socket
-            .connect(&session.into())
-            .expect("the Bolt port is open");
+        socket.connect(&session.into()).expect("the Bolt port is open");
         let client = Self::from_stream(socket.into()).expect("a socket");
         let read_pause = Duration::from_secs(1) * CHUNK_BYTES / bytes_per_second;
-        Self {
-            read_pause,
-            ..client
-        }
+        Self { read_pause, ..client }
     }
 
     fn from_stream(stream: TcpStream) -> std::io::Result<Self> {
@@ -141,9 +136,7 @@ impl RawClient {
 
     /// Builds a request frame with the next ID.
     pub fn request(&mut self, message: &Value) -> Frame {
-        let Value::Object(class, _) = message else {
-            panic!("{message:?} is no message")
-        };
+        let Value::Object(class, _) = message else { panic!("{message:?} is no message") };
         self.next_id += 1;
         Frame::request(self.next_id, class, message.encode())
     }
@@ -208,11 +201,9 @@ impl RawClient {
 
     /// Waits for the response to a request.
     pub fn response(&mut self, id: u32) -> Frame {
-        self.wait_for_frame(
-            WAIT_TIMEOUT,
-            &format!("the answer to request {id}"),
-            |frame| matches!(frame.kind, FrameKind::Response(_)) && frame.id == id,
-        )
+        self.wait_for_frame(WAIT_TIMEOUT, &format!("the answer to request {id}"), |frame| {
+            matches!(frame.kind, FrameKind::Response(_)) && frame.id == id
+        })
     }
 
     /// Waits for the next pushed list.
@@ -255,15 +246,10 @@ impl RawClient {
 
     /// Removes and returns the lists that were received but not yet consumed.
     pub fn take_received_lists(&mut self) -> Vec<List> {
-        let (lists, others) = self
-            .received
-            .drain(..)
-            .partition(|frame| is_push(frame, "ReceivedData"));
+        let (lists, others) =
+            self.received.drain(..).partition(|frame| is_push(frame, "ReceivedData"));
         self.received = others;
-        lists
-            .iter()
-            .map(|frame: &Frame| List::of(&Value::decode(&frame.content)))
-            .collect()
+        lists.iter().map(|frame: &Frame| List::of(&Value::decode(&frame.content))).collect()
     }
 
     /// Waits for the next pushed configuration value.
@@ -401,11 +387,7 @@ impl RawClient {
 
 /// The response to a push.
 pub fn acknowledgement(push: &Frame, success: bool) -> Frame {
-    push.response(
-        0,
-        &messages::class("Result"),
-        messages::result(success).encode(),
-    )
+    push.response(0, &messages::class("Result"), messages::result(success).encode())
 }
 
 fn is_push(frame: &Frame, class: &str) -> bool {

@@ -87,9 +87,7 @@ impl Relay {
     /// Starts a relay on `ip`.
     pub fn on(ip: IpAddr, destination: SocketAddr) -> Self {
         Self::with_filter(ip, destination, |connection| {
-            Ok(Box::new(move |direction, bytes| {
-                connection.send(direction, bytes)
-            }))
+            Ok(Box::new(move |direction, bytes| connection.send(direction, bytes)))
         })
     }
 
@@ -100,10 +98,8 @@ impl Relay {
         new_filter: impl Fn(Arc<Connection>) -> io::Result<Filter> + Send + 'static,
     ) -> Self {
         let listener = TcpListener::bind((ip, 0)).expect("a port is free");
-        let relay = Self {
-            address: listener.local_addr().expect("a bound socket"),
-            state: Arc::default(),
-        };
+        let relay =
+            Self { address: listener.local_addr().expect("a bound socket"), state: Arc::default() };
         relay.lead_to(destination);
         let accepting = relay.clone();
         thread::spawn(move || accepting.accept(&listener, new_filter));
@@ -209,15 +205,8 @@ impl Relay {
             Some((node, core)) => connect_to_core(node, core)?,
             None => TcpStream::connect(destination).ok()?,
         };
-        client
-            .set_nodelay(true)
-            .and(server.set_nodelay(true))
-            .ok()?;
-        let connection = Arc::new(Connection {
-            client,
-            server,
-            is_held: AtomicBool::new(false),
-        });
+        client.set_nodelay(true).and(server.set_nodelay(true)).ok()?;
+        let connection = Arc::new(Connection { client, server, is_held: AtomicBool::new(false) });
         let mut state = self.state();
         state.open.push(Arc::downgrade(&connection));
         // The destination may have changed meanwhile.

@@ -63,29 +63,21 @@ fn series(text: &str) -> (&str, BTreeSet<(&str, &str)>) {
 /// Checks that the node exports every metric type and series in `file`. A recorded label value `*` matches any value.
 pub fn assert_exports(node: &Rollcall, file: &Path) {
     let scrape = http::get(node.addresses.data, "/metrics").body;
-    let types: BTreeSet<_> = scrape
-        .lines()
-        .filter_map(|it| it.strip_prefix("# "))
-        .collect();
+    let types: BTreeSet<_> = scrape.lines().filter_map(|it| it.strip_prefix("# ")).collect();
     let samples = scrape.lines().filter(|line| !line.starts_with('#'));
-    let exported: Vec<_> = samples
-        .filter_map(|line| Some(series(line.rsplit_once(' ')?.0)))
-        .collect();
+    let exported: Vec<_> =
+        samples.filter_map(|line| Some(series(line.rsplit_once(' ')?.0))).collect();
     let is_exported = |line: &str| {
         let (name, labels) = series(line);
         let mut candidates = exported.iter().filter(|(found, _)| *found == name);
         candidates.any(|(_, found)| {
             labels.iter().all(|(label, value)| {
-                found
-                    .iter()
-                    .any(|it| it.0 == *label && (it.1 == *value || *value == "*"))
+                found.iter().any(|it| it.0 == *label && (it.1 == *value || *value == "*"))
             })
         })
     };
     let recorded = read(file);
-    let missing: Vec<_> = recorded
-        .lines()
-        .filter(|line| !types.contains(line) && !is_exported(line))
-        .collect();
+    let missing: Vec<_> =
+        recorded.lines().filter(|line| !types.contains(line) && !is_exported(line)).collect();
     assert!(missing.is_empty(), "{}: {missing:#?}", file.display());
 }

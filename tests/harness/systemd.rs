@@ -70,12 +70,7 @@ impl SystemdHost {
         let container = container.map_err(|error| format!("{TOOL}: {error}"))?;
         let original_namespace =
             File::open("/proc/thread-self/ns/net").expect("a network namespace");
-        let mut host = Self {
-            container,
-            init: 0,
-            original_namespace,
-            _root: root,
-        };
+        let mut host = Self { container, init: 0, original_namespace, _root: root };
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while !host.is_up() {
             if let Ok(Some(status)) = host.container.try_wait() {
@@ -101,10 +96,7 @@ impl SystemdHost {
     fn install(&self) {
         let units = "/etc/systemd/system";
         self.write(&format!("{units}/rollcall.service"), UNIT);
-        self.write(
-            &format!("{units}/rollcall.service.d/test.conf"),
-            EXEC_OVERRIDE,
-        );
+        self.write(&format!("{units}/rollcall.service.d/test.conf"), EXEC_OVERRIDE);
         // The network is provided from outside, so networkd would wait for it in vain.
         let online = self.path(&format!("{units}/systemd-networkd-wait-online.service"));
         symlink("/dev/null", online).expect("container setup");
@@ -123,10 +115,7 @@ impl SystemdHost {
         let script = format!("sudo() {{ \"$@\"; }}\n{script}");
         // systemctl waits without a limit for a node that waits for its cluster.
         let limit = WAIT_TIMEOUT.as_secs().to_string();
-        self.run(
-            "timeout",
-            &[&limit, "bash", "-e", "-o", "pipefail", "-c", &script],
-        )
+        self.run("timeout", &[&limit, "bash", "-e", "-o", "pipefail", "-c", &script])
     }
 
     /// Writes a file in the container that only root can read.
@@ -191,9 +180,7 @@ impl Drop for SystemdHost {
         enter_namespace(&self.original_namespace);
         if self.init != 0 {
             // Killing init ends all processes in the container, and then the container itself.
-            let _ = Command::new("kill")
-                .args(["-KILL", &self.init.to_string()])
-                .status();
+            let _ = Command::new("kill").args(["-KILL", &self.init.to_string()]).status();
         } else {
             let _ = self.container.kill();
         }

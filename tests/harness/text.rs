@@ -119,12 +119,7 @@ impl fmt::Debug for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 60;
         match self.0.get(..SHOWN) {
-            Some(start) => write!(
-                f,
-                "{}…[{} units]",
-                Self(start.to_vec()).json(),
-                self.0.len()
-            ),
+            Some(start) => write!(f, "{}…[{} units]", Self(start.to_vec()).json(), self.0.len()),
             None => f.write_str(&self.json()),
         }
     }
@@ -218,10 +213,7 @@ mod tests {
         for text in hard_texts() {
             let json = text.json();
             assert!(json.is_ascii());
-            assert_eq!(
-                serde_json::from_str::<Text>(&json).expect("our own JSON"),
-                text
-            );
+            assert_eq!(serde_json::from_str::<Text>(&json).expect("our own JSON"), text);
         }
     }
 

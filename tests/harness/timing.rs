@@ -9,8 +9,5 @@ use std::time::Duration;
 pub fn report(what: &str, took: Duration, limit: Duration) {
     println!("latency: {what}: {took:.1?} (limit {limit:?})");
     let is_benchmark = std::env::var_os("ROLLCALL_BENCH_LATENCIES").is_some();
-    assert!(
-        !is_benchmark || took < limit,
-        "{what} took {took:?}: the limit is {limit:?}"
-    );
+    assert!(!is_benchmark || took < limit, "{what} took {took:?}: the limit is {limit:?}");
 }

@@ -74,10 +74,7 @@ impl Certificates {
         Cli::new(command)
             .at(format!("https://{node}"))
             .env(variable("AUTHORITY"), self.path_string("nodes-ca.pem"))
-            .env(
-                variable("CERTIFICATE"),
-                self.path_string(&format!("{name}.pem")),
-            )
+            .env(variable("CERTIFICATE"), self.path_string(&format!("{name}.pem")))
             .env(variable("KEY"), self.path_string(&format!("{name}.key")))
             .output()
     }
@@ -108,9 +105,7 @@ impl Certificates {
             ("certPrivateKey", self.path_string("client.key")),
         ];
         // Java resolves a plain path on the class path, so it needs `file:` URLs.
-        let urls = files
-            .clone()
-            .map(|(key, file)| (key, format!("file:{file}")));
+        let urls = files.clone().map(|(key, file)| (key, format!("file:{file}")));
         let of_java = settings.iter().chain(&urls);
         let of_java = of_java
             .map(|(key, value)| format!("-Dnacos.remote.client.rpc.tls.{key}={value}"))
@@ -147,10 +142,7 @@ impl Tunnel {
         let services = [("discovery", node.session), ("clients", node.bolt)];
         let services = services.map(|(name, node)| {
             let here = SocketAddr::from((TUNNEL, node.port()));
-            format!(
-                "[{name}]\naccept = {here}\nconnect = {node}\ncheckIP = {}\n",
-                node.ip()
-            )
+            format!("[{name}]\naccept = {here}\nconnect = {node}\ncheckIP = {}\n", node.ip())
         });
         let settings = format!(
             "foreground = yes\npid =\nclient = yes\nverifyChain = yes\nCAfile = {}\ncert = {}\nkey = {}\n{}",

@@ -51,11 +51,7 @@ impl Workload {
         for publisher in 0..options.processes {
             let mut client = SimClient::connected_to(options.publishers, node());
             for (number, service) in ledger.services().iter().enumerate() {
-                client.publish(
-                    service,
-                    service.as_str(),
-                    &[ledger.next_value(number, publisher)],
-                );
+                client.publish(service, service.as_str(), &[ledger.next_value(number, publisher)]);
             }
             publishers.push(client);
         }
@@ -77,29 +73,20 @@ impl Workload {
             let checker =
                 SubscriberChecker::new(&format!("{:?} watcher {number}", client.kind), &ledger);
             let violated = violated.clone();
-            checkers.push(thread::spawn(move || {
-                check_client_lists(client, checker, &violated)
-            }));
+            checkers.push(thread::spawn(move || check_client_lists(client, checker, &violated)));
         }
         let sessions: Arc<[_]> = nodes.iter().map(|node| node.addresses.bolt).collect();
         for scope in ["zone", "global"] {
             let checker = SubscriberChecker::new(&format!("raw watcher of scope {scope}"), &ledger);
             let (sessions, violated) = (Arc::clone(&sessions), violated.clone());
-            checkers.push(thread::spawn(move || {
-                check_raw_lists(&sessions, scope, checker, &violated)
-            }));
+            checkers
+                .push(thread::spawn(move || check_raw_lists(&sessions, scope, checker, &violated)));
         }
         let publishing = publishers.into_iter().enumerate();
         let publishing =
             publishing.map(|(number, client)| publish(client, &ledger, number, random));
         let (stop_senders, publishers) = publishing.unzip();
-        Self {
-            ledger,
-            stop_senders,
-            publishers,
-            checkers,
-            violations,
-        }
+        Self { ledger, stop_senders, publishers, checkers, violations }
     }
 
     /// Lets the workload run for a while. Panics as soon as a subscriber receives an invalid list.
@@ -129,9 +116,7 @@ impl Workload {
 
 fn wait_for_acks(client: &mut SimClient, ledger: &Ledger) {
     let services = ledger.services();
-    services
-        .iter()
-        .for_each(|service| client.wait_for_ack(service, service));
+    services.iter().for_each(|service| client.wait_for_ack(service, service));
 }
 
 /// Spawns a thread that publishes changes until the sender is dropped, then the final value of

@@ -107,13 +107,11 @@ impl SimClient {
         }
         let limit = if self.one_at_a_time { 1 } else { usize::MAX };
         let publishers = self.publishers.iter_mut();
-        let publishers = publishers
-            .filter(|one| one.state.is_due(now))
-            .map(|one| one.request(now, services));
+        let publishers =
+            publishers.filter(|one| one.state.is_due(now)).map(|one| one.request(now, services));
         let subscribers = self.subscribers.iter_mut();
-        let subscribers = subscribers
-            .filter(|one| one.state.is_due(now))
-            .map(|one| one.request(now, services));
+        let subscribers =
+            subscribers.filter(|one| one.state.is_due(now)).map(|one| one.request(now, services));
         publishers.chain(subscribers).take(limit).collect()
     }
 
@@ -132,10 +130,8 @@ impl SimClient {
         {
             one.state = SendState::Answered;
         }
-        self.publishers
-            .retain(|one| one.is_registered || one.state != SendState::Answered);
-        self.subscribers
-            .retain(|one| one.is_registered || one.state != SendState::Answered);
+        self.publishers.retain(|one| one.is_registered || one.state != SendState::Answered);
+        self.subscribers.retain(|one| one.is_registered || one.state != SendState::Answered);
     }
 
     /// Handles a push.
@@ -161,9 +157,7 @@ impl ClientPublisher {
                 self.timestamp,
                 self.zone,
             ),
-            boxes: self
-                .is_registered
-                .then(|| Boxes::from_utf16([units.as_slice()])),
+            boxes: self.is_registered.then(|| Boxes::from_utf16([units.as_slice()])),
         }
     }
 }

@@ -80,23 +80,15 @@ impl ModelProcess {
     }
 
     fn check(&self, history: &mut StateHistory) {
-        let first = history
-            .entry(self.log_index)
-            .or_insert_with(|| self.state.clone());
+        let first = history.entry(self.log_index).or_insert_with(|| self.state.clone());
         assert_eq!(*first, self.state, "two states at {:?}", self.log_index);
     }
 
     fn on_answered(&mut self, proposal: ProposalId, answer: Result<CommandResult, NotCommitted>) {
-        assert!(
-            self.pending.remove(&proposal),
-            "{proposal:?} was answered twice"
-        );
+        assert!(self.pending.remove(&proposal), "{proposal:?} was answered twice");
         // A snapshot may have covered the command, so that it was never applied here.
         if let (Ok(outcome), false) = (answer, self.has_installed_snapshot) {
-            assert!(
-                self.outcomes.contains(&outcome),
-                "{outcome:?} before its command"
-            );
+            assert!(self.outcomes.contains(&outcome), "{outcome:?} before its command");
         }
     }
 }
@@ -150,10 +142,7 @@ fn settle(log: &ModelLog, machines: &mut [ModelProcess], history: &mut StateHist
     assert!(matches!(first.leadership, Leadership::Leader { .. }));
     for other in others {
         assert_eq!(other.leadership, Leadership::Follower(NodeId(0)));
-        assert_eq!(
-            (other.log_index, &other.state),
-            (first.log_index, &first.state)
-        );
+        assert_eq!((other.log_index, &other.state), (first.log_index, &first.state));
     }
 }
 

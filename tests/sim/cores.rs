@@ -25,21 +25,15 @@ pub(crate) fn table_of(size: WorldSize) -> slots::SlotTable {
     let node = |number| SlotTableNode {
         id: NodeId(number),
         incarnation: Incarnation(number),
-        roles: Roles {
-            session: true,
-            data: true,
-            meta: false,
-        },
+        roles: Roles { session: true, data: true, meta: false },
         weight: size.cores,
         state: NodeState::Working,
         has_previous_data: true,
     };
     let nodes: Vec<_> = (1..=size.nodes as u64).map(node).collect();
     let wanted = assign_initial(&nodes, SLOTS, 1);
-    let sessions = nodes.iter().map(|node| SessionNode {
-        node: node.id,
-        incarnation: node.incarnation,
-    });
+    let sessions =
+        nodes.iter().map(|node| SessionNode { node: node.id, incarnation: node.incarnation });
     let sessions = sessions.collect();
     slots::SlotTable::from_targets(nodes, sessions, &wanted)
 }

@@ -218,10 +218,7 @@ fn operations(setting: CrashScenario) -> usize {
 
 impl CrashTrial {
     fn new(setting: CrashScenario) -> Self {
-        let size = WorldSize {
-            nodes: 1,
-            cores: setting.cores,
-        };
+        let size = WorldSize { nodes: 1, cores: setting.cores };
         let mut world = SimWorld::without_start(SEED, size, Seed(SEED));
         world.calm = true;
         world.is_untraced = true;
@@ -229,13 +226,7 @@ impl CrashTrial {
         for core in &mut world.cores {
             core.disk_mut().is_steady = true;
         }
-        Self {
-            setting,
-            world,
-            past: Vec::new(),
-            is_stopping: false,
-            recovered: Vec::new(),
-        }
+        Self { setting, world, past: Vec::new(), is_stopping: false, recovered: Vec::new() }
     }
 
     /// Runs the trial and panics on a violation. Returns whether every planned crash happened.
@@ -371,10 +362,7 @@ impl CrashTrial {
         let world = &mut self.world;
         world.deliver_all();
         world.crash_and_replay(crash.loss, &mut crash.survives.survival());
-        world.steps = CrashTrigger {
-            crash_point,
-            ..CrashTrigger::default()
-        };
+        world.steps = CrashTrigger { crash_point, ..CrashTrigger::default() };
         self.recovered = world.published_versions();
         self.check_interval(crash.loss)?;
         self.past.clear();
@@ -406,10 +394,9 @@ impl CrashTrial {
         let mut past = self.past.iter().rev();
         let synced = past.find(|(at, _)| is_durable(*at, now));
         match synced {
-            Some((_, had)) if !has_reached(had, &self.recovered) => Err(format!(
-                "{had:?} was there an interval ago, {:?} is recovered",
-                self.recovered
-            )),
+            Some((_, had)) if !has_reached(had, &self.recovered) => {
+                Err(format!("{had:?} was there an interval ago, {:?} is recovered", self.recovered))
+            }
             _ => Ok(()),
         }
     }

@@ -84,15 +84,8 @@ pub(crate) fn run_with(
             world.lost.clear();
         }
         let is_over = world.now.monotonic > back
-            && world
-                .cores
-                .iter()
-                .all(|core| core.data().awaited_count() == 0);
-        let step = if world.now.monotonic < back {
-            TICK * 2
-        } else {
-            TICK * 20
-        };
+            && world.cores.iter().all(|core| core.data().awaited_count() == 0);
+        let step = if world.now.monotonic < back { TICK * 2 } else { TICK * 20 };
         workload::step(&mut world, step)?;
         if is_over {
             break;
@@ -134,10 +127,8 @@ impl SimWorld {
     pub(crate) fn crash_and_replay(&mut self, loss: CrashKind, survival: &mut Survival<'_>) {
         let now = self.now.monotonic;
         (0..self.cores.len()).for_each(|core| self.note_degraded(core));
-        let is_troubled = |core: &SimCore| {
-            core.degraded_at
-                .is_some_and(|at| now.since(at) <= DEGRADED_WINDOW)
-        };
+        let is_troubled =
+            |core: &SimCore| core.degraded_at.is_some_and(|at| now.since(at) <= DEGRADED_WINDOW);
         let troubled: Vec<bool> = self.cores.iter().map(is_troubled).collect();
         let is_trusted = !troubled.contains(&true);
         let shown = self.pushed_versions();
@@ -173,20 +164,12 @@ impl SimWorld {
             let id = &self.services[service];
             let owner = self.owner_of(id);
             let datum = self.cores[owner].data().datum(id);
-            let loss = if self.cores[owner].has_gap {
-                CrashKind::Power
-            } else {
-                loss
-            };
+            let loss = if self.cores[owner].has_gap { CrashKind::Power } else { loss };
             self.history.restart(service, datum, loss);
         }
         if !is_trusted && !is_marked {
             // What was pushed without being written may be lost, along with its versions.
-            for one in self
-                .clients
-                .iter_mut()
-                .flat_map(|client| &mut client.subscribers)
-            {
+            for one in self.clients.iter_mut().flat_map(|client| &mut client.subscribers) {
                 one.held = None;
             }
         }
@@ -199,9 +182,8 @@ impl SimWorld {
             let owner = self.owner_of(id);
             self.cores[owner].data().datum(id)
         });
-        let known: BTreeSet<String> = datums
-            .flat_map(|datum| crate::invariants::content_of(datum).into_keys())
-            .collect();
+        let known: BTreeSet<String> =
+            datums.flat_map(|datum| crate::invariants::content_of(datum).into_keys()).collect();
         let publishers = self.clients.iter().flat_map(|client| &client.publishers);
         let lost = publishers.filter(|one| !known.contains(&one.register_id));
         self.lost = lost.map(|one| one.register_id.clone()).collect();
@@ -231,27 +213,14 @@ impl SimWorld {
         let found = one.disk_mut().replay(shard, tables, key);
         let is_cautious = found.former.has_gap;
         let lacks_log = found.lacks_log;
-        let floor = if forgets_version_limit {
-            DatumVersion::UNKNOWN
-        } else {
-            found.replayed.highest
-        };
+        let floor =
+            if forgets_version_limit { DatumVersion::UNKNOWN } else { found.replayed.highest };
         let journal = Journal::new(
-            JournalOptions {
-                durability,
-                cluster: 0,
-                shard,
-                shards: SHARDS,
-                boot_id,
-            },
+            JournalOptions { durability, cluster: 0, shard, shards: SHARDS, boot_id },
             found.former,
             floor,
         );
-        let grace = if forgets_grace {
-            Duration::ZERO
-        } else {
-            limits::RESTART_GRACE
-        };
+        let grace = if forgets_grace { Duration::ZERO } else { limits::RESTART_GRACE };
         let mut data =
             Data::new(tables, floor, journal).with_protection(limits::LIST_PROTECTION_PERIOD);
         // As with and without a Nacos port.
@@ -345,9 +314,7 @@ impl SimWorld {
     /// journal record.
     pub(crate) fn published_versions(&self) -> ServiceVersions {
         let versions = self.versions().into_iter();
-        versions
-            .map(|version| version.filter(|&version| version > 1))
-            .collect()
+        versions.map(|version| version.filter(|&version| version > 1)).collect()
     }
 
     fn is_published(&self, register_id: &str) -> bool {

@@ -72,11 +72,7 @@ pub(crate) struct DiskResult {
 
 impl From<DiskResult> for data::Event {
     fn from(done: DiskResult) -> Self {
-        Self::Disk {
-            queue: done.queue,
-            result: done.result,
-            buffer: done.buffer,
-        }
+        Self::Disk { queue: done.queue, result: done.result, buffer: done.buffer }
     }
 }
 
@@ -91,10 +87,7 @@ pub(crate) struct RecoveredJournal {
 
 impl SimDisk {
     pub(crate) fn new(is_only_full: bool) -> Self {
-        Self {
-            is_only_full,
-            ..Self::default()
-        }
+        Self { is_only_full, ..Self::default() }
     }
 
     pub(crate) fn submit(
@@ -114,13 +107,7 @@ impl SimDisk {
             }
             _ => None,
         };
-        self.in_flight.push(PendingOperation {
-            number,
-            at,
-            queue,
-            operation,
-            sync_content,
-        });
+        self.in_flight.push(PendingOperation { number, at, queue, operation, sync_content });
     }
 
     /// Makes operations fail until this time.
@@ -152,11 +139,7 @@ impl SimDisk {
             Ok(()) => self.perform(ended.operation, ended.sync_content),
             Err(_) => Vec::new(),
         };
-        DiskResult {
-            queue,
-            result,
-            buffer,
-        }
+        DiskResult { queue, result, buffer }
     }
 
     fn perform(&mut self, operation: DiskOperation, found: Option<SyncContent>) -> Vec<u8> {
@@ -176,8 +159,7 @@ impl SimDisk {
             DiskOperation::Sync { file } => {
                 let SyncContent { bytes, writes } = found.expect("looked at when it began");
                 self.durable.insert(file, bytes);
-                self.unsynced
-                    .retain(|it| it.file != file || it.number > writes);
+                self.unsynced.retain(|it| it.file != file || it.number > writes);
             }
             DiskOperation::Replace { file, bytes } => {
                 self.page_cache.insert(file, bytes.clone());
@@ -204,11 +186,7 @@ impl SimDisk {
                 continue;
             }
             match lost.operation {
-                DiskOperation::Write {
-                    file,
-                    at,
-                    mut bytes,
-                } => {
+                DiskOperation::Write { file, at, mut bytes } => {
                     bytes.truncate(survival.part_of(bytes.len()));
                     self.perform(DiskOperation::Write { file, at, bytes }, None);
                 }
@@ -232,9 +210,7 @@ impl SimDisk {
         for mut written in std::mem::take(&mut self.unsynced) {
             if survival.keeps_one(500) {
                 if !survival.is_whole() {
-                    written
-                        .bytes
-                        .truncate(survival.part_of(written.bytes.len()));
+                    written.bytes.truncate(survival.part_of(written.bytes.len()));
                 }
                 let content = self.durable.entry(written.file).or_default();
                 put(content, written.at, &written.bytes);
@@ -309,11 +285,7 @@ impl SimDisk {
             needs_snapshot: is_damaged || is_lost,
             has_gap: has_gap || lacks_log || is_damaged,
         };
-        RecoveredJournal {
-            former,
-            replayed,
-            lacks_log,
-        }
+        RecoveredJournal { former, replayed, lacks_log }
     }
 
     /// Returns the manifest and whether it was lost, which means that segments exist without one.
@@ -322,20 +294,14 @@ impl SimDisk {
             let manifest = Manifest::decode(manifest).expect("it is replaced as a whole");
             return (manifest, false);
         }
-        let segments = self
-            .page_cache
-            .iter()
-            .filter_map(|(file, bytes)| match *file {
-                JournalFile::Segment(segment) => Some((segment, SegmentHeader::decode(bytes).ok())),
-                JournalFile::Manifest | JournalFile::Gap => None,
-            });
+        let segments = self.page_cache.iter().filter_map(|(file, bytes)| match *file {
+            JournalFile::Segment(segment) => Some((segment, SegmentHeader::decode(bytes).ok())),
+            JournalFile::Manifest | JournalFile::Gap => None,
+        });
         let (segments, headers): (Vec<_>, Vec<_>) = segments.unzip();
         let is_lost = !segments.is_empty();
         let header = headers.into_iter().flatten().next();
-        (
-            Manifest::reconstruct(segments, header.as_ref(), key),
-            is_lost,
-        )
+        (Manifest::reconstruct(segments, header.as_ref(), key), is_lost)
     }
 
     fn clean(&mut self, kept: &[(u64, u64)]) {

@@ -12,20 +12,12 @@ fn holds(count: u64, has_it: fn(Scenario) -> bool, run: fn(u64) -> Result<(), St
         .filter_map(|seed| run(seed).err())
         .inspect(|it| println!("{it}"))
         .collect();
-    assert_eq!(
-        failures.len(),
-        0,
-        "each failure is printed above with its seed"
-    );
+    assert_eq!(failures.len(), 0, "each failure is printed above with its seed");
 }
 
 #[test]
 fn every_kind_of_client_is_served_under_all_faults() {
-    holds(
-        40,
-        |it| it.has_fleet,
-        |seed| owners::run(seed, None).map(drop),
-    );
+    holds(40, |it| it.has_fleet, |seed| owners::run(seed, None).map(drop));
 }
 
 #[test]
@@ -39,29 +31,19 @@ fn every_guarantee_holds_with_paced_pushes() {
 }
 
 fn assert_found(failures: impl Iterator<Item = String>, symptom: &str) {
-    let found = failures
-        .inspect(|it| println!("{it}"))
-        .find(|it| it.contains(symptom));
+    let found = failures.inspect(|it| println!("{it}")).find(|it| it.contains(symptom));
     assert!(found.is_some(), "no run shows: {symptom}");
 }
 
 fn drills_find(rule: OmittedRule, symptom: &str) {
-    assert_found(
-        (0..100).filter_map(|seed| owners::run_drills(seed, Some(rule)).err()),
-        symptom,
-    );
+    assert_found((0..100).filter_map(|seed| owners::run_drills(seed, Some(rule)).err()), symptom);
 }
 
 fn cut_off_nodes_find(rule: OmittedRule, symptom: &str) {
     let is_cut_off =
         |it: Scenario| it.has_fleet && it.nodes <= 3 && it.outage == Some(OutageKind::CutOff);
-    let seeds = (0..)
-        .filter(|&seed| is_cut_off(Scenario::of(seed)))
-        .take(300);
-    assert_found(
-        seeds.filter_map(|seed| owners::run(seed, Some(rule)).err()),
-        symptom,
-    );
+    let seeds = (0..).filter(|&seed| is_cut_off(Scenario::of(seed))).take(300);
+    assert_found(seeds.filter_map(|seed| owners::run(seed, Some(rule)).err()), symptom);
 }
 
 #[test]
@@ -71,10 +53,7 @@ fn a_call_without_its_service_gets_another_list() {
 
 #[test]
 fn a_handover_with_a_tombstone_hides_a_living_lease() {
-    drills_find(
-        OmittedRule::HandoverSparesOtherClaims,
-        "change: Removed, cause: Moved",
-    );
+    drills_find(OmittedRule::HandoverSparesOtherClaims, "change: Removed, cause: Moved");
 }
 
 #[test]
@@ -166,9 +145,7 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [
-        6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443,
-    ] {
+    for seed in [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }

@@ -25,10 +25,7 @@ pub(crate) struct OwnerState {
 
 impl OwnerState {
     pub(crate) fn of(datum: &Datum) -> Self {
-        Self {
-            version: datum.version().wire(),
-            content: content_of(datum),
-        }
+        Self { version: datum.version().wire(), content: content_of(datum) }
     }
 }
 
@@ -42,10 +39,7 @@ pub(crate) struct OwnerHistory {
 impl OwnerHistory {
     pub(crate) fn new(services: usize) -> Self {
         let nothing = BTreeMap::from([(1, ServiceContent::new())]);
-        Self {
-            history: vec![nothing; services],
-            unregistered: BTreeMap::new(),
-        }
+        Self { history: vec![nothing; services], unregistered: BTreeMap::new() }
     }
 
     /// Records the state of a service, which may be unchanged.
@@ -94,9 +88,7 @@ impl OwnerHistory {
         let mut publishers = client.publishers.iter();
         let one = publishers.find(|one| one.register_id == register_id);
         if one.is_some_and(|one| !one.is_registered && one.version == version) {
-            self.unregistered
-                .entry(register_id.to_owned())
-                .or_insert(false);
+            self.unregistered.entry(register_id.to_owned()).or_insert(false);
         }
     }
 
@@ -116,14 +108,9 @@ pub(crate) fn content_of(datum: &Datum) -> ServiceContent {
     publishers
         .map(|publisher| {
             let texts = publisher.boxes.texts().flatten();
-            let text: String = texts
-                .map(|text| text.to_str().expect("plain").into_owned())
-                .collect();
-            let held = (
-                publisher.zone.to_string(),
-                text,
-                publisher.precedence.version,
-            );
+            let text: String =
+                texts.map(|text| text.to_str().expect("plain").into_owned()).collect();
+            let held = (publisher.zone.to_string(), text, publisher.precedence.version);
             (client_register_id(&publisher.register_id), held)
         })
         .collect()
@@ -190,9 +177,7 @@ fn a_push_reaches_only_its_subscribers(
     for register_id in &push.register_ids {
         let is_of_service = register_id.contains(&format!("@{}.", push.service));
         if !connection.requested.contains(register_id) || !is_of_service {
-            return Err(format!(
-                "{key:?} was pushed what is meant for {register_id}"
-            ));
+            return Err(format!("{key:?} was pushed what is meant for {register_id}"));
         }
     }
     Ok(())
@@ -318,12 +303,7 @@ fn the_owners_hold_what_living_clients_publish(world: &SimWorld) -> Result<(), S
 fn every_subscriber_holds_the_newest(world: &SimWorld) -> Result<(), String> {
     let living = world.clients.iter().filter(|client| client.is_alive);
     for one in living.flat_map(|client| &client.subscribers) {
-        let ClientSubscriber {
-            service,
-            zone,
-            scope,
-            ..
-        } = *one;
+        let ClientSubscriber { service, zone, scope, .. } = *one;
         let expected = part(world.history.newest(service), Scope::as_str(scope), zone);
         let held = one.held.as_ref().map(|(_, zones)| zones);
         if held != Some(&expected) {

@@ -37,14 +37,8 @@ use rollcall_core::support::tables::Seed;
 use soak::Soak;
 use world::WorldSize;
 
-const SIZES: [WorldSize; 6] = [
-    size(1, 1),
-    size(1, 2),
-    size(1, 5),
-    size(2, 1),
-    size(2, 2),
-    size(3, 2),
-];
+const SIZES: [WorldSize; 6] =
+    [size(1, 1), size(1, 2), size(1, 5), size(2, 1), size(2, 2), size(3, 2)];
 /// The seeds that run at every size.
 const SEEDS: [u64; 4] = [1, 2, 3, 4];
 
@@ -148,13 +142,11 @@ fn crash_holds(seed: u64, size: WorldSize) {
 /// Scenarios with one core and with two, with healthy disks and with disks that fail for a while.
 fn settings(durability: Durability) -> impl Iterator<Item = CrashScenario> {
     let settings = [(1, false), (2, false), (1, true), (2, true)];
-    settings
-        .into_iter()
-        .map(move |(cores, disks_fail)| CrashScenario {
-            durability,
-            cores,
-            disks_fail,
-        })
+    settings.into_iter().map(move |(cores, disks_fail)| CrashScenario {
+        durability,
+        cores,
+        disks_fail,
+    })
 }
 
 #[test]
@@ -236,9 +228,7 @@ fn soak_of_several_nodes() {
         first: number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default(),
         seeds: number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(minutes.map_or(1, |_| u64::MAX)),
         time: minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(60 * minutes)),
-        threads: number_from_env("ROLLCALL_SIM_THREADS")
-            .unwrap_or(cpus as u64)
-            .max(1),
+        threads: number_from_env("ROLLCALL_SIM_THREADS").unwrap_or(cpus as u64).max(1),
     };
 
     assert_eq!(soak.run(), 0, "each failure is printed above with its seed");
@@ -422,9 +412,8 @@ fn a_restart_on_overloaded_hosts_copies_each_publisher_once() {
 #[test]
 fn moving_slots_extends_no_grace_period() {
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(16);
-    let failures: Vec<_> = (0..count)
-        .filter_map(|seed| owners::run_moves_in_grace(seed, None).err())
-        .collect();
+    let failures: Vec<_> =
+        (0..count).filter_map(|seed| owners::run_moves_in_grace(seed, None).err()).collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
@@ -487,9 +476,7 @@ fn a_second_fault_during_an_outage_is_survived() {
 #[test]
 fn the_last_node_serves_after_a_restart() {
     clusters_hold_with(8, |it| {
-        let restarts = it
-            .second_fault
-            .is_some_and(owners::SecondFault::hits_victim);
+        let restarts = it.second_fault.is_some_and(owners::SecondFault::hits_victim);
         restarts && it.nodes == 3 && it.outage == Some(OutageKind::LostMajority)
     });
 }
@@ -516,16 +503,12 @@ fn a_leader_with_other_copies_keeps_the_replicas() {
 
 #[test]
 fn a_client_that_moves_between_two_isolated_nodes_stays_listed() {
-    clusters_hold_with(16, |it| {
-        it.outage == Some(OutageKind::CutOff) && it.meta_nodes == 2
-    });
+    clusters_hold_with(16, |it| it.outage == Some(OutageKind::CutOff) && it.meta_nodes == 2);
 }
 
 #[test]
 fn the_healthy_one_of_two_nodes_stays_when_a_core_of_the_other_stalls() {
-    clusters_hold_with(16, |it| {
-        it.outage == Some(OutageKind::StalledCore) && it.meta_nodes == 2
-    });
+    clusters_hold_with(16, |it| it.outage == Some(OutageKind::StalledCore) && it.meta_nodes == 2);
 }
 
 macro_rules! outages {
@@ -602,11 +585,7 @@ fn is_found(bug: PlantedBug) {
         _ if is_of_restart => crashes::run,
         _ => workload::run,
     };
-    let sizes = if is_of_restart {
-        &SIZES[..3]
-    } else {
-        &SIZES[1..]
-    };
+    let sizes = if is_of_restart { &SIZES[..3] } else { &SIZES[1..] };
     // These bugs show in only one world of fifty, so the search starts at a known seed.
     let known = match bug {
         PlantedBug::ChannelReordersCloseAndRegister => Some(1_004),

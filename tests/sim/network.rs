@@ -69,10 +69,7 @@ impl SimWorld {
             while let Some(link) = self.links.get_mut(&(sender, node))
                 && let Some((_, item)) = link.in_flight.pop_front_if(|(at, _)| *at <= now)
             {
-                let from = NodeCore {
-                    node: node_id(peer),
-                    core: core_id,
-                };
+                let from = NodeCore { node: node_id(peer), core: core_id };
                 self.deliver(node, from, item);
             }
         }
@@ -82,8 +79,7 @@ impl SimWorld {
         match item {
             LinkItem::Linked => {
                 for core in 0..self.size.cores {
-                    self.engine(self.core_index(node, core))
-                        .on_linked_from(from);
+                    self.engine(self.core_index(node, core)).on_linked_from(from);
                 }
             }
             LinkItem::Message(bytes) => {

@@ -59,17 +59,8 @@ impl Observer for ShardObserver {
     fn on_data_event(&mut self, now: Now, data: &Data, event: &mut data::Event) -> bool {
         let (session, message) = match event {
             data::Event::FromSession { session, message } => (*session, message),
-            data::Event::FromNode {
-                node,
-                message: parcel,
-            } => match &mut parcel.content {
-                PeerPayload::ToData(message) => (
-                    NodeCore {
-                        node: *node,
-                        ..self.me
-                    },
-                    message,
-                ),
+            data::Event::FromNode { node, message: parcel } => match &mut parcel.content {
+                PeerPayload::ToData(message) => (NodeCore { node: *node, ..self.me }, message),
                 _ => return true,
             },
             _ => return true,
@@ -90,8 +81,7 @@ impl Observer for ShardObserver {
                 && data.is_complete(id)
                 && let Some(datum) = data.datum(id)
             {
-                self.log
-                    .push(Observation::State(*service, OwnerState::of(datum)));
+                self.log.push(Observation::State(*service, OwnerState::of(datum)));
             }
         }
     }
@@ -107,17 +97,10 @@ impl Observer for ShardObserver {
                 }
                 self.tamper_with_response(*session, message)
             }
-            data::Effect::ToNode {
-                node,
-                message: parcel,
-            } => match &mut parcel.content {
-                PeerPayload::ToSession(message) => self.tamper_with_response(
-                    NodeCore {
-                        node: *node,
-                        ..self.me
-                    },
-                    message,
-                ),
+            data::Effect::ToNode { node, message: parcel } => match &mut parcel.content {
+                PeerPayload::ToSession(message) => {
+                    self.tamper_with_response(NodeCore { node: *node, ..self.me }, message)
+                }
                 _ => true,
             },
             _ => true,
@@ -157,11 +140,7 @@ impl ShardObserver {
         message: &mut ToData,
     ) -> bool {
         match message {
-            ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            } if *token != REPLAYED => {
+            ToData::Put { data_info_id, publisher, token } if *token != REPLAYED => {
                 let is_dropped = match self.planted {
                     Some(PlantedBug::AnsweredWithoutOwner) => self.random.chance(50),
                     Some(PlantedBug::EqualVersionIgnored) => {
@@ -188,12 +167,7 @@ impl ShardObserver {
                     );
                 }
             }
-            ToData::Remove {
-                data_info_id,
-                register_id,
-                removal,
-                ..
-            } => match self.planted {
+            ToData::Remove { data_info_id, register_id, removal, .. } => match self.planted {
                 Some(PlantedBug::TombstoneForbidsTooMuch) => {
                     removal.precedence.timestamp = i64::MAX;
                     removal.precedence.stamp = 1 << 62;
@@ -225,11 +199,7 @@ impl ShardObserver {
         let publisher = Publisher {
             register_id: old.register_id.clone(),
             holder: old.holder,
-            precedence: Precedence {
-                version,
-                stamp: u64::MAX,
-                ..old.precedence
-            },
+            precedence: Precedence { version, stamp: u64::MAX, ..old.precedence },
             zone: old.zone.clone(),
             app: old.app.clone(),
             address: old.address,
@@ -242,8 +212,7 @@ impl ShardObserver {
             token: REPLAYED,
         };
         let at = now.monotonic + Duration::from_millis(200);
-        self.replays
-            .push((at, data::Event::FromSession { session, message }));
+        self.replays.push((at, data::Event::FromSession { session, message }));
     }
 
     /// Applies the planted bug to a message for a session. Returns false to drop the message.
@@ -257,21 +226,11 @@ impl ShardObserver {
             }
             (
                 PlantedBug::SnapshotAnsweredLate,
-                ToSession::Snapshot {
-                    data_info_id,
-                    publishers,
-                    ..
-                },
+                ToSession::Snapshot { data_info_id, publishers, .. },
             ) => {
-                self.snapshots
-                    .insert((session, data_info_id.clone()), publishers.clone());
+                self.snapshots.insert((session, data_info_id.clone()), publishers.clone());
             }
-            (
-                PlantedBug::SnapshotAnsweredLate,
-                ToSession::Notice {
-                    data_info_id, to, ..
-                },
-            ) => {
+            (PlantedBug::SnapshotAnsweredLate, ToSession::Notice { data_info_id, to, .. }) => {
                 if self.random.chance(100)
                     && let Some(publishers) = self.snapshots.get(&(session, data_info_id.clone()))
                 {
@@ -282,12 +241,7 @@ impl ShardObserver {
                     };
                 }
             }
-            (
-                PlantedBug::LostNoticeUnnoticed,
-                ToSession::Notice {
-                    data_info_id, from, ..
-                },
-            ) => {
+            (PlantedBug::LostNoticeUnnoticed, ToSession::Notice { data_info_id, from, .. }) => {
                 let key = (session, data_info_id.clone());
                 if self.random.chance(200) {
                     self.dropped.entry(key).or_insert(*from);
@@ -316,9 +270,7 @@ impl ShardObserver {
 
 /// Whether the owner has this registration in the same version from another connection.
 fn has_equal_version(data: &Data, id: &DataInfoId, publisher: &Publisher) -> bool {
-    let held = data
-        .datum(id)
-        .and_then(|datum| datum.find(&publisher.register_id));
+    let held = data.datum(id).and_then(|datum| datum.find(&publisher.register_id));
     held.is_some_and(|held| {
         held.holder != publisher.holder && held.precedence.version == publisher.precedence.version
     })

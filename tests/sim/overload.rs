@@ -3,14 +3,8 @@
 use crate::number_from_env;
 use crate::owners::{self, OmittedRule, OverloadFault, OverloadPlan};
 
-const ALL_SLOW: OverloadPlan = OverloadPlan {
-    slow_nodes: 3,
-    fault: None,
-};
-const ONE_SLOW: OverloadPlan = OverloadPlan {
-    slow_nodes: 1,
-    fault: None,
-};
+const ALL_SLOW: OverloadPlan = OverloadPlan { slow_nodes: 3, fault: None };
+const ONE_SLOW: OverloadPlan = OverloadPlan { slow_nodes: 1, fault: None };
 
 /// The seed decides how many cores each node has, so the tests start at different ones.
 fn holds(plan: OverloadPlan, first_seed: u64) {
@@ -35,46 +29,22 @@ fn fast_nodes_do_not_overwhelm_a_slow_one() {
 
 #[test]
 fn two_slow_nodes_take_over_from_a_killed_one() {
-    holds(
-        OverloadPlan {
-            fault: Some(OverloadFault::Killed),
-            ..ALL_SLOW
-        },
-        4,
-    );
+    holds(OverloadPlan { fault: Some(OverloadFault::Killed), ..ALL_SLOW }, 4);
 }
 
 #[test]
 fn a_slow_and_a_fast_node_take_over_from_a_killed_one() {
-    holds(
-        OverloadPlan {
-            fault: Some(OverloadFault::Killed),
-            ..ONE_SLOW
-        },
-        6,
-    );
+    holds(OverloadPlan { fault: Some(OverloadFault::Killed), ..ONE_SLOW }, 6);
 }
 
 #[test]
 fn slow_nodes_remove_a_frozen_one_and_take_over() {
-    holds(
-        OverloadPlan {
-            fault: Some(OverloadFault::Frozen),
-            ..ALL_SLOW
-        },
-        8,
-    );
+    holds(OverloadPlan { fault: Some(OverloadFault::Frozen), ..ALL_SLOW }, 8);
 }
 
 #[test]
 fn a_lagging_node_holds_up_only_the_changes_that_need_it() {
-    holds(
-        OverloadPlan {
-            slow_nodes: 0,
-            fault: Some(OverloadFault::Lagging),
-        },
-        0,
-    );
+    holds(OverloadPlan { slow_nodes: 0, fault: Some(OverloadFault::Lagging) }, 0);
 }
 
 #[test]

@@ -86,10 +86,7 @@ pub(crate) fn run_with(
 
 /// Runs a seed with paced pushes.
 pub(crate) fn run_paced(seed: u64) -> Result<(), String> {
-    let scenario = Scenario {
-        is_paced: true,
-        ..Scenario::of(seed)
-    };
+    let scenario = Scenario { is_paced: true, ..Scenario::of(seed) };
     run_world(ClusterWorld::of(scenario, seed, None, Seed(seed))).map(drop)
 }
 
@@ -113,22 +110,14 @@ fn run_world(mut world: ClusterWorld) -> Result<u64, String> {
         world.act_in_fleet(40);
         world.fill_budgets();
         world.lose_a_zone();
-        world.tick(if world.outage.is_active() {
-            TICK * 2
-        } else {
-            TICK
-        })?;
+        world.tick(if world.outage.is_active() { TICK * 2 } else { TICK })?;
     }
     world.calm_down();
     world.free_budgets();
     let calm_since = world.now.monotonic;
     while world.now.monotonic < calm_since + CALM {
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
-        world.tick(if is_settled {
-            world.quiet_step(TICK * 10)
-        } else {
-            TICK * 2
-        })?;
+        world.tick(if is_settled { world.quiet_step(TICK * 10) } else { TICK * 2 })?;
     }
     world.run_until_fleet_is_checked()?;
     world.check_quiet()?;

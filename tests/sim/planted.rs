@@ -87,11 +87,8 @@ impl SimWorld {
             disk.submit(number, now, journal::DiskQueue::Foreground, done);
             disk.finish(number);
         }
-        self.cores[core].early_result = Some(DiskResult {
-            queue: journal::DiskQueue::Foreground,
-            result: Ok(()),
-            buffer,
-        });
+        self.cores[core].early_result =
+            Some(DiskResult { queue: journal::DiskQueue::Foreground, result: Ok(()), buffer });
     }
 
     pub(crate) fn tamper_with_event(&mut self, core: usize, mut event: Event) -> Option<Event> {
@@ -114,10 +111,9 @@ impl SimWorld {
         message: CoreMessage,
     ) -> CoreMessage {
         match message {
-            CoreMessage::ToHome(ToHome::Closed {
-                mut connect_id,
-                closed_by,
-            }) if self.is_planted(PlantedBug::LateCloseRemovesNewHolder) => {
+            CoreMessage::ToHome(ToHome::Closed { mut connect_id, closed_by })
+                if self.is_planted(PlantedBug::LateCloseRemovesNewHolder) =>
+            {
                 let node = self.node_of(core);
                 let key = ConnectionKey { node, connect_id };
                 let client = self.connections.get(&key).map(|one| one.client);
@@ -125,10 +121,7 @@ impl SimWorld {
                 if let Some(newest) = newest.filter(|newest| newest.node == node) {
                     connect_id = newest.connect_id;
                 }
-                CoreMessage::ToHome(ToHome::Closed {
-                    connect_id,
-                    closed_by,
-                })
+                CoreMessage::ToHome(ToHome::Closed { connect_id, closed_by })
             }
             message => message,
         }

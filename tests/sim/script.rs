@@ -45,10 +45,7 @@ impl ScriptRun {
         let mut world = SimWorld::new(1, WorldSize { nodes: 1, cores: 2 }, None, Seed(1));
         world.calm = true;
         world.script_trace = Some(Vec::new());
-        Self {
-            world,
-            text: String::new(),
-        }
+        Self { world, text: String::new() }
     }
 
     fn line(&mut self, line: &str) {
@@ -61,12 +58,7 @@ impl ScriptRun {
         writeln!(self.text, "{line}").expect("memory");
         let words: Vec<&str> = command.split_whitespace().collect();
         self.perform(&words);
-        for entry in self
-            .world
-            .script_trace
-            .iter_mut()
-            .flat_map(|script| script.drain(..))
-        {
+        for entry in self.world.script_trace.iter_mut().flat_map(|script| script.drain(..)) {
             writeln!(self.text, "{entry}").expect("memory");
         }
     }
@@ -74,12 +66,7 @@ impl ScriptRun {
     fn end(&mut self) {
         let broken = self.world.violation.take();
         assert_eq!(broken, None);
-        assert_eq!(
-            invariants::check_quiet(&self.world),
-            Ok(()),
-            "{}",
-            self.text
-        );
+        assert_eq!(invariants::check_quiet(&self.world), Ok(()), "{}", self.text);
     }
 
     fn perform(&mut self, words: &[&str]) {
@@ -110,14 +97,12 @@ impl ScriptRun {
                 self.world.leave(client(name), noticed, parse_ended_by(by));
             }
             ["kill", name] => {
-                self.world
-                    .leave(client(name), Duration::ZERO, ClosedBy::Client);
+                self.world.leave(client(name), Duration::ZERO, ClosedBy::Client);
                 self.world.clients[client(name)].is_alive = false;
             }
             ["end", name, by] => {
                 let key = self.world.clients[client(name)].connection;
-                self.world
-                    .end(key.expect("it is connected"), parse_ended_by(by));
+                self.world.end(key.expect("it is connected"), parse_ended_by(by));
             }
             ["drain"] => (0..2).for_each(|core| self.world.enqueue(core, Event::Draining)),
             ["run", ms] => {
@@ -131,11 +116,7 @@ impl ScriptRun {
     }
 
     fn client(&mut self, name: &str) {
-        assert_eq!(
-            client(name),
-            self.world.clients.len(),
-            "clients are numbered"
-        );
+        assert_eq!(client(name), self.world.clients.len(), "clients are numbered");
         let number = u16::try_from(client(name)).expect("few clients");
         self.world.clients.push(SimClient {
             clock_offset_ms: 0,
@@ -151,19 +132,17 @@ impl ScriptRun {
     }
 
     fn publish(&mut self, name: &str, register_id: &str, zone: &str) {
-        self.world.clients[client(name)]
-            .publishers
-            .push(ClientPublisher {
-                timestamp: 0,
-                service: service(register_id),
-                register_id: register_id.to_owned(),
-                zone: known_zone(zone),
-                version: 1,
-                text: "one".to_owned(),
-                is_registered: true,
-                state: SendState::Due,
-                acknowledged: None,
-            });
+        self.world.clients[client(name)].publishers.push(ClientPublisher {
+            timestamp: 0,
+            service: service(register_id),
+            register_id: register_id.to_owned(),
+            zone: known_zone(zone),
+            version: 1,
+            text: "one".to_owned(),
+            is_registered: true,
+            state: SendState::Due,
+            acknowledged: None,
+        });
     }
 
     fn publishing(&mut self, name: &str, register_id: &str) -> &mut ClientPublisher {
@@ -173,25 +152,21 @@ impl ScriptRun {
     }
 
     fn subscribe(&mut self, name: &str, register_id: &str, scope: &str, zone: &str) {
-        self.world.clients[client(name)]
-            .subscribers
-            .push(ClientSubscriber {
-                service: service(register_id),
-                register_id: register_id.to_owned(),
-                zone: known_zone(zone),
-                scope: Scope::from_wire(Some(scope)),
-                is_registered: true,
-                state: SendState::Due,
-                held: None,
-            });
+        self.world.clients[client(name)].subscribers.push(ClientSubscriber {
+            service: service(register_id),
+            register_id: register_id.to_owned(),
+            zone: known_zone(zone),
+            scope: Scope::from_wire(Some(scope)),
+            is_registered: true,
+            state: SendState::Due,
+            held: None,
+        });
     }
 }
 
 /// `c3` is the fourth client.
 fn client(name: &str) -> usize {
-    let number = name
-        .strip_prefix('c')
-        .and_then(|number| number.parse().ok());
+    let number = name.strip_prefix('c').and_then(|number| number.parse().ok());
     number.expect("a client is named c and its number")
 }
 

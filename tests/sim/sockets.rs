@@ -110,17 +110,10 @@ impl SimWorld {
                 };
                 connection.requested.push(register_id(&request));
                 request.scope_id(owner);
-                let reply_to = ReplyTo {
-                    protocol: Protocol::V1,
-                    codec: 1,
-                    request_id: 1,
-                    one_way: false,
-                };
-                let event = session::Event::Request {
-                    connect_id: key.connect_id,
-                    reply_to,
-                    request,
-                };
+                let reply_to =
+                    ReplyTo { protocol: Protocol::V1, codec: 1, request_id: 1, one_way: false };
+                let event =
+                    session::Event::Request { connect_id: key.connect_id, reply_to, request };
                 connection.send_to_server(at, event);
             }
         }
@@ -149,10 +142,7 @@ impl SimWorld {
     pub(crate) fn repeat_close(&mut self, key: ConnectionKey, closed_by: ClosedBy) {
         let at = self.delay(600);
         let connect_id = key.connect_id;
-        let closed = session::Event::Closed {
-            connect_id,
-            closed_by,
-        };
+        let closed = session::Event::Closed { connect_id, closed_by };
         if let Some(connection) = self.connections.get_mut(&key) {
             connection
                 .to_server
@@ -174,10 +164,7 @@ impl SimWorld {
                 self.enqueue(core, session::Event::Writable(key.connect_id));
                 continue;
             }
-            let is_there = connection
-                .to_server
-                .front()
-                .is_some_and(|(at, _)| *at <= now);
+            let is_there = connection.to_server.front().is_some_and(|(at, _)| *at <= now);
             if !is_there || connection.is_parked {
                 break;
             }
@@ -218,12 +205,7 @@ impl SimWorld {
         {
             return;
         }
-        let ClientResponse::Registered {
-            register_id,
-            version,
-            ..
-        } = answer
-        else {
+        let ClientResponse::Registered { register_id, version, .. } = answer else {
             self.report_violation(format!("{answer:?} is no answer to what is asked here"));
             return;
         };
@@ -259,9 +241,7 @@ impl SimWorld {
         }
         if connection.full_until.is_some() || is_full {
             connection.full_until.get_or_insert(until);
-            self.engine(core)
-                .session()
-                .on_blocked(key.connect_id, request_id);
+            self.engine(core).session().on_blocked(key.connect_id, request_id);
             return;
         }
         let mut bytes = Vec::new();
@@ -282,30 +262,19 @@ impl SimWorld {
         let connection = self.connections.get_mut(&key).expect("it was there");
         connection.sent.push(request_id);
         let connect_id = key.connect_id;
-        connection.send_to_server(
-            sent_at,
-            session::Event::Sent {
-                connect_id,
-                request_id,
-            },
-        );
+        connection.send_to_server(sent_at, session::Event::Sent { connect_id, request_id });
         connection.send_to_client(arrives_at, ClientInput::Push(push));
     }
 
     fn narrate_push(&mut self, key: ConnectionKey, push: &ReceivedPush) {
-        let Some(connection) = self
-            .connections
-            .get(&key)
-            .filter(|_| self.script_trace.is_some())
+        let Some(connection) = self.connections.get(&key).filter(|_| self.script_trace.is_some())
         else {
             return;
         };
         let client = connection.client;
         let version = self.history.ordinal(push.service, push.version);
         let (to, scope, zones) = (push.register_ids.join(" "), &push.scope, &push.zones);
-        self.narrate(&format!(
-            "c{client} pushed to {to}, {scope}, version #{version}: {zones:?}"
-        ));
+        self.narrate(&format!("c{client} pushed to {to}, {scope}, version #{version}: {zones:?}"));
     }
 
     fn read(&self, bytes: &[u8]) -> ReceivedPush {
@@ -313,10 +282,7 @@ impl SimWorld {
             panic!("seed={}: a push is not a frame", self.seed);
         };
         let push = ReceivedData::decode(frame.content).expect("a push");
-        let service = self
-            .services
-            .iter()
-            .position(|id| id.data_id() == push.data_id);
+        let service = self.services.iter().position(|id| id.data_id() == push.data_id);
         let zones = push.data.iter().map(|(zone, boxes)| {
             let texts = boxes.texts().flatten();
             let texts = texts.map(|text| text.to_str().expect("plain").into_owned());
@@ -350,17 +316,13 @@ impl SimWorld {
         for key in keys {
             while let Some(connection) = self.connections.get_mut(&key)
                 && connection.is_used
-                && connection
-                    .to_client
-                    .front()
-                    .is_some_and(|(at, _)| *at <= now)
+                && connection.to_client.front().is_some_and(|(at, _)| *at <= now)
                 && let Some((_, message)) = connection.to_client.pop_front()
             {
                 let client = connection.client;
                 match message {
                     ClientInput::Answer(register_id, version) => {
-                        self.history
-                            .on_response(&self.clients[client], &register_id, version);
+                        self.history.on_response(&self.clients[client], &register_id, version);
                         self.clients[client].on_answer(key, &register_id, version);
                     }
                     ClientInput::Push(push) => self.take_push(key, client, push),
@@ -369,19 +331,13 @@ impl SimWorld {
         }
         self.connections.retain(|_, connection| {
             connection.is_used
-                || connection
-                    .ended
-                    .is_none_or(|(_, at)| now.since(at) < Duration::from_secs(20))
+                || connection.ended.is_none_or(|(_, at)| now.since(at) < Duration::from_secs(20))
         });
     }
 
     /// The client accepts a push, rejects it, or drops it without a response.
     fn take_push(&mut self, key: ConnectionKey, client: usize, push: ReceivedPush) {
-        let roll = if self.calm {
-            999
-        } else {
-            self.random.below(1000)
-        };
+        let roll = if self.calm { 999 } else { self.random.below(1000) };
         if roll < 80 {
             return;
         }
@@ -396,11 +352,7 @@ impl SimWorld {
         };
         connection.send_to_server(
             at,
-            session::Event::Acknowledged {
-                connect_id: key.connect_id,
-                request_id,
-                is_delivered,
-            },
+            session::Event::Acknowledged { connect_id: key.connect_id, request_id, is_delivered },
         );
     }
 }

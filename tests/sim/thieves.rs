@@ -56,10 +56,7 @@ fn guard(publishers: &[&str]) -> Guard {
 }
 
 fn removal_of_thief_key() -> Event {
-    let change = KeyChange {
-        before: guard(&[HONEST, THIEF]),
-        after: guard(&[HONEST]),
-    };
+    let change = KeyChange { before: guard(&[HONEST, THIEF]), after: guard(&[HONEST]) };
     Event::KeysChanged(Arc::new(Revocation {
         change,
         principals: BTreeMap::new(),
@@ -94,20 +91,9 @@ impl SimWorld {
         let owner = self.owner_of_clients();
         // A thief without a key names the stored id. The others name the client's own.
         let (key_of_thief, named) = match thief % 3 {
-            0 => (
-                None,
-                RegisterId::new(&one.register_id)
-                    .scoped_to(owner)
-                    .to_string(),
-            ),
-            1 => (
-                Some(RegistrationOwner::new(HONEST, Some(0))),
-                one.register_id.to_string(),
-            ),
-            _ => (
-                Some(RegistrationOwner::new(THIEF, Some(1))),
-                one.register_id.to_string(),
-            ),
+            0 => (None, RegisterId::new(&one.register_id).scoped_to(owner).to_string()),
+            1 => (Some(RegistrationOwner::new(HONEST, Some(0))), one.register_id.to_string()),
+            _ => (Some(RegistrationOwner::new(THIEF, Some(1))), one.register_id.to_string()),
         };
         let mut request = ClientRequest::Publisher {
             info: declared(id, &named, STOLEN, one.timestamp, one.zone),
@@ -116,11 +102,8 @@ impl SimWorld {
         if owner.is_some() {
             request.scope_id(key_of_thief);
         }
-        let event = Event::Request {
-            connect_id: key.connect_id,
-            reply_to: ReplyTo::from_id(1),
-            request,
-        };
+        let event =
+            Event::Request { connect_id: key.connect_id, reply_to: ReplyTo::from_id(1), request };
         let at = self.now.monotonic + Duration::from_millis(10);
         if let Some(connection) = self.connections.get_mut(&key) {
             connection.send_to_server(at, event);

@@ -336,10 +336,7 @@ impl SimWorld {
         self.add_publisher(client);
         self.send_requests();
         let (noticed, ended_by) = if self.random.chance(700) {
-            (
-                Duration::from_millis(self.random.below(300)),
-                ClosedBy::Client,
-            )
+            (Duration::from_millis(self.random.below(300)), ClosedBy::Client)
         } else {
             (Duration::from_secs(5), ClosedBy::IdleTimeout)
         };

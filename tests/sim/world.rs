@@ -107,10 +107,7 @@ impl SimWorld {
             boot: 0,
             durability: INTERVAL,
             random: Random::new(seed),
-            now: Now {
-                monotonic: Instant(1_000_000_000),
-                wall_ms: 1_800_000_000_000,
-            },
+            now: Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 },
             services: (0..5)
                 .map(|number| DataInfoId::new(&format!("service-{number}"), "", ""))
                 .collect(),
@@ -158,17 +155,9 @@ impl SimWorld {
         let listed = self.table.as_ref().and_then(|table| table.session(me.node));
         let incarnation = listed.unwrap_or(Incarnation(self.seed ^ self.restarts ^ me.node.0));
         let (cores, seed) = (self.size.cores, self.hash_seed);
-        let session = Session::new(
-            session::SessionIdentity::new(me, incarnation.0, cores),
-            seed,
-        );
-        let mut engine = Engine::new(
-            EngineOptions { me, cores, seed },
-            self.now,
-            session,
-            data,
-            observer,
-        );
+        let session = Session::new(session::SessionIdentity::new(me, incarnation.0, cores), seed);
+        let mut engine =
+            Engine::new(EngineOptions { me, cores, seed }, self.now, session, data, observer);
         if let Some(table) = &self.table {
             engine.install_table(incarnation, table);
         }
@@ -217,8 +206,7 @@ impl SimWorld {
     pub(crate) fn report_violation(&mut self, what: String) {
         let seed = self.seed;
         let at = self.now.monotonic.0 / 1_000_000;
-        self.violation
-            .get_or_insert_with(|| format!("seed={seed} at {at} ms: {what}"));
+        self.violation.get_or_insert_with(|| format!("seed={seed} at {at} ms: {what}"));
     }
 
     /// Advances time and runs one turn of every core.
@@ -239,11 +227,7 @@ impl SimWorld {
         self.connected += 1;
         let index = self.core_index(node, core);
         let (slot, generation) = self.cores[index].take_slot();
-        let connect_id = ConnectId {
-            core: CoreId(core),
-            slot,
-            generation,
-        };
+        let connect_id = ConnectId { core: CoreId(core), slot, generation };
         let key = ConnectionKey { node, connect_id };
         let opened = session::Event::Opened {
             connect_id,
@@ -251,8 +235,7 @@ impl SimWorld {
             peer: self.clients[client].peer,
             local: SocketAddr::from(([127, 0, 0, 1], 9600)),
         };
-        self.connections
-            .insert(key, SimConnection::of(client, self.connected));
+        self.connections.insert(key, SimConnection::of(client, self.connected));
         self.enqueue(index, opened);
         self.clients[client].on_connected(self.now.wall_ms, key);
         key
@@ -262,11 +245,8 @@ impl SimWorld {
     /// that of an older connection.
     fn stamp(&mut self, node: usize) -> u64 {
         let skew_ms = [10_000, 15_000, 5_000][node];
-        let early_ms = if !self.calm && self.random.chance(200) {
-            self.random.below(3_000)
-        } else {
-            0
-        };
+        let early_ms =
+            if !self.calm && self.random.chance(200) { self.random.below(3_000) } else { 0 };
         let clock = &mut self.stamp_clocks[node];
         *clock = (*clock).max(self.now.wall_ms + skew_ms);
         (*clock - early_ms) << 16 | self.connected
@@ -303,10 +283,7 @@ impl SimWorld {
         let index = self.core_index(key.node, key.connect_id.core.0);
         self.cores[index].free.push(key.connect_id.slot);
         self.repeat_close(key, closed_by);
-        let closed = session::Event::Closed {
-            connect_id: key.connect_id,
-            closed_by,
-        };
+        let closed = session::Event::Closed { connect_id: key.connect_id, closed_by };
         self.enqueue(index, closed);
     }
 
@@ -384,9 +361,7 @@ impl SimWorld {
         for (to, message) in output.cores {
             self.note(format_args!("{member:?} to {to:?} {message:?}"));
             let message = self.tamper_with_core_message(core, message);
-            self.cores[core].channels[to.index()]
-                .outbox
-                .push_back(message);
+            self.cores[core].channels[to.index()].outbox.push_back(message);
         }
         for (to, message) in output.peers {
             self.note(format_args!("{member:?} to {to:?} {message:?}"));
@@ -398,10 +373,7 @@ impl SimWorld {
     }
 
     fn perform(&mut self, core: usize, effect: ClientEffect) {
-        let key = ConnectionKey {
-            node: self.node_of(core),
-            connect_id: effect.connect_id(),
-        };
+        let key = ConnectionKey { node: self.node_of(core), connect_id: effect.connect_id() };
         match effect {
             ClientEffect::Response { response, .. } => self.answer(key, response),
             ClientEffect::Push { request_id, .. } => self.push(core, key, request_id),
@@ -426,10 +398,7 @@ impl SimWorld {
                     ));
                 }
                 Observation::ForgedDone(session, token) => {
-                    let done = ToSession::Done {
-                        token,
-                        refused: None,
-                    };
+                    let done = ToSession::Done { token, refused: None };
                     self.enqueue(self.core_of(session), session::Event::FromData(done));
                 }
             }
@@ -503,10 +472,7 @@ impl SimWorld {
             let is_relieved = std::mem::take(&mut queue.is_congested);
             for message in self.tamper_with_batch(batch) {
                 let core_id = CoreId(from);
-                let event = session::Event::FromCore {
-                    core: core_id,
-                    message,
-                };
+                let event = session::Event::FromCore { core: core_id, message };
                 self.enqueue(core, event);
             }
             if is_relieved {

@@ -20,10 +20,7 @@ fn bolt_and_nacos_clients_are_served_after_the_leader_is_killed() {
     let [mut nacos_orphan, mut provider, mut nacos_subscriber] =
         [&victim, &nodes[0], &nodes[1]].map(|node| NacosGrpcClient::connect(node.nacos_grpc()));
     assert_eq!(nacos_subscriber.subscribe("shop")["resultCode"], 200);
-    assert_eq!(
-        nacos_orphan.register("shop", &instance(80))["resultCode"],
-        200
-    );
+    assert_eq!(nacos_orphan.register("shop", &instance(80))["resultCode"], 200);
     nacos_subscriber.wait_for_ports(&[80]);
 
     victim.kill_now();

@@ -14,9 +14,7 @@ fn an_operator_inspects_a_service_and_takes_an_instance_offline() {
 
     let shown = Cli::line("show service-0").at(node.addresses.session).ok();
     assert!(shown.contains("10.0.0.1:80"), "{shown}");
-    Cli::line("instance offline service-0 10.0.0.1:80")
-        .at(node.addresses.meta)
-        .ok();
+    Cli::line("instance offline service-0 10.0.0.1:80").at(node.addresses.meta).ok();
 
     subscriber.list_of(&["10.0.0.2:80"]);
     wait_until_healthy(&[node]);

@@ -88,9 +88,7 @@ fn dns_resolves_a_service_over_udp_and_tcp() {
     let _publisher = publisher(&node, "10.0.0.1:80");
     let name = format!("{}.rollcall", services()[0]);
 
-    eventually("the name resolves", || {
-        dns.records(&name, RecordType::A) == ["10.0.0.1"]
-    });
+    eventually("the name resolves", || dns.records(&name, RecordType::A) == ["10.0.0.1"]);
     let response = dns.ask_over_tcp(&name, RecordType::A);
     assert_eq!(sorted_answers(&response), ["10.0.0.1"]);
 }
@@ -102,9 +100,7 @@ fn the_rust_client_discovers_a_node_publishes_and_subscribes() {
     let client = Client::connect(settings).expect("valid settings");
     let mut subscriber = client.subscribe("shop").expect("a valid name");
 
-    let _publisher = client
-        .publish("shop", ["10.0.0.1:80"])
-        .expect("it is accepted");
+    let _publisher = client.publish("shop", ["10.0.0.1:80"]).expect("it is accepted");
 
     let mut changes = std::iter::from_fn(|| subscriber.next_within(WAIT_TIMEOUT));
     let change = changes.find(|it| !it.list.is_empty()).expect("a push");

@@ -12,9 +12,7 @@ use serde_json::{Value as Json, json};
 type Lists = BTreeMap<String, Json>;
 
 fn golden(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("golden/data")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/data").join(name)
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -67,10 +65,7 @@ fn the_data_of_a_gracefully_stopped_earlier_build_is_served(cores: usize) {
 
     let node = Rollcall::on(Options::cores(cores), folder.path());
 
-    assert_eq!(
-        served_lists(&node, recorded.keys().cloned().collect()),
-        recorded
-    );
+    assert_eq!(served_lists(&node, recorded.keys().cloned().collect()), recorded);
     assert_admin_settings_apply(&node);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
     assert_eq!(node.metric("rollcall_journal_gaps"), 0);
@@ -90,10 +85,7 @@ fn the_data_of_a_killed_earlier_build_is_served_on_another_machine(cores: usize)
     let shown = served_lists(&node, recorded.keys().cloned().collect());
     for (service, list) in recorded {
         assert_eq!(shown[&service]["strings"], list["strings"], "{service}");
-        assert!(
-            shown[&service]["version"].as_i64() >= list["version"].as_i64(),
-            "{service}"
-        );
+        assert!(shown[&service]["version"].as_i64() >= list["version"].as_i64(), "{service}");
     }
     assert_admin_settings_apply(&node);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
@@ -104,23 +96,13 @@ on_one_and_two_cores!(the_data_of_a_killed_earlier_build_is_served_on_another_ma
 /// with three cores and with two.
 #[test]
 fn recorded_services_are_redistributed_over_any_number_of_cores() {
-    for (name, cores) in [
-        ("three", 3),
-        ("three", 1),
-        ("three", 2),
-        ("three", 4),
-        ("stopped", 3),
-    ] {
+    for (name, cores) in [("three", 3), ("three", 1), ("three", 2), ("three", 4), ("stopped", 3)] {
         let folder = tempfile::tempdir().expect("a temporary folder");
         copy(&golden(name), folder.path());
         let recorded = recorded(name);
         let services: Vec<_> = recorded.keys().cloned().collect();
         let is_whole = |node: &Rollcall| {
-            assert_eq!(
-                served_lists(node, services.clone()),
-                recorded,
-                "{name} on {cores}"
-            );
+            assert_eq!(served_lists(node, services.clone()), recorded, "{name} on {cores}");
             assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
             assert_eq!(node.metric("rollcall_journal_gaps"), 0);
         };

@@ -160,10 +160,7 @@ fn assert_clusters_open_whole(kind: &str) {
         let expected = json(&read(&recording.join("expected.json")));
         let cluster = Cluster::new().set(GRACE.0, GRACE.1).set(PROBES.0, PROBES.1);
         for index in 0..3 {
-            copy(
-                &recording.join(format!("n{index}")),
-                &cluster.data_dir(index),
-            );
+            copy(&recording.join(format!("n{index}")), &cluster.data_dir(index));
         }
 
         let nodes = cluster.start_unsettled(|_, options| options.with_nacos());

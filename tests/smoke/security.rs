@@ -17,13 +17,9 @@ fn a_client_with_a_certificate_publishes_over_tls() {
     let settings = Settings::servers([node.addresses.bolt.to_string()]).tls(tls);
     let client = Client::connect(settings.patience(WAIT_TIMEOUT)).expect("valid settings");
 
-    let _publisher = client
-        .publish("shop", ["10.0.0.1:80"])
-        .expect("it is accepted");
+    let _publisher = client.publish("shop", ["10.0.0.1:80"]).expect("it is accepted");
 
-    eventually("the publisher is counted", || {
-        node.counts().contains("Publisher count: 1")
-    });
+    eventually("the publisher is counted", || node.counts().contains("Publisher count: 1"));
 }
 
 #[test]

@@ -25,9 +25,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let mut nodes = [Rollcall::with(
-        Options::cores(CORES).never_pushing_unwritten(),
-    )];
+    let mut nodes = [Rollcall::with(Options::cores(CORES).never_pushing_unwritten())];
     let crowd = WorkloadOptions {
         publishers: CLIENT,
         services: SERVICES,
@@ -56,13 +54,9 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     println!(
         "{KILLS} crashes in {took:?}, all over after {:?}; lists checked: {lists:?}; degraded {} times",
         began.elapsed(),
-        node.logged("journal degraded; pushes continue without it")
-            .len()
+        node.logged("journal degraded; pushes continue without it").len()
     );
-    assert!(
-        lists.iter().all(|lists| *lists > 4 * SERVICES),
-        "too few lists checked: {lists:?}"
-    );
+    assert!(lists.iter().all(|lists| *lists > 4 * SERVICES), "too few lists checked: {lists:?}");
     assert_has_all_publishers(node);
 }
 

@@ -79,12 +79,8 @@ impl ThinDisk {
             Path::new("/dev/loop-control").exists(),
             "cannot test a failing disk: this kernel has no loop devices"
         );
-        let disk = Self {
-            behind: SimDisk::mount(),
-        };
-        run(Command::new("truncate")
-            .args(["-s", "256M"])
-            .arg(disk.image()));
+        let disk = Self { behind: SimDisk::mount() };
+        run(Command::new("truncate").args(["-s", "256M"]).arg(disk.image()));
         // Without an ext4 journal, the file system keeps working after a failure as soon as there
         // is space.
         let mut make = Command::new("mkfs.ext4");
@@ -154,9 +150,7 @@ fn unmount_lazily(place: &Path) {
 }
 
 fn services() -> Vec<String> {
-    (0..SERVICES)
-        .map(|number| format!("service {number}"))
-        .collect()
+    (0..SERVICES).map(|number| format!("service {number}")).collect()
 }
 
 /// The value of this round. It is large enough that a round does not fit in the last page of a
@@ -204,10 +198,7 @@ fn assert_reports_full_disk(node: &Rollcall) {
 fn heals(node: &Rollcall) {
     eventually("the journal heals by itself", || !is_degraded(node));
     let said = health(node);
-    assert!(
-        said.iter().all(|said| !said.contains("degraded")),
-        "{said:?}"
-    );
+    assert!(said.iter().all(|said| !said.contains("degraded")), "{said:?}");
 }
 
 fn survives_a_crash(node: &mut Rollcall, round: i64, shown: &[List]) {
@@ -279,9 +270,7 @@ fn changes_made_on_a_full_disk_are_written_once_there_is_room(cores: usize) {
     pass(1, &mut publisher, &mut observer);
 
     disk.fill();
-    let shown = (2..=4)
-        .map(|round| pass(round, &mut publisher, &mut observer))
-        .last();
+    let shown = (2..=4).map(|round| pass(round, &mut publisher, &mut observer)).last();
     assert_reports_full_disk(&node);
     disk.make_room();
     heals(&node);
@@ -324,17 +313,11 @@ fn no_stale_list_is_pushed_after_a_kill_on_a_full_disk(cores: usize) {
     let (mut publisher, mut before) = (node.client(), observer(&node));
     pass(1, &mut publisher, &mut before);
     disk.fill();
-    let shown = (2..=4)
-        .map(|round| pass(round, &mut publisher, &mut before))
-        .last();
+    let shown = (2..=4).map(|round| pass(round, &mut publisher, &mut before)).last();
     assert_reports_full_disk(&node);
     let marks = || {
         (0..cores)
-            .filter(|core| {
-                disk.data_dir()
-                    .join(format!("journal/0/{core}/gap"))
-                    .exists()
-            })
+            .filter(|core| disk.data_dir().join(format!("journal/0/{core}/gap")).exists())
             .count()
     };
     eventually("each shard has a gap marker", || marks() == cores);
@@ -351,10 +334,7 @@ fn no_stale_list_is_pushed_after_a_kill_on_a_full_disk(cores: usize) {
     let again = after.lists_until(&services(), &[&value(4)]);
     assert_eq!(again.len(), SERVICES, "a stale list was pushed");
     for list in again {
-        let shown = shown
-            .iter()
-            .flatten()
-            .rfind(|shown| shown.data_id == list.data_id);
+        let shown = shown.iter().flatten().rfind(|shown| shown.data_id == list.data_id);
         assert!(
             shown.is_some_and(|shown| shown.version < list.version),
             "{shown:?} before {list:?}"
@@ -375,10 +355,7 @@ fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
         assert!(round < 2_000, "the disk never filled up");
         (round, pass(round, &mut publisher, &mut observer))
     };
-    while node
-        .logged("journal degraded; pushes continue without it")
-        .is_empty()
-    {
+    while node.logged("journal degraded; pushes continue without it").is_empty() {
         pass();
     }
 

@@ -34,12 +34,7 @@ impl Site {
         let mut hosts = [0, 1, 2];
         hosts.swap(chosen, 2);
         nodes.swap(chosen, 2);
-        Self {
-            nodes,
-            hosts,
-            network,
-            _cluster: cluster,
-        }
+        Self { nodes, hosts, network, _cluster: cluster }
     }
 
     fn links_of_last(&self) -> [(usize, usize); 4] {
@@ -164,9 +159,7 @@ fn http_providers_are_sent_on_until_the_partition_ends_and_lose_nothing() {
 
     site.heal();
 
-    eventually("renewals succeed again", || {
-        (renew(), beat().status) == (200, 200)
-    });
+    eventually("renewals succeed again", || (renew(), beat().status) == (200, 200));
     // The instance sent no heartbeat while the cluster healed, so it may have expired. Its home
     // asks for it again until the handover is complete.
     eventually("the instance is known", || {
@@ -184,12 +177,7 @@ fn short_partitions_hide_no_http_provider() {
         let list = http::get(server, "/v1/services/leased").json();
         list["providers"].as_array().map_or(0, Vec::len)
     };
-    let published = || {
-        site.nodes
-            .iter()
-            .map(|it| it.metric("rollcall_publishers"))
-            .sum::<u64>()
-    };
+    let published = || site.nodes.iter().map(|it| it.metric("rollcall_publishers")).sum::<u64>();
     // They never renew, so nothing could repair their loss.
     for port in 1..=PROVIDERS {
         let path = format!("/v1/services/leased/10.0.0.1:{port}?ttl=3600");
@@ -201,9 +189,7 @@ fn short_partitions_hide_no_http_provider() {
         wait_for_fault(&site.nodes[0], &["is down"]);
         site.heal();
 
-        eventually("every lease has one home", || {
-            published() == PROVIDERS as u64
-        });
+        eventually("every lease has one home", || published() == PROVIDERS as u64);
         eventually("every provider is listed", || listed() == PROVIDERS);
     }
 }

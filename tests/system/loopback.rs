@@ -13,11 +13,7 @@ fn a_node_listens_on_ipv4_and_ipv6_loopback_by_default() {
 
     let told = get(at_six(node.addresses.session), "/api/servers/query").body;
 
-    assert_eq!(
-        told,
-        node.addresses.bolt.to_string(),
-        "Java needs the IPv4 address"
-    );
+    assert_eq!(told, node.addresses.bolt.to_string(), "Java needs the IPv4 address");
     let mut client = RawClient::connect(at_six(node.addresses.bolt));
     client.heartbeat();
 }

@@ -41,11 +41,7 @@ impl Writer {
         let body = json!({
             "dataId": format!("key-{}", self.last.get()), "group": "g", "instanceId": "i", "version": 1, "data": "x".repeat(20_000),
         });
-        let reply = http::post(
-            node.addresses.meta,
-            "/persistentData/put",
-            &body.to_string(),
-        );
+        let reply = http::post(node.addresses.meta, "/persistentData/put", &body.to_string());
         let is_confirmed = reply.status == 200 && reply.json()["success"] == true;
         if is_confirmed {
             self.last_confirmed.set(self.last.get());
@@ -77,9 +73,7 @@ fn assert_reports(node: &Rollcall, cause: &str) {
 }
 
 fn assert_resumes(node: &Rollcall) {
-    eventually("Raft resumes", || {
-        !is_broken(node) && !node.logged(RESUMED).is_empty()
-    });
+    eventually("Raft resumes", || !is_broken(node) && !node.logged(RESUMED).is_empty());
     let lines = [STOPPED, RESUMED].map(|message| node.logged(message).len());
     assert_eq!(lines, [1, 1]);
 }
@@ -94,9 +88,8 @@ fn assert_votes_again(nodes: &mut [Rollcall], resumed: usize, writer: &Writer) {
 fn fill_and_free(distance: usize) {
     let disks = [(); 3].map(|()| SimDisk::with_bytes(32 << 20));
     let (cluster, writer) = (Cluster::new(), Writer::default());
-    let mut nodes = form(0..3, |index| {
-        Rollcall::on(cluster.options(index), &disks[index].data_dir())
-    });
+    let mut nodes =
+        form(0..3, |index| Rollcall::on(cluster.options(index), &disks[index].data_dir()));
     let full = (leader(&nodes) + distance) % 3;
     let other = (full + 1) % 3;
 
@@ -164,14 +157,10 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
         writer.write(&meta);
         has_logged("cannot save the admin settings")
     });
-    eventually("the node has the last change", || {
-        writer.has_last_confirmed(&guest)
-    });
+    eventually("the node has the last change", || writer.has_last_confirmed(&guest));
     disk.make_room();
 
-    eventually("the settings are saved", || {
-        has_logged("saved the admin settings")
-    });
+    eventually("the settings are saved", || has_logged("saved the admin settings"));
     guest.kill_now();
     let alone = Rollcall::on(Options::cores(1), &disk.data_dir());
     assert!(writer.has_last_confirmed(&alone));

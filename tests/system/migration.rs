@@ -12,17 +12,12 @@ use serde_json::json;
 use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../docs/operations/migrating-from-sofaregistry.md");
-const PEER: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../bench/peers/sofaregistry.sh"
-);
+const PEER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/peers/sofaregistry.sh");
 const JAVA: ClientKind = ClientKind::Java("5.4.2");
 const SERVICE: &str = "com.example.Echo";
 /// The values in the old registry: one that a client watches, and the one that the page names.
-const VALUES: [(&str, &str); 2] = [
-    ("watched", "two\nlines, \"quotes\" and 你好"),
-    ("com.example.Config", "hello"),
-];
+const VALUES: [(&str, &str); 2] =
+    [("watched", "two\nlines, \"quotes\" and 你好"), ("com.example.Config", "hello")];
 /// A version of SOFARegistry 6.x, which is far above the clock's milliseconds.
 const VERSION: i64 = 8_162_287_130_705_920;
 const BLACKLIST: &str = r#"{"FORBIDDEN_PUB":{"IP_FULL":["10.5.5.5"]}}"#;
@@ -114,11 +109,7 @@ fn fill_sofaregistry() -> RawClient {
     });
     let mut client = RawClient::connect(at("10.9.0.1:9600"));
     client.register_ok(&Registration::new(SERVICE, "provider").publish(Some(&["old".into()])));
-    client.register_ok(
-        &Registration::new("watched", "watcher")
-            .version(0)
-            .configure(),
-    );
+    client.register_ok(&Registration::new("watched", "watcher").version(0).configure());
     client
 }
 
@@ -131,10 +122,8 @@ fn the_migration_page_works_as_written_with_sofaregistry() {
     let _old = shell.start_sofaregistry();
     let provider = fill_sofaregistry();
     shell.run("ip address add 10.0.0.1/32 dev lo");
-    let _new = shell.start(
-        "rollcall.log",
-        "exec rollcall --cores 1 --bind 10.0.0.1 --open bolt,nacos",
-    );
+    let _new =
+        shell.start("rollcall.log", "exec rollcall --cores 1 --bind 10.0.0.1 --open bolt,nacos");
     shell.run("rollcall status --wait 120 --http 10.0.0.1:9615");
     let [follow, copy, count, retire] = &Step::all_of(PAGE)[..] else {
         panic!("the page has four commands")
@@ -144,20 +133,10 @@ fn the_migration_page_works_as_written_with_sofaregistry() {
     let restored = shell.run(copy.script);
 
     assert_eq!(restored, "Wrote old.json\nRestored 3 settings\n");
-    let (meta, id) = (
-        at("10.0.0.1:9615"),
-        "watched%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP",
-    );
+    let (meta, id) = (at("10.0.0.1:9615"), "watched%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP");
     let stored = http::get(meta, &format!("/persistentData/query?dataInfoId={id}")).json();
-    assert!(
-        stored["data"]["version"].as_i64() >= Some(VERSION),
-        "{stored}"
-    );
-    assert!(
-        shell
-            .run("rollcall backup --http 10.0.0.1:9615")
-            .contains("10.5.5.5")
-    );
+    assert!(stored["data"]["version"].as_i64() >= Some(VERSION), "{stored}");
+    assert!(shell.run("rollcall backup --http 10.0.0.1:9615").contains("10.5.5.5"));
     let mut consumer = SimClient::start(JAVA);
     consumer.connect(at("10.0.0.1:9603"), "DEFAULT_ZONE", None);
     for (id, data) in VALUES {
@@ -175,9 +154,7 @@ fn the_migration_page_works_as_written_with_sofaregistry() {
     moved.register_ok(&Registration::new(SERVICE, "provider").publish(Some(&["new".into()])));
     provider.close();
     let shown = count.shown.expect("the page shows the counts");
-    eventually("the old registry has no publisher", || {
-        is_match(&shell.run(count.script), shown)
-    });
+    eventually("the old registry has no publisher", || is_match(&shell.run(count.script), shown));
     shell.run(retire.script);
 
     consumer.lists_until_strings("echo", &["new"]);

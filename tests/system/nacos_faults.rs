@@ -47,12 +47,7 @@ impl Site {
                 .set("nacos.http", format!("{ip}:8848"))
                 .set("nacos.grpc", format!("{ip}:9848"))
         });
-        Self {
-            nodes,
-            network,
-            boot_id_file,
-            _cluster: cluster,
-        }
+        Self { nodes, network, boot_id_file, _cluster: cluster }
     }
 
     /// Only a gRPC client has enough instances to make its node the one with the most publishers.
@@ -66,9 +61,7 @@ impl Site {
         let witness = &self.nodes[peers_of(index)[0]];
         eventually("the cluster removes a node", || {
             let status = http::get(witness.addresses.session, "/api/cluster").json();
-            status["nodes"]
-                .as_array()
-                .is_some_and(|members| members.len() < self.nodes.len())
+            status["nodes"].as_array().is_some_and(|members| members.len() < self.nodes.len())
         });
     }
 
@@ -107,9 +100,7 @@ fn has_second_boot_id(path: &Path) -> bool {
         return entries.flatten().any(|it| has_second_boot_id(&it.path()));
     }
     let bytes = fs::read(path).unwrap_or_default();
-    bytes
-        .windows(SECOND_BOOT_ID_BYTES.len())
-        .any(|it| it == SECOND_BOOT_ID_BYTES)
+    bytes.windows(SECOND_BOOT_ID_BYTES.len()).any(|it| it == SECOND_BOOT_ID_BYTES)
 }
 
 fn peers_of(index: usize) -> [usize; 2] {

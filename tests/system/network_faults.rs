@@ -36,22 +36,14 @@ impl Site {
         };
         let nodes: Vec<_> = (0..3).map(start).collect();
         wait_until_settled(&nodes);
-        Self {
-            nodes,
-            network,
-            _cluster: cluster,
-        }
+        Self { nodes, network, _cluster: cluster }
     }
 
     fn new() -> Self {
         let network = Network::of(3);
         let cluster = Cluster::on(&network);
         let nodes = cluster.start_all();
-        Self {
-            nodes,
-            network,
-            _cluster: cluster,
-        }
+        Self { nodes, network, _cluster: cluster }
     }
 
     /// Waits until the cluster has recovered from a fault. A relay outlasts the fault by seconds,
@@ -91,10 +83,8 @@ fn assert_others_unaffected(
     for &node in &near {
         wait_until_served(&site.nodes[node..=node], &[&first, &second, &far]);
     }
-    let mut watching: Vec<RawClient> = near
-        .iter()
-        .flat_map(|&node| subscribers(&site.nodes[node..=node]))
-        .collect();
+    let mut watching: Vec<RawClient> =
+        near.iter().flat_map(|&node| subscribers(&site.nodes[node..=node])).collect();
     assert_all_receive(&mut watching, &[&first, &second, &far]);
 
     happens(&site.network);
@@ -129,11 +119,8 @@ fn a_node_that_cannot_send_does_not_affect_the_clients_of_other_nodes() {
     for lost in 0..3 {
         let others = [(lost + 1) % 3, (lost + 2) % 3];
         let deafen = |network: &Network| others.iter().for_each(|&other| network.cut(lost, other));
-        let mend = |network: &Network| {
-            others
-                .iter()
-                .for_each(|&other| network.restore(lost, other))
-        };
+        let mend =
+            |network: &Network| others.iter().for_each(|&other| network.restore(lost, other));
         assert_others_unaffected(&site, lost, deafen, mend);
     }
 }
@@ -143,9 +130,7 @@ fn a_node_that_cannot_send_does_not_affect_the_clients_of_other_nodes() {
 fn assert_catches_up(site: &Site, time: &str, happens: impl Fn(&Network), ends: impl Fn(&Network)) {
     let names = ["first", "second", "third"].map(|who| format!("{who} {time}"));
     let publishers = site.nodes.iter().zip(&names);
-    let mut publishers: Vec<_> = publishers
-        .map(|(node, name)| publisher(node, name))
-        .collect();
+    let mut publishers: Vec<_> = publishers.map(|(node, name)| publisher(node, name)).collect();
     wait_until_served(&site.nodes, &names.each_ref().map(String::as_str));
     let mut watching = subscribers(&site.nodes);
     assert_all_receive(&mut watching, &names.each_ref().map(String::as_str));
@@ -186,9 +171,7 @@ fn two_partitioned_nodes_relay_through_the_third() {
     let site = Site::new();
     let names = ["first", "second", "third"];
     let publishers = site.nodes.iter().zip(names);
-    let mut publishers: Vec<_> = publishers
-        .map(|(node, name)| publisher(node, name))
-        .collect();
+    let mut publishers: Vec<_> = publishers.map(|(node, name)| publisher(node, name)).collect();
     let mut watching = subscribers(&site.nodes);
     assert_all_receive(&mut watching, &names);
 
@@ -203,11 +186,9 @@ fn two_partitioned_nodes_relay_through_the_third() {
         };
         let version = 2 + 2 * turn as i64;
 
-        both.iter()
-            .for_each(|&(from, to)| site.network.cut(from, to));
+        both.iter().for_each(|&(from, to)| site.network.cut(from, to));
         all_change("without the wire of", version);
-        both.iter()
-            .for_each(|&(from, to)| site.network.restore(from, to));
+        both.iter().for_each(|&(from, to)| site.network.restore(from, to));
         site.wait_until_recovered();
         all_change("with the wire of", version + 1);
     }
@@ -220,18 +201,13 @@ fn a_cut_is_found_by_probing(site: &Site, cuts: &[(usize, usize)]) {
     let mut watching = subscribers(&site.nodes);
     assert_all_receive(&mut watching, &["first"]);
 
-    cuts.iter()
-        .for_each(|&(from, to)| site.network.cut(from, to));
+    cuts.iter().for_each(|&(from, to)| site.network.cut(from, to));
     changing.publish_all(&services(), "first", 2, "relayed");
 
     assert_all_receive(&mut watching, &["relayed"]);
     for node in &site.nodes[1..] {
-        eventually("the partition is detected", || {
-            !node.logged(PATH_CUT).is_empty()
-        });
-        eventually("the third node relays", || {
-            relays(node).contains(&"n0".to_owned())
-        });
+        eventually("the partition is detected", || !node.logged(PATH_CUT).is_empty());
+        eventually("the third node relays", || relays(node).contains(&"n0".to_owned()));
     }
     assert!(site.nodes[0].logged(PATH_CUT).is_empty());
 }

@@ -23,10 +23,7 @@ fn no_list_is_shorter_or_older_while_nodes_are_killed_frozen_and_stopped() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let cluster = Cluster::new()
-        .full_size()
-        .default_timers()
-        .never_pushing_unwritten();
+    let cluster = Cluster::new().full_size().default_timers().never_pushing_unwritten();
     let mut nodes = cluster.start_all();
     let crowd = WorkloadOptions {
         publishers: ClientKind::Java("6.5.6"),
@@ -58,10 +55,7 @@ fn no_list_is_shorter_or_older_while_nodes_are_killed_frozen_and_stopped() {
     let (_publishers, lists) = workload.finish();
 
     println!("{:?}; lists checked: {lists:?}", began.elapsed());
-    assert!(
-        lists.iter().all(|lists| *lists > 2 * SERVICES),
-        "too few lists checked: {lists:?}"
-    );
+    assert!(lists.iter().all(|lists| *lists > 2 * SERVICES), "too few lists checked: {lists:?}");
 }
 
 fn inject_fault(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Random) {

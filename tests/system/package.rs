@@ -40,31 +40,22 @@ fn a_package_serves_once_installed_and_keeps_its_data_until_purged() {
 
     assert_eq!(host.property_of(INSTANCE, "StatusText"), "serving");
     assert_ne!(host.property_of(INSTANCE, "MainPID"), before);
-    eventually("the node serves again", || {
-        host.property("StatusText") == "serving"
-    });
+    eventually("the node serves again", || host.property("StatusText") == "serving");
     let mut subscriber = RawClient::connect(clients);
     subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["here"]);
 
     let loaded = host.shell("rollcall-bench run --nodes 1 --clients 5 --services 2 --duration 1");
-    assert!(
-        loaded
-            .expect("it starts the installed server")
-            .contains("every list was right")
-    );
+    assert!(loaded.expect("it starts the installed server").contains("every list was right"));
 
     let is_there = |path| host.path(path).exists();
-    host.run("dpkg", &["--remove", "rollcall"])
-        .expect("dpkg succeeds");
+    host.run("dpkg", &["--remove", "rollcall"]).expect("dpkg succeeds");
     assert!(!is_there("/usr/bin/rollcall"));
     assert_eq!(host.property_of(INSTANCE, "ActiveState"), "inactive");
     assert!(is_there("/var/lib/private/rollcall-nodes/meta/raft.redb"));
-    host.shell("rm /etc/rollcall/{secret,meta.toml}")
-        .expect("the files were kept");
+    host.shell("rm /etc/rollcall/{secret,meta.toml}").expect("the files were kept");
     assert!(is_there("/var/lib/private/rollcall") && is_there("/etc/rollcall/rollcall.toml"));
-    host.run("dpkg", &["--purge", "rollcall"])
-        .expect("the purge succeeds");
+    host.run("dpkg", &["--purge", "rollcall"]).expect("the purge succeeds");
     assert!(!is_there("/var/lib/private/rollcall") && !is_there("/etc/rollcall"));
     assert!(!is_there("/var/lib/private/rollcall-nodes"));
     let enabled = "/etc/systemd/system/multi-user.target.wants/rollcall@meta.service";

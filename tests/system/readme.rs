@@ -28,10 +28,7 @@ fn the_readme_works_as_written() {
     assert!(providers_of_echo().contains("10.0.0.7:12200"));
     assert!(README.contains("<http://localhost:9603/console>"));
     let page = http::get(NODE.parse().expect("an address"), "/console");
-    assert!(
-        page.status == 200 && page.body.contains("<html"),
-        "{page:?}"
-    );
+    assert!(page.status == 200 && page.body.contains("<html"), "{page:?}");
     drop(reader);
 
     Reader::without_node().follow(&Step::starting_with(README, "cargo run --profile quick"));
@@ -100,10 +97,7 @@ fn sample_output_may_differ_only_in_versions_source_ports_and_omissions() {
     let shown = "id: 8257535023546368\n127.0.0.1:54410 ... 10.0.0.7:12200";
 
     for (printed, is_same) in [
-        (
-            "id: 9000000000000001 127.0.0.1:40000 x 10.0.0.7:12200",
-            true,
-        ),
+        ("id: 9000000000000001 127.0.0.1:40000 x 10.0.0.7:12200", true),
         ("id: 9000000000000001 127.0.0.1:40000 10.0.0.7:12201", false),
         ("10.0.0.7:12200 id: 9000000000000001 127.0.0.1:40000", false),
         ("", false),

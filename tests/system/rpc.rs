@@ -66,11 +66,7 @@ fn calls_always_find_a_provider_while_nodes_are_killed_frozen_and_unplugged() {
     let (_third, third_at) = provider(&nodes[0]);
     let provided = Instant::now();
     consumer.wait_for_call(ECHO, &third_at);
-    timing::report(
-        "SOFARPC calls a provider that joined",
-        provided.elapsed(),
-        SOON,
-    );
+    timing::report("SOFARPC calls a provider that joined", provided.elapsed(), SOON);
     consumer.lists_until_strings(ECHO, &[first_at.as_str(), &second_at, &third_at]);
     is_served(&mut consumer);
 
@@ -80,9 +76,6 @@ fn calls_always_find_a_provider_while_nodes_are_killed_frozen_and_unplugged() {
     timing::report("SOFARPC drops a killed provider", killed.elapsed(), SOON);
     // A call in flight to the killed provider may fail. The next call finds another provider.
     let failures = consumer.calls(ECHO).failures;
-    assert!(
-        failures.iter().all(|why| !why.contains(NO_ADDRESS)),
-        "{failures:?}"
-    );
+    assert!(failures.iter().all(|why| !why.contains(NO_ADDRESS)), "{failures:?}");
     is_served(&mut consumer);
 }

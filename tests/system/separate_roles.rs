@@ -18,10 +18,7 @@ fn at(address: &str) -> SocketAddr {
 
 fn follow(host: &SystemdHost, step: &Step) {
     let Step { script, shown, .. } = step;
-    let run = || {
-        host.shell(script)
-            .unwrap_or_else(|error| panic!("`{script}` failed: {error}"))
-    };
+    let run = || host.shell(script).unwrap_or_else(|error| panic!("`{script}` failed: {error}"));
     match shown {
         None => drop(run()),
         // A step with output can be repeated, and no reader types as fast as this test.
@@ -71,16 +68,8 @@ fn the_separate_roles_page_works_as_written() {
 
 #[test]
 fn the_template_has_every_limit_and_restriction_of_the_unit() {
-    let own = [
-        "#",
-        "Description=",
-        "ExecStart=",
-        "Environment=",
-        "StateDirectory=",
-    ];
-    let shared = UNIT
-        .lines()
-        .filter(|line| !own.iter().any(|it| line.starts_with(it)));
+    let own = ["#", "Description=", "ExecStart=", "Environment=", "StateDirectory="];
+    let shared = UNIT.lines().filter(|line| !own.iter().any(|it| line.starts_with(it)));
 
     for line in shared {
         assert!(TEMPLATE.lines().any(|it| it == line), "{line}");

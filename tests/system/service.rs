@@ -28,8 +28,7 @@ fn the_unit_serves_once_started_restarts_after_a_kill_and_stops_gracefully() {
         metrics.contains("\nrollcall_journal_bytes{of=\"pending\"} 0\n")
     });
 
-    host.systemctl("kill --kill-who=main --signal=KILL rollcall")
-        .expect("a running unit");
+    host.systemctl("kill --kill-who=main --signal=KILL rollcall").expect("a running unit");
 
     eventually("the unit restarts", || {
         (host.property("NRestarts"), host.property("ActiveState"))
@@ -45,15 +44,11 @@ fn the_unit_serves_once_started_restarts_after_a_kill_and_stops_gracefully() {
     assert_eq!(ended, ["inactive", "success", "0"]);
 
     host.write("/etc/rollcall/environment", "ROLLCALL__NODE__CORES=none\n");
-    host.systemctl("start rollcall")
-        .expect_err("an invalid setting");
+    host.systemctl("start rollcall").expect_err("an invalid setting");
     let ended = ["ActiveState", "NRestarts", "ExecMainStatus"].map(|name| host.property(name));
     assert_eq!(ended, ["failed", "0", "64"], "a usage error is not retried");
 
-    host.write(
-        "/etc/rollcall/environment",
-        "ROLLCALL__CLUSTER__META=127.0.0.1\n",
-    );
+    host.write("/etc/rollcall/environment", "ROLLCALL__CLUSTER__META=127.0.0.1\n");
     host.systemctl("start rollcall").expect("a cluster of one");
     let cluster = http::get(META, "/api/cluster").json();
     assert_eq!(cluster["inStep"], true, "{cluster}");
@@ -95,10 +90,7 @@ fn the_cluster_secret_reaches_the_unit_as_documented() {
     }
 
     host.systemctl("start rollcall").expect("it starts");
-    assert!(
-        host.property("Environment")
-            .contains("SECRET_FILE=/run/credentials/")
-    );
+    assert!(host.property("Environment").contains("SECRET_FILE=/run/credentials/"));
     assert_eq!(http::get(META, "/api/cluster").json()["cluster"], "prod");
 }
 
@@ -156,23 +148,15 @@ fn the_data_moves_to_another_disk_as_documented() {
     let before = root_secret("/var/lib/private/rollcall");
     assert!(before.is_some());
 
-    host.write(
-        "/etc/rollcall/environment",
-        "ROLLCALL_CONFIG=/etc/rollcall/rollcall.toml\n",
-    );
+    host.write("/etc/rollcall/environment", "ROLLCALL_CONFIG=/etc/rollcall/rollcall.toml\n");
     host.shell("echo \"node.data_dir = '/mnt/fast/rollcall'\" > /etc/rollcall/rollcall.toml")
         .expect("writable");
-    host.systemctl("restart rollcall")
-        .expect("it starts where its data is");
-    let is_ignored = || {
-        http::get(META, "/api/cluster")
-            .body
-            .contains("/mnt/fast/rollcall is ignored")
-    };
+    host.systemctl("restart rollcall").expect("it starts where its data is");
+    let is_ignored =
+        || http::get(META, "/api/cluster").body.contains("/mnt/fast/rollcall is ignored");
     assert!(is_ignored());
 
-    host.shell(step.expect("the page has it").script)
-        .expect("the steps work");
+    host.shell(step.expect("the page has it").script).expect("the steps work");
 
     assert!(!is_ignored());
     assert_eq!(root_secret("/mnt/fast/rollcall"), before);

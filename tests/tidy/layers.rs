@@ -33,29 +33,8 @@ const ORDER: [(&str, &[&str]); 4] = [
         ],
     ),
     ("roles/src", &["cli", "node"]),
-    (
-        "roles/base/src",
-        &[
-            "http",
-            "data",
-            "runtime",
-            "config",
-            "config_archive",
-            "config_kind",
-        ],
-    ),
-    (
-        "bench/src",
-        &[
-            "scenarios",
-            "args",
-            "load",
-            "peers",
-            "yardstick",
-            "harness",
-            "report",
-        ],
-    ),
+    ("roles/base/src", &["http", "data", "runtime", "config", "config_archive", "config_kind"]),
+    ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),
 ];
 const SOURCE_ROOTS: [&str; 9] = [
     "core/src",
@@ -87,10 +66,7 @@ fn folders_import_only_the_folders_below_them() {
     for (parent, order) in ORDER {
         let rank = |module: &str| order.iter().position(|listed| *listed == module);
         let here: Vec<_> = imports.iter().filter(|it| it.parent == parent).collect();
-        assert!(
-            here.len() >= order.len(),
-            "{parent}: too few imports were found"
-        );
+        assert!(here.len() >= order.len(), "{parent}: too few imports were found");
         for import in here {
             let evidence = &import.evidence;
             match (rank(&import.from), rank(&import.to)) {
@@ -111,10 +87,8 @@ fn no_import_cycle_crosses_a_folder() {
 
 #[test]
 fn a_cycle_is_found_through_grouped_relative_and_inline_paths() {
-    let source = |path: &str, text: &str| Source {
-        path: format!("io/src/{path}"),
-        text: text.to_owned(),
-    };
+    let source =
+        |path: &str, text: &str| Source { path: format!("io/src/{path}"), text: text.to_owned() };
     let tree = |last: &str| {
         [
             source("a.rs", "use crate::{\n    b::{One, Two},\n    Root,\n};"),
@@ -154,9 +128,7 @@ fn cycles(sources: &[Source]) -> Vec<String> {
         let onward = reachable(parent, &import.to);
         let is_on_cycle = |module: &str| reachable(parent, module).contains(&import.from);
         onward.contains(&import.from)
-            && onward
-                .iter()
-                .any(|module| is_on_cycle(module) && has_folder(parent, module))
+            && onward.iter().any(|module| is_on_cycle(module) && has_folder(parent, module))
     };
     let mut edges = BTreeSet::new();
     imports

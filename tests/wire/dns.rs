@@ -61,27 +61,20 @@ fn pick<T: Copy>(random: &mut Random, items: &[T]) -> T {
 }
 
 fn text(random: &mut Random, pieces_max: u64) -> String {
-    (0..random.below(pieces_max + 1))
-        .map(|_| pick(random, &PIECES))
-        .collect()
+    (0..random.below(pieces_max + 1)).map(|_| pick(random, &PIECES)).collect()
 }
 
 /// A valid query in the server's domain, in random case.
 fn valid_query(random: &mut Random) -> Vec<u8> {
     let labels_max = pick(random, &[1, 2, 4]);
-    let labels: Vec<_> = (0..random.below(labels_max + 1))
-        .map(|_| pick(random, &LABELS))
-        .collect();
+    let labels: Vec<_> = (0..random.below(labels_max + 1)).map(|_| pick(random, &LABELS)).collect();
     let mut name = [&labels[..], &["rollcall"]].concat().join(".").into_bytes();
     for letter in name.iter_mut().filter(|it| it.is_ascii_alphabetic()) {
         *letter ^= pick(random, &[0, 0, 0x20]);
     }
     let kind = RecordType::from(pick(random, &TYPES));
     let query = encode_query(&String::from_utf8(name).unwrap(), kind);
-    match pick(
-        random,
-        &[None, Some(0), Some(600), Some(1_232), Some(65_535)],
-    ) {
+    match pick(random, &[None, Some(0), Some(600), Some(1_232), Some(65_535)]) {
         Some(size) => with_edns(query, size),
         None => query,
     }
@@ -110,10 +103,7 @@ fn the_name_of_any_address_leads_back_to_it_in_any_case() {
 
             assert!(!label.starts_with('-'), "{label}");
             for label in [label.to_uppercase(), label] {
-                assert_eq!(
-                    DnsTarget::parse(&[label.as_bytes()]),
-                    DnsTarget::Address(address)
-                );
+                assert_eq!(DnsTarget::parse(&[label.as_bytes()]), DnsTarget::Address(address));
             }
         }
     }
@@ -127,10 +117,7 @@ fn every_valid_query_is_answered_within_its_size() {
         let response = check_query(&valid_query(&mut random)).unwrap();
 
         use ResponseCode::{NXDomain, NoError, Refused};
-        assert!(matches!(
-            response.metadata.response_code,
-            NoError | NXDomain | Refused
-        ));
+        assert!(matches!(response.metadata.response_code, NoError | NXDomain | Refused));
         with_records += usize::from(!response.answers.is_empty());
     }
     assert!(with_records > 100, "{with_records}");

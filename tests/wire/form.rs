@@ -9,9 +9,8 @@ use crate::entry_points::nacos_form;
 const SEED: u64 = 0xf0_12a5;
 const ROUNDS: usize = 3_000;
 /// The separators, and characters of every encoded length.
-const CHARACTERS: [char; 16] = [
-    '&', '=', '+', '%', ' ', ';', '#', '?', '\0', '\n', 'a', 'F', '2', 'é', '你', '🦀',
-];
+const CHARACTERS: [char; 16] =
+    ['&', '=', '+', '%', ' ', ';', '#', '?', '\0', '\n', 'a', 'F', '2', 'é', '你', '🦀'];
 /// Bytes that form valid and invalid escapes, and valid and invalid UTF-8.
 const BYTES: &[u8] = b"%%&=+c3a9g\xc3\xa9";
 
@@ -61,10 +60,7 @@ fn any_encoding_of_any_parameters_is_decoded_exactly() {
 
         let sent = || pairs.iter().map(|(name, value)| (&**name, &**value));
         assert!(parsed.pairs().eq(sent()), "{pairs:?} became {parsed:?}");
-        assert_eq!(
-            Form::of_request(None, None, &encoded),
-            Ok(Form::new(sent()))
-        );
+        assert_eq!(Form::of_request(None, None, &encoded), Ok(Form::new(sent())));
     }
 }
 
@@ -94,8 +90,5 @@ fn the_parser_agrees_with_the_model_on_mutated_requests() {
 
         refused += usize::from(Parameters::parse(&encoded).is_err());
     }
-    assert!(
-        (ROUNDS / 10..ROUNDS * 9 / 10).contains(&refused),
-        "{refused}"
-    );
+    assert!((ROUNDS / 10..ROUNDS * 9 / 10).contains(&refused), "{refused}");
 }

@@ -48,10 +48,7 @@ impl Layouts {
     fn new() -> Self {
         // The default value must be a valid slot count.
         let config = TracerConfig::default().default_u16_value(8);
-        Self {
-            tracer: Tracer::new(config),
-            samples: Samples::new(),
-        }
+        Self { tracer: Tracer::new(config), samples: Samples::new() }
     }
 
     /// Traces a type. All variants of an enum are found only if it is traced on its own.
@@ -138,12 +135,9 @@ fn first_commands() -> Json {
 /// The part of [`commands`] that protocol 4 has.
 fn config_commands() -> Json {
     let mut layouts = commands();
-    for (name, count) in [
-        ("MetaCommand", 12),
-        ("ClusterCommand", 6),
-        ("ConfigPart", 7),
-        ("ConfigRefusal", 6),
-    ] {
+    for (name, count) in
+        [("MetaCommand", 12), ("ClusterCommand", 6), ("ConfigPart", 7), ("ConfigRefusal", 6)]
+    {
         let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
         variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
     }
@@ -156,10 +150,7 @@ fn config_commands() -> Json {
         "UploadId",
         "WriteContext",
     ];
-    layouts
-        .as_object_mut()
-        .unwrap()
-        .retain(|name, _| !later.contains(&name.as_str()));
+    layouts.as_object_mut().unwrap().retain(|name, _| !later.contains(&name.as_str()));
     layouts
 }
 
@@ -176,30 +167,21 @@ fn commands() -> Json {
 /// A command that writes one configuration entry.
 fn config_write() -> ClusterCommand {
     let key = ConfigKey::new("dev", "group", "shop.yaml").unwrap();
-    let attributes = ConfigAttributes {
-        kind: "yaml".into(),
-        app: "shop".into(),
-        description: "prices".into(),
-    };
+    let attributes =
+        ConfigAttributes { kind: "yaml".into(), app: "shop".into(), description: "prices".into() };
     let entry = ConfigEntry::new(key, "a: 1".into(), attributes, 7).unwrap();
     ClusterCommand::Admin(MetaCommand::ConfigBatch(ConfigBatch {
         writer: 3,
         sequence: 4,
         is_retry: false,
-        commands: vec![ConfigCommand::Put {
-            entry: entry.into(),
-            expected: ConfigCondition::Any,
-        }],
+        commands: vec![ConfigCommand::Put { entry: entry.into(), expected: ConfigCondition::Any }],
     }))
 }
 
 /// The snapshot of a new cluster after two nodes have joined and after `last`, in hexadecimal.
 fn snapshot(last: Option<ClusterCommand>) -> String {
     let mut state = ClusterState::default();
-    let founded = ClusterCommand::Bootstrap {
-        cluster: ClusterId(1),
-        slots: SlotCount::new(8),
-    };
+    let founded = ClusterCommand::Bootstrap { cluster: ClusterId(1), slots: SlotCount::new(8) };
     let joined = [1, 2].map(|id| {
         ClusterCommand::NodeJoined(NodeRecord {
             id: NodeId(id),
@@ -227,9 +209,7 @@ fn added_in(protocol: u8) -> Json {
             json!({ "links": first_links(), "commands": first_commands(), "snapshot": snapshot(None) })
         }
         2 => {
-            let health = Layouts::new()
-                .with::<HealthReport>()
-                .with::<HealthSummary>();
+            let health = Layouts::new().with::<HealthReport>().with::<HealthSummary>();
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
         3 => json!({ "links": leases() }),
@@ -248,21 +228,14 @@ fn added_in(protocol: u8) -> Json {
             json!({ "links": added })
         }
         7 => {
-            let names = Layouts::new()
-                .with::<ServiceContent>()
-                .with::<NameQuery>()
-                .with::<NamePage>();
+            let names =
+                Layouts::new().with::<ServiceContent>().with::<NameQuery>().with::<NamePage>();
             json!({ "links": names.listed() })
         }
         8 => {
-            let versions = Layouts::new()
-                .with::<IpAddr>()
-                .with::<ConfigVersion>()
-                .with::<VersionSummary>();
-            let upgrade = MetaCommand::Upgrade(HistoryCursor {
-                history: 5,
-                last_id: 6,
-            });
+            let versions =
+                Layouts::new().with::<IpAddr>().with::<ConfigVersion>().with::<VersionSummary>();
+            let upgrade = MetaCommand::Upgrade(HistoryCursor { history: 5, last_id: 6 });
             let snapshot = snapshot(Some(ClusterCommand::Admin(upgrade)));
             json!({ "links": versions.listed(), "commands": commands(), "snapshot": snapshot })
         }

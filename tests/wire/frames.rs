@@ -12,9 +12,7 @@ fn frames() -> Vec<Recording> {
 }
 
 fn singles() -> impl Iterator<Item = Recording> {
-    frames()
-        .into_iter()
-        .filter(|recording| recording.facts["fields"].is_object())
+    frames().into_iter().filter(|recording| recording.facts["fields"].is_object())
 }
 
 pub(crate) fn whole(bytes: &[u8]) -> (Frame<'_>, usize) {
@@ -117,22 +115,12 @@ fn a_content_with_a_shared_part_is_the_same_frame() {
 
             let begun = head_of(&frame).begin(&mut out);
             out.extend_from_slice(own);
-            let crc = begun
-                .finish_with_shared(&mut out, Shared::of(shared))
-                .unwrap();
+            let crc = begun.finish_with_shared(&mut out, Shared::of(shared)).unwrap();
 
-            let sent = [
-                &out[b"a frame before".len()..],
-                shared,
-                crc.as_ref().map_or(&[], |crc| &crc[..]),
-            ]
-            .concat();
-            assert_eq!(
-                whole(&sent),
-                (frame, sent.len()),
-                "{} {cut}",
-                recording.id()
-            );
+            let sent =
+                [&out[b"a frame before".len()..], shared, crc.as_ref().map_or(&[], |crc| &crc[..])]
+                    .concat();
+            assert_eq!(whole(&sent), (frame, sent.len()), "{} {cut}", recording.id());
         }
     }
 }
@@ -161,10 +149,7 @@ fn every_truncation_is_incomplete_and_says_how_much_is_missing() {
 #[test]
 fn a_stream_is_its_frames_one_after_the_other() {
     let all = frames();
-    for stream in all
-        .iter()
-        .filter(|recording| recording.facts["multi"] == true)
-    {
+    for stream in all.iter().filter(|recording| recording.facts["multi"] == true) {
         let mut rest = &stream.bytes[..];
         let mut count = 0;
         while !rest.is_empty() {
@@ -193,13 +178,9 @@ fn bad_streams_are_refused_with_the_reason() {
             "bad_v2_version3" => matches!(error, FrameError::UnknownVersion { version: 3 }),
             "bad_v2_switch_high_bit" => matches!(error, FrameError::BadSwitch { .. }),
             "bad_content_len_huge" => matches!(error, FrameError::TooLarge { .. }),
-            "bad_content_len_negative" => matches!(
-                error,
-                FrameError::NegativeLength {
-                    part: "content",
-                    ..
-                }
-            ),
+            "bad_content_len_negative" => {
+                matches!(error, FrameError::NegativeLength { part: "content", .. })
+            }
             "bad_class_len_negative" => {
                 matches!(error, FrameError::NegativeLength { part: "class", .. })
             }
@@ -211,9 +192,8 @@ fn bad_streams_are_refused_with_the_reason() {
 
 #[test]
 fn a_flipped_bit_under_a_checksum_is_noticed() {
-    let recording = singles()
-        .find(|recording| recording.facts["fields"]["crc_ok"] == true)
-        .unwrap();
+    let recording =
+        singles().find(|recording| recording.facts["fields"]["crc_ok"] == true).unwrap();
     for at in [30, recording.bytes.len() / 2, recording.bytes.len() - 1] {
         let Some(_) = recording.bytes.get(at) else {
             continue;
@@ -221,10 +201,6 @@ fn a_flipped_bit_under_a_checksum_is_noticed() {
         let mut bytes = recording.bytes.clone();
         bytes[at] ^= 1;
 
-        assert!(
-            !matches!(decode(&bytes), Ok(Decoded::Frame { .. })),
-            "{} {at}",
-            recording.id()
-        );
+        assert!(!matches!(decode(&bytes), Ok(Decoded::Frame { .. })), "{} {at}", recording.id());
     }
 }

@@ -30,14 +30,10 @@ pub(crate) fn recordings(kind: &str, list: &str) -> Vec<Recording> {
     let text =
         fs::read_to_string(&index).unwrap_or_else(|error| panic!("{}: {error}", index.display()));
     let index: Json = serde_json::from_str(&keep_surrogates(&text)).unwrap();
-    let recordings = index[list]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|facts| Recording {
-            bytes: fs::read(folder.join(facts["file"].as_str().unwrap())).unwrap(),
-            facts: facts.clone(),
-        });
+    let recordings = index[list].as_array().unwrap().iter().map(|facts| Recording {
+        bytes: fs::read(folder.join(facts["file"].as_str().unwrap())).unwrap(),
+        facts: facts.clone(),
+    });
     recordings.collect()
 }
 
@@ -88,12 +84,6 @@ pub(crate) fn units(text: &str) -> Vec<u16> {
 
 /// The offsets at which to truncate a recording: all of them, or about 300 for a long one.
 pub(crate) fn cuts(bytes: &[u8]) -> impl Iterator<Item = usize> {
-    let step = if bytes.len() <= 4_096 {
-        1
-    } else {
-        bytes.len() / 300
-    };
-    (0..bytes.len())
-        .step_by(step)
-        .chain(bytes.len().checked_sub(1))
+    let step = if bytes.len() <= 4_096 { 1 } else { bytes.len() / 300 };
+    (0..bytes.len()).step_by(step).chain(bytes.len().checked_sub(1))
 }

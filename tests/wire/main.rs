@@ -3,10 +3,7 @@
 //!
 //! The recordings are in `tests/golden`. `ROLLCALL_GOLDEN` selects another directory with the same
 //! layout.
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that unwraps nothing has failed, and says where"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that unwraps nothing has failed, and says where")]
 
 mod allocation;
 mod dns;
@@ -22,8 +19,5 @@ mod properties;
 mod values;
 
 #[path = "../fuzz/src/lib.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "the file is a library of its own for the fuzz targets"
-)]
+#[expect(unreachable_pub, reason = "the file is a library of its own for the fuzz targets")]
 mod entry_points;

@@ -19,19 +19,14 @@ use crate::values::Walk;
 
 #[test]
 fn the_content_of_every_recorded_frame_is_what_its_index_says() {
-    for recording in recordings("bolt", "frames")
-        .iter()
-        .filter(|recording| recording.facts["body"].is_object())
+    for recording in
+        recordings("bolt", "frames").iter().filter(|recording| recording.facts["body"].is_object())
     {
         let (frame, _) = whole(&recording.bytes);
 
         let value = Value::decode(frame.content).unwrap();
 
-        Walk {
-            id: recording.id(),
-            next_reference: 0,
-        }
-        .compare(&value, &recording.facts["body"]);
+        Walk { id: recording.id(), next_reference: 0 }.compare(&value, &recording.facts["body"]);
     }
 }
 
@@ -47,9 +42,8 @@ fn is_registry(class: &[u8]) -> bool {
 
 #[test]
 fn every_recorded_registration_is_understood() {
-    for recording in recordings("bolt", "frames")
-        .iter()
-        .filter(|recording| recording.facts["body"].is_object())
+    for recording in
+        recordings("bolt", "frames").iter().filter(|recording| recording.facts["body"].is_object())
     {
         let (frame, _) = whole(&recording.bytes);
         let base = match Request::of(&frame) {
@@ -60,52 +54,23 @@ fn every_recorded_registration_is_understood() {
         };
 
         let body = &recording.facts["body"];
-        assert_eq!(
-            base.data_id.as_deref(),
-            text(body, "dataId"),
-            "{}",
-            recording.id()
-        );
-        assert_eq!(
-            base.group.as_deref(),
-            text(body, "group"),
-            "{}",
-            recording.id()
-        );
-        assert_eq!(
-            base.instance_id.as_deref(),
-            text(body, "instanceId"),
-            "{}",
-            recording.id()
-        );
-        assert_eq!(
-            base.regist_id.as_deref(),
-            text(body, "registId"),
-            "{}",
-            recording.id()
-        );
-        assert_eq!(
-            Some(base.event_type.as_str()),
-            text(body, "eventType"),
-            "{}",
-            recording.id()
-        );
+        assert_eq!(base.data_id.as_deref(), text(body, "dataId"), "{}", recording.id());
+        assert_eq!(base.group.as_deref(), text(body, "group"), "{}", recording.id());
+        assert_eq!(base.instance_id.as_deref(), text(body, "instanceId"), "{}", recording.id());
+        assert_eq!(base.regist_id.as_deref(), text(body, "registId"), "{}", recording.id());
+        assert_eq!(Some(base.event_type.as_str()), text(body, "eventType"), "{}", recording.id());
         assert_eq!(
             base.version.map(|version| version.to_string()).as_deref(),
             text(body, "version")
         );
-        assert_eq!(
-            base.timestamp.map(|time| time.to_string()).as_deref(),
-            text(body, "timestamp")
-        );
+        assert_eq!(base.timestamp.map(|time| time.to_string()).as_deref(), text(body, "timestamp"));
     }
 }
 
 #[test]
 fn every_recorded_message_of_the_registry_is_understood_and_every_truncation_refused() {
-    for recording in recordings("bolt", "frames")
-        .iter()
-        .filter(|recording| recording.facts["body"].is_object())
+    for recording in
+        recordings("bolt", "frames").iter().filter(|recording| recording.facts["body"].is_object())
     {
         let (frame, _) = whole(&recording.bytes);
         if !is_registry(frame.class) {
@@ -113,10 +78,7 @@ fn every_recorded_message_of_the_registry_is_understood_and_every_truncation_ref
         }
         assert!(is_understood(&frame), "{}", recording.id());
         for cut in cuts(frame.content) {
-            let truncated = Frame {
-                content: &frame.content[..cut],
-                ..frame
-            };
+            let truncated = Frame { content: &frame.content[..cut], ..frame };
             assert!(!is_understood(&truncated), "{} {cut}", recording.id());
         }
     }
@@ -203,11 +165,8 @@ fn a_text_reaches_the_subscriber_byte_for_byte() {
 
     let sent = &data_list[b"VO\x91B\x91\x04data".len()..data_list.len() - 1];
     assert_eq!(received.data[0].1.bytes(), sent);
-    let read: Vec<Vec<u16>> = received.data[0]
-        .1
-        .texts()
-        .map(|text| text.unwrap().utf16().collect())
-        .collect();
+    let read: Vec<Vec<u16>> =
+        received.data[0].1.texts().map(|text| text.unwrap().utf16().collect()).collect();
     assert_eq!(read[1..], texts);
 }
 
@@ -220,17 +179,11 @@ fn push(zones: &[(&str, Vec<&Boxes>)]) -> Vec<u8> {
         version: 7,
         local_zone: "z",
     };
-    let ids = [
-        RegisterId::new("1935ae4c-63bf-47d0-b359-6d4f97c00492"),
-        RegisterId::new("not a uuid"),
-    ];
+    let ids =
+        [RegisterId::new("1935ae4c-63bf-47d0-b359-6d4f97c00492"), RegisterId::new("not a uuid")];
     let mut out = Vec::new();
     write_prefix(&mut out, &prefix, ids.iter());
-    out.extend(encode_body(
-        zones
-            .iter()
-            .map(|(zone, boxes)| (*zone, boxes.iter().copied())),
-    ));
+    out.extend(encode_body(zones.iter().map(|(zone, boxes)| (*zone, boxes.iter().copied()))));
     out
 }
 
@@ -238,29 +191,20 @@ fn push(zones: &[(&str, Vec<&Boxes>)]) -> Vec<u8> {
 fn prefix_and_body_are_one_push() {
     let three: Boxes = ["a", "b", "a"].into_iter().collect();
     let none = Boxes::default();
-    let zones = [
-        ("empty", vec![&none]),
-        ("A", vec![&three, &none, &three]),
-        ("\u{4e2d}", vec![&three]),
-    ];
+    let zones =
+        [("empty", vec![&none]), ("A", vec![&three, &none, &three]), ("\u{4e2d}", vec![&three])];
     let push = push(&zones);
 
     let received = ReceivedData::decode(&push).unwrap();
 
-    let counts: Vec<_> = received
-        .data
-        .iter()
-        .map(|(zone, boxes)| (zone.as_str(), boxes.count()))
-        .collect();
+    let counts: Vec<_> =
+        received.data.iter().map(|(zone, boxes)| (zone.as_str(), boxes.count())).collect();
     assert_eq!(counts, [("empty", 0), ("A", 6), ("\u{4e2d}", 3)]);
     assert_eq!(
         received.subscriber_regist_ids,
         ["1935ae4c-63bf-47d0-b359-6d4f97c00492", "not a uuid"]
     );
-    assert_eq!(
-        (received.version, &*received.scope),
-        (Some(7), "dataCenter")
-    );
+    assert_eq!((received.version, &*received.scope), (Some(7), "dataCenter"));
     assert_eq!(received.instance_id, "DEFAULT_INSTANCE_ID");
 }
 
@@ -272,10 +216,7 @@ fn a_body_of_many_boxes_has_the_length_that_was_computed() {
 
         let body = encode_body(zones());
 
-        assert_eq!(
-            (body.len(), body.capacity()),
-            (body_len(zones()), body.len())
-        );
+        assert_eq!((body.len(), body.capacity()), (body_len(zones()), body.len()));
         assert!(ReceivedData::decode(&push(&[("zone", vec![&many; publishers])])).is_ok());
     }
 }
@@ -304,10 +245,7 @@ fn a_push_to_one_more_subscriber_allocates_nothing() {
         );
         let begun = head.begin(&mut out);
         write_prefix(&mut out, &prefix, ids.iter());
-        assert!(matches!(
-            begun.finish_with_shared(&mut out, shared),
-            Ok(Some(_))
-        ));
+        assert!(matches!(begun.finish_with_shared(&mut out, shared), Ok(Some(_))));
     });
 
     assert_eq!(usage.allocations, 0);
@@ -315,15 +253,9 @@ fn a_push_to_one_more_subscriber_allocates_nothing() {
 
 #[test]
 fn a_registration_allocates_what_is_kept_and_no_more() {
-    let boxes: Boxes = ["10.0.0.1:12200?a=b", "10.0.0.2:12200?a=b"]
-        .into_iter()
-        .collect();
+    let boxes: Boxes = ["10.0.0.1:12200?a=b", "10.0.0.2:12200?a=b"].into_iter().collect();
     let mut publisher = Vec::new();
-    PublisherRegister {
-        base: base(),
-        boxes,
-    }
-    .encode(&mut publisher);
+    PublisherRegister { base: base(), boxes }.encode(&mut publisher);
     let mut subscriber = Vec::new();
     SubscriberRegister {
         base: base(),
@@ -352,11 +284,7 @@ fn a_box_that_is_listed_by_reference_counts_again() {
     let register = PublisherRegister::decode(&body).unwrap();
 
     assert_eq!(register.boxes.bytes(), b"o\x91\x01xo\x91\x01xo\x91N");
-    assert_eq!(
-        register.boxes.count(),
-        3,
-        "two of one object, one without a text, no null"
-    );
+    assert_eq!(register.boxes.count(), 3, "two of one object, one without a text, no null");
 }
 
 #[test]
@@ -397,42 +325,14 @@ fn a_push_of_all_data_centers_is_one_hessian_value() {
         [("z", std::iter::once(&boxes))].into_iter(),
     ));
 
-    let Value::Object { class, fields } = Value::decode(&out).unwrap() else {
-        panic!("no object")
-    };
-    let Some(Value::Map { entries, .. }) = fields.last() else {
-        panic!("no map")
-    };
-    let Value::Object {
-        class: segment,
-        fields,
-    } = &entries[0].1
-    else {
-        panic!("no segment")
-    };
-    assert_eq!(
-        class.name(),
-        b"com.alipay.sofa.registry.core.model.MultiReceivedData"
-    );
-    assert_eq!(
-        segment.name(),
-        b"com.alipay.sofa.registry.core.model.MultiSegmentData"
-    );
+    let Value::Object { class, fields } = Value::decode(&out).unwrap() else { panic!("no object") };
+    let Some(Value::Map { entries, .. }) = fields.last() else { panic!("no map") };
+    let Value::Object { class: segment, fields } = &entries[0].1 else { panic!("no segment") };
+    assert_eq!(class.name(), b"com.alipay.sofa.registry.core.model.MultiReceivedData");
+    assert_eq!(segment.name(), b"com.alipay.sofa.registry.core.model.MultiSegmentData");
     assert!(matches!(fields[2], Value::Long(9)));
-    let Value::Map { entries: zones, .. } = &fields[4] else {
-        panic!("no zones")
-    };
-    let Value::List { items, .. } = &zones[0].1 else {
-        panic!("no boxes")
-    };
-    let Value::Object {
-        class: data_box, ..
-    } = &items[0]
-    else {
-        panic!("no box")
-    };
-    assert_eq!(
-        data_box.name(),
-        b"com.alipay.sofa.registry.core.model.DataBox"
-    );
+    let Value::Map { entries: zones, .. } = &fields[4] else { panic!("no zones") };
+    let Value::List { items, .. } = &zones[0].1 else { panic!("no boxes") };
+    let Value::Object { class: data_box, .. } = &items[0] else { panic!("no box") };
+    assert_eq!(data_box.name(), b"com.alipay.sofa.registry.core.model.DataBox");
 }

@@ -47,11 +47,7 @@ fn no_mutation_of_what_a_node_says_first_makes_somebody_a_node() {
     Handshake::dial(some_node(), None, [9; 32], &mut hello);
     let mut proof = Vec::new();
     let bare = LinkFrame::bare(1, LinkFrameKind::Proof);
-    LinkFrame {
-        body: &[1; 32],
-        ..bare
-    }
-    .encode(&mut proof);
+    LinkFrame { body: &[1; 32], ..bare }.encode(&mut proof);
     let recordings = [made(&hello), made(&[&hello[..], &proof].concat())];
 
     mutate(&recordings, node_greeting);
@@ -104,26 +100,14 @@ fn no_mutation_of_a_nacos_message_panics_or_publishes_what_nobody_reads() {
             "InstanceRequest",
             format!(r#"{{"serviceName":"G@@s","type":"registerInstance","instance":{instance}}}"#),
         ),
-        (
-            "BatchInstanceRequest",
-            format!(r#"{{"serviceName":"s","instances":[{instance}]}}"#),
-        ),
+        ("BatchInstanceRequest", format!(r#"{{"serviceName":"s","instances":[{instance}]}}"#)),
         (
             "SubscribeServiceRequest",
             r#"{"serviceName":"s","subscribe":true,"clusters":"A,B"}"#.to_owned(),
         ),
-        (
-            "ServiceListRequest",
-            r#"{"groupName":"G","pageNo":1,"pageSize":10}"#.to_owned(),
-        ),
-        (
-            "ConnectionSetupRequest",
-            r#"{"labels":{"AppName":"a","source":null}}"#.to_owned(),
-        ),
-        (
-            "NotifySubscriberResponse",
-            r#"{"requestId":"7","resultCode":200}"#.to_owned(),
-        ),
+        ("ServiceListRequest", r#"{"groupName":"G","pageNo":1,"pageSize":10}"#.to_owned()),
+        ("ConnectionSetupRequest", r#"{"labels":{"AppName":"a","source":null}}"#.to_owned()),
+        ("NotifySubscriberResponse", r#"{"requestId":"7","resultCode":200}"#.to_owned()),
     ];
     let messages = publishes.map(|(kind, json)| {
         let metadata = field(2, &field(3, kind.as_bytes()));
@@ -163,10 +147,7 @@ fn field(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn made(bytes: &[u8]) -> Recording {
-    Recording {
-        facts: serde_json::Value::Null,
-        bytes: bytes.to_vec(),
-    }
+    Recording { facts: serde_json::Value::Null, bytes: bytes.to_vec() }
 }
 
 pub(crate) fn mutate(recordings: &[Recording], try_out: impl Fn(&[u8])) {

@@ -89,11 +89,7 @@ fn the_examples_of_the_rfc_decode_with_its_table_sizes() {
     let mut decoder = HpackDecoder::default();
     let cookie = "foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1";
     let location = "https://www.example.com";
-    let expected = [
-        ("302", location, 222),
-        ("307", location, 222),
-        ("200", cookie, 215),
-    ];
+    let expected = [("302", location, 222), ("307", location, 222), ("200", cookie, 215)];
 
     for (block, (status, last, table_bytes)) in rfc_blocks().iter().zip(expected) {
         let fields = decode(&mut decoder, block).unwrap();

@@ -15,17 +15,11 @@ fn vectors() -> Vec<Recording> {
 
 #[test]
 fn every_recorded_value_is_what_its_index_says() {
-    for vector in vectors()
-        .iter()
-        .filter(|vector| vector.facts["value"].is_object())
-    {
+    for vector in vectors().iter().filter(|vector| vector.facts["value"].is_object()) {
         let value =
             Value::decode(&vector.bytes).unwrap_or_else(|error| panic!("{}: {error}", vector.id()));
 
-        let mut walk = Walk {
-            id: vector.id(),
-            next_reference: 0,
-        };
+        let mut walk = Walk { id: vector.id(), next_reference: 0 };
         walk.compare(&value, &vector.facts["value"]);
     }
 }
@@ -39,20 +33,13 @@ fn every_value_that_java_writes_so_is_written_so() {
         let mut out = Vec::new();
         Value::decode(&vector.bytes).unwrap().encode(&mut out);
 
-        assert!(
-            out == vector.bytes,
-            "{}: {:02x?}",
-            vector.id(),
-            &out[..out.len().min(64)]
-        );
+        assert!(out == vector.bytes, "{}: {:02x?}", vector.id(), &out[..out.len().min(64)]);
     }
 }
 
 fn is_as_java_writes(vector: &Recording) -> bool {
-    let is_from_java = vector.facts["encoder"]
-        .as_str()
-        .unwrap_or("")
-        .starts_with("com.alipay.sofa:hessian");
+    let is_from_java =
+        vector.facts["encoder"].as_str().unwrap_or("").starts_with("com.alipay.sofa:hessian");
     is_from_java || vector.facts["java336"]["reencode"] == "same"
 }
 
@@ -68,16 +55,9 @@ fn bad_values_are_refused() {
 
 #[test]
 fn every_truncation_is_an_error() {
-    for vector in vectors()
-        .iter()
-        .filter(|vector| vector.facts["value"].is_object())
-    {
+    for vector in vectors().iter().filter(|vector| vector.facts["value"].is_object()) {
         for len in cuts(&vector.bytes) {
-            assert!(
-                Value::decode(&vector.bytes[..len]).is_err(),
-                "{} {len}",
-                vector.id()
-            );
+            assert!(Value::decode(&vector.bytes[..len]).is_err(), "{} {len}", vector.id());
         }
     }
 }
@@ -134,12 +114,7 @@ impl Walk<'_> {
                 self.begin(expected);
                 let pairs = expected["fields"].as_array().unwrap();
                 for ((name, value), pair) in class.fields().zip(fields).zip(pairs) {
-                    assert_eq!(
-                        name.to_str().unwrap(),
-                        pair[0].as_str().unwrap(),
-                        "{}",
-                        self.id
-                    );
+                    assert_eq!(name.to_str().unwrap(), pair[0].as_str().unwrap(), "{}", self.id);
                     self.compare(value, &pair[1]);
                 }
                 is_name(Some(class.name()), &expected["class"]) && fields.len() == pairs.len()
@@ -157,10 +132,7 @@ impl Walk<'_> {
     fn items(&mut self, items: &[Value<'_>], expected: &Json) {
         if let Some(all) = expected["items"].as_array() {
             assert_eq!(items.len(), all.len(), "{}", self.id);
-            return items
-                .iter()
-                .zip(all)
-                .for_each(|(item, expected)| self.compare(item, expected));
+            return items.iter().zip(all).for_each(|(item, expected)| self.compare(item, expected));
         }
         assert_eq!(expected["len"], items.len(), "{}", self.id);
         self.compare(&items[0], &expected["first"]);

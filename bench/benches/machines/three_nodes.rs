@@ -87,10 +87,7 @@ impl BenchCluster {
     }
 
     fn letter(&mut self) -> char {
-        self.random = self
-            .random
-            .wrapping_mul(0x5851_f42d_4c95_7f2d)
-            .wrapping_add(1);
+        self.random = self.random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         char::from(b'a' + ((self.random >> 33) % 26) as u8)
     }
 
@@ -162,10 +159,7 @@ fn table() -> SlotTable {
         state: NodeState::Working,
         has_previous_data: false,
     });
-    let sessions = NODES.map(|node| SessionNode {
-        node,
-        incarnation: INCARNATION,
-    });
+    let sessions = NODES.map(|node| SessionNode { node, incarnation: INCARNATION });
     let target = |slot: usize| TargetAssignment {
         owner: NODES[slot % 3],
         replicas: vec![NODES[(slot + 1) % 3], NODES[(slot + 2) % 3]],

@@ -28,10 +28,7 @@ impl ServerSelection {
         let mut common = args.common.clone();
         let first = common.target.is_empty().then_some(common.spawn);
         let requested = || first.into_iter().chain(args.common.vs.iter().copied());
-        if !matches!(
-            args.scenario,
-            Scenario::Fanout(_) | Scenario::Goals(_) | Scenario::Nacos(_)
-        ) {
+        if !matches!(args.scenario, Scenario::Fanout(_) | Scenario::Goals(_) | Scenario::Nacos(_)) {
             requested().try_for_each(require_bolt)?;
         }
         let mut peers = Vec::new();

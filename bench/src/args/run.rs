@@ -47,12 +47,7 @@ pub(crate) struct Run {
 #[command(next_help_heading = "Target")]
 pub(crate) struct Access {
     /// An access key, or a Nacos user with its password.
-    #[arg(
-        long,
-        value_name = "NAME:SECRET",
-        env = "ROLLCALL_BENCH_KEY",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "NAME:SECRET", env = "ROLLCALL_BENCH_KEY", hide_env_values = true)]
     pub(crate) key: Option<String>,
     /// Use TLS, and trust the certificate authorities in this PEM file.
     #[arg(long, value_name = "FILE")]
@@ -101,18 +96,11 @@ pub(crate) struct Compare {
 
 fn namespace(text: &str) -> Result<String, &'static str> {
     let is_valid = (1..=64).contains(&text.len())
-        && text
-            .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
-    is_valid
-        .then(|| text.to_owned())
-        .ok_or("expected 1 to 64 letters, digits, - and _")
+        && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    is_valid.then(|| text.to_owned()).ok_or("expected 1 to 64 letters, digits, - and _")
 }
 
 fn pid(text: &str) -> Result<u32, &'static str> {
     let exists = |&pid: &u32| crate::harness::process::resident_kib(pid) > 0;
-    text.parse()
-        .ok()
-        .filter(exists)
-        .ok_or("no such process on this host")
+    text.parse().ok().filter(exists).ok_or("no such process on this host")
 }

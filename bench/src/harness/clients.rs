@@ -28,9 +28,7 @@ const READ_BYTES: usize = 256 << 10;
 const EVENTS_MAX: usize = 512;
 /// Read interest. It is edge-triggered because level triggering costs an extra check of each
 /// socket.
-const READ_INTEREST: EventFlags = EventFlags::IN
-    .union(EventFlags::RDHUP)
-    .union(EventFlags::ET);
+const READ_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 /// Connections per source address, well below the number of available ports.
 const CONNECTIONS_PER_SOURCE: usize = 10_000;
 
@@ -104,11 +102,7 @@ pub(crate) struct Address {
 
 impl From<SocketAddr> for Address {
     fn from(socket: SocketAddr) -> Self {
-        Self {
-            socket,
-            netns_pid: None,
-            is_tls: false,
-        }
+        Self { socket, netns_pid: None, is_tls: false }
     }
 }
 
@@ -181,10 +175,7 @@ impl Clients {
 
     /// Returns the local addresses, by which the server identifies the connections.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        let streams = self
-            .connections
-            .iter()
-            .filter_map(|state| state.stream.as_ref());
+        let streams = self.connections.iter().filter_map(|state| state.stream.as_ref());
         streams.filter_map(|stream| stream.local_addr().ok())
     }
 
@@ -235,19 +226,10 @@ impl Clients {
 
     /// Pauses or resumes reading from a connection.
     pub(crate) fn set_reading(&mut self, connection: usize, on: bool) -> io::Result<()> {
-        let flags = if on {
-            READ_INTEREST
-        } else {
-            EventFlags::empty()
-        };
+        let flags = if on { READ_INTEREST } else { EventFlags::empty() };
         let stream = self.connections[connection].stream.as_ref();
         stream.map_or(Ok(()), |stream| {
-            Ok(epoll::modify(
-                &self.epoll,
-                stream,
-                event_data(connection),
-                flags,
-            )?)
+            Ok(epoll::modify(&self.epoll, stream, event_data(connection), flags)?)
         })
     }
 
@@ -260,9 +242,7 @@ impl Clients {
     ) -> io::Result<usize> {
         interrupt::check()?;
         let mut events = [const { MaybeUninit::<Event>::uninit() }; EVENTS_MAX];
-        let timeout = wait
-            .try_into()
-            .map_err(|_| io::Error::from(ErrorKind::InvalidInput))?;
+        let timeout = wait.try_into().map_err(|_| io::Error::from(ErrorKind::InvalidInput))?;
         let events = match epoll::wait(&self.epoll, &mut events, Some(&timeout)) {
             Ok((events, _)) => events,
             Err(rustix::io::Errno::INTR) => return Ok(0),
@@ -364,23 +344,14 @@ impl Clients {
             state.partial.extend_from_slice(&bytes[consumed..]);
         } else {
             state.partial.extend_from_slice(bytes);
-            let consumed = deliver(
-                handler,
-                &mut self.retries,
-                connection,
-                &state.partial,
-                &mut out,
-            )?;
+            let consumed =
+                deliver(handler, &mut self.retries, connection, &state.partial, &mut out)?;
             state.partial.drain(..consumed);
         }
         if !records.is_empty() {
             self.send_raw(connection, &records)?;
         }
-        let sent = if out.is_empty() {
-            Ok(())
-        } else {
-            self.send(connection, &out)
-        };
+        let sent = if out.is_empty() { Ok(()) } else { self.send(connection, &out) };
         self.out = out;
         sent?;
         Ok(is_closed || len == READ_BYTES)
@@ -448,8 +419,5 @@ fn event_data(connection: usize) -> EventData {
 }
 
 fn is_disconnect(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
-    )
+    matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
 }

@@ -25,11 +25,7 @@ impl Endpoint {
 
 impl From<SocketAddr> for Endpoint {
     fn from(socket: SocketAddr) -> Self {
-        Self {
-            host: socket.ip().to_string(),
-            ips: vec![socket.ip()],
-            port: Some(socket.port()),
-        }
+        Self { host: socket.ip().to_string(), ips: vec![socket.ip()], port: Some(socket.port()) }
     }
 }
 
@@ -45,13 +41,9 @@ impl FromStr for Endpoint {
             .rsplit_once(':')
             .filter(|(host, _)| host.ends_with(']') || !host.contains(':'))
         {
-            Some((host, port)) => (
-                host,
-                Some(
-                    port.parse()
-                        .map_err(|_| format!("{port:?} is not a port number"))?,
-                ),
-            ),
+            Some((host, port)) => {
+                (host, Some(port.parse().map_err(|_| format!("{port:?} is not a port number"))?))
+            }
             None => (text, None),
         };
         let host = host.trim_matches(['[', ']']);
@@ -61,16 +53,9 @@ impl FromStr for Endpoint {
         let mut ips = Vec::from_iter(sockets.map(|it| it.ip()));
         ips.sort_unstable();
         ips.dedup();
-        let is_ipv4 = ips
-            .first()
-            .ok_or_else(|| format!("{host:?} has no address"))?
-            .is_ipv4();
+        let is_ipv4 = ips.first().ok_or_else(|| format!("{host:?} has no address"))?.is_ipv4();
         ips.retain(|it| it.is_ipv4() == is_ipv4);
-        Ok(Self {
-            host: host.to_owned(),
-            ips,
-            port,
-        })
+        Ok(Self { host: host.to_owned(), ips, port })
     }
 }
 
@@ -83,9 +68,6 @@ mod tests {
         let sockets = ["localhost:1", "10.0.0.1", "[::1]:1", "[::1]", "::1"]
             .map(|it| it.parse::<Endpoint>().expect("valid").socket(2).to_string());
 
-        assert_eq!(
-            sockets,
-            ["127.0.0.1:1", "10.0.0.1:2", "[::1]:1", "[::1]:2", "[::1]:2"]
-        );
+        assert_eq!(sockets, ["127.0.0.1:1", "10.0.0.1:2", "[::1]:1", "[::1]:2", "[::1]:2"]);
     }
 }

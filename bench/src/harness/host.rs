@@ -50,12 +50,10 @@ impl CpuLayout {
     pub(crate) fn of_this_host() -> io::Result<Self> {
         let cpus = allowed_cpus()?;
         let server = *cpus.first().expect("this thread runs somewhere");
-        let dedicated = cpus
-            .first_chunk()
-            .map(|&[first, second, third, fourth]| DedicatedCpus {
-                servers: [first, second],
-                clients: [third, fourth],
-            });
+        let dedicated = cpus.first_chunk().map(|&[first, second, third, fourth]| DedicatedCpus {
+            servers: [first, second],
+            clients: [third, fourth],
+        });
         Ok(Self {
             server,
             second: None,
@@ -79,19 +77,13 @@ impl CpuLayout {
     /// Returns a layout in which the server also uses the load generator's CPU, as when several
     /// nodes run on one machine.
     pub(crate) fn shared(self) -> Self {
-        Self {
-            second: Some(self.client),
-            ..self
-        }
+        Self { second: Some(self.client), ..self }
     }
 
     /// Returns a layout in which the load generator uses every CPU, and each server gets the next `cpus` in turn.
     /// Otherwise all nodes would pin their first core to the same CPU.
     pub(crate) fn spread(self, cpus: usize) -> Self {
-        Self {
-            cpus_per_server: Some(cpus.clamp(1, self.cpus)),
-            ..self
-        }
+        Self { cpus_per_server: Some(cpus.clamp(1, self.cpus)), ..self }
     }
 
     /// Runs `work` on the server's CPUs, so that child processes inherit them, then returns to the
@@ -120,9 +112,7 @@ impl CpuLayout {
 
 fn allowed_cpus() -> io::Result<Vec<usize>> {
     let allowed = sched_getaffinity(None)?;
-    Ok((0..CpuSet::MAX_CPU)
-        .filter(|&cpu| allowed.is_set(cpu))
-        .collect())
+    Ok((0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_set(cpu)).collect())
 }
 
 /// Pins this thread, and the threads and processes it starts later, to one CPU.
@@ -140,15 +130,9 @@ fn pin_to(cpus: impl Iterator<Item = usize>) -> io::Result<()> {
 /// allows. Returns the limit.
 pub(crate) fn raise_descriptors() -> u64 {
     let limits = getrlimit(Resource::Nofile);
-    let candidates = [
-        Some(DESCRIPTORS.max(limits.maximum.unwrap_or(0))),
-        limits.maximum,
-    ];
+    let candidates = [Some(DESCRIPTORS.max(limits.maximum.unwrap_or(0))), limits.maximum];
     for limit in candidates {
-        let raised = Rlimit {
-            current: limit,
-            maximum: limit,
-        };
+        let raised = Rlimit { current: limit, maximum: limit };
         if setrlimit(Resource::Nofile, raised).is_ok() {
             return limit.unwrap_or(u64::MAX);
         }
@@ -205,11 +189,7 @@ pub(crate) fn environment(layout: CpuLayout, priority: &str, descriptors: u64) -
         let line = text.lines().find(|line| line.starts_with("model name"))?;
         Some(line.split_once(':')?.1.trim().to_owned())
     });
-    let build = if cfg!(debug_assertions) {
-        "debug"
-    } else {
-        "release"
-    };
+    let build = if cfg!(debug_assertions) { "debug" } else { "release" };
     json!({
         "command": command_line(),
         "date": output_of("date", &["--utc", "+%Y-%m-%d %H:%M UTC"]),
@@ -230,18 +210,12 @@ pub(crate) fn environment(layout: CpuLayout, priority: &str, descriptors: u64) -
 /// Returns the command line without the program's directory, and without the key.
 fn command_line() -> String {
     let all = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
-    let arguments = all
-        .iter()
-        .zip(all.iter().skip(1))
-        .map(|(previous, it)| match it {
-            _ if previous == "--key" => "***".to_owned(),
-            _ if it.starts_with("--key=") => "--key=***".to_owned(),
-            _ => it.clone(),
-        });
-    std::iter::once("rollcall-bench".to_owned())
-        .chain(arguments)
-        .collect::<Vec<_>>()
-        .join(" ")
+    let arguments = all.iter().zip(all.iter().skip(1)).map(|(previous, it)| match it {
+        _ if previous == "--key" => "***".to_owned(),
+        _ if it.starts_with("--key=") => "--key=***".to_owned(),
+        _ => it.clone(),
+    });
+    std::iter::once("rollcall-bench".to_owned()).chain(arguments).collect::<Vec<_>>().join(" ")
 }
 
 fn first_line(path: &str) -> String {
@@ -255,11 +229,7 @@ fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(program)
         .args(arguments)
-        .current_dir(if source.exists() {
-            source
-        } else {
-            Path::new("/")
-        })
+        .current_dir(if source.exists() { source } else { Path::new("/") })
         .output()
         .ok()?;
     let line = String::from_utf8(output.stdout).ok()?;

@@ -60,10 +60,7 @@ impl LinkProxy {
         let accepting = Arc::clone(&shared);
         thread::spawn(move || {
             let peers = listener.incoming();
-            for peer in peers
-                .take_while(|_| !accepting.is_closed.load(Relaxed))
-                .flatten()
-            {
+            for peer in peers.take_while(|_| !accepting.is_closed.load(Relaxed)).flatten() {
                 // While the node is down, the peer's connection is closed and it dials again.
                 let _ = accepting.connect(peer, node);
             }
@@ -73,10 +70,8 @@ impl LinkProxy {
 
     /// Limits the traffic toward the node, or with `None` lifts the limit.
     pub(crate) fn throttle(&self, bytes_per_second: Option<f64>) {
-        *lock(&self.shared.throttle) = bytes_per_second.map(|bytes_per_second| Throttle {
-            bytes_per_second,
-            busy_until: Instant::now(),
-        });
+        *lock(&self.shared.throttle) = bytes_per_second
+            .map(|bytes_per_second| Throttle { bytes_per_second, busy_until: Instant::now() });
     }
 
     /// Forgets what the connections have carried so far.

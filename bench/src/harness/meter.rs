@@ -67,11 +67,7 @@ impl Meter {
     /// The same for processes, if they are known.
     pub(crate) fn of_pids(pids: Option<Vec<u32>>) -> Self {
         Self {
-            server: pids.map(|all| {
-                all.into_iter()
-                    .map(|id| (id, ThreadTimes::of(id)))
-                    .collect()
-            }),
+            server: pids.map(|all| all.into_iter().map(|id| (id, ThreadTimes::of(id))).collect()),
             client: ThreadTimes::of(std::process::id()),
             start: Instant::now(),
         }
@@ -82,22 +78,13 @@ impl Meter {
         let wall = self.start.elapsed();
         let client = usage_between(&self.client, &ThreadTimes::of(std::process::id()));
         let each = |(id, before): &(u32, ThreadTimes)| usage_between(before, &ThreadTimes::of(*id));
-        let server = self
-            .server
-            .map(|all| all.iter().map(each).collect::<Vec<_>>());
-        Window {
-            wall,
-            server: server.map(|all| CpuUsage::sum(all.into_iter())),
-            client,
-        }
+        let server = self.server.map(|all| all.iter().map(each).collect::<Vec<_>>());
+        Window { wall, server: server.map(|all| CpuUsage::sum(all.into_iter())), client }
     }
 }
 
 fn usage_between(before: &ThreadTimes, after: &ThreadTimes) -> CpuUsage {
-    CpuUsage {
-        cpu: after.cpu.saturating_sub(before.cpu),
-        busiest: after.max_demand_since(before),
-    }
+    CpuUsage { cpu: after.cpu.saturating_sub(before.cpu), busiest: after.max_demand_since(before) }
 }
 
 impl CpuUsage {
@@ -142,14 +129,8 @@ impl Window {
 
     /// Divides the server's usage by the number of its CPUs.
     pub(crate) fn per_cpu(self, cpus: u32) -> Self {
-        let each = |used: CpuUsage| CpuUsage {
-            cpu: used.cpu / cpus,
-            busiest: used.busiest / cpus,
-        };
-        Self {
-            server: self.server.map(each),
-            ..self
-        }
+        let each = |used: CpuUsage| CpuUsage { cpu: used.cpu / cpus, busiest: used.busiest / cpus };
+        Self { server: self.server.map(each), ..self }
     }
 
     /// The CPU demand of the load generator's busiest thread, which can use at most one CPU.
@@ -215,11 +196,7 @@ mod tests {
             cpu: Duration::from_millis(percent),
             busiest: Duration::from_millis(percent),
         };
-        Window {
-            wall: Duration::from_millis(100),
-            server: server.map(used),
-            client: used(client),
-        }
+        Window { wall: Duration::from_millis(100), server: server.map(used), client: used(client) }
     }
 
     #[test]
@@ -249,11 +226,7 @@ mod tests {
 
     #[test]
     fn one_disturbed_round_of_three_is_ignored() {
-        let rounds = [
-            window(99, Some(20)),
-            window(80, Some(99)),
-            window(80, Some(99)),
-        ];
+        let rounds = [window(99, Some(20)), window(80, Some(99)), window(80, Some(99))];
 
         assert_eq!(client_bottleneck(&rounds), None);
     }

@@ -39,8 +39,5 @@ pub(crate) fn is_shared_with(process: u32) -> bool {
 }
 
 fn enter(network: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(move_into_link_name_space(
-        network,
-        Some(LinkNameSpaceType::Network),
-    )?)
+    Ok(move_into_link_name_space(network, Some(LinkNameSpaceType::Network))?)
 }

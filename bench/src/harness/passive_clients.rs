@@ -74,9 +74,7 @@ impl PassiveClients {
             })?;
             if !done {
                 let missing = responses - self.accepted - self.refused;
-                return Err(io::Error::other(format!(
-                    "{missing} registrations were not answered"
-                )));
+                return Err(io::Error::other(format!("{missing} registrations were not answered")));
             }
         }
         Ok(())
@@ -84,9 +82,7 @@ impl PassiveClients {
 
     /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self) -> Option<String> {
-        let Self {
-            refused, closed, ..
-        } = self;
+        let Self { refused, closed, .. } = self;
         (refused + closed > 0)
             .then(|| format!("{refused} registrations refused, {closed} connections ended"))
     }
@@ -100,9 +96,7 @@ impl FrameHandler for PassiveClients {
                 self.pushed_bytes += frame.content.len();
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
-            Kind::Response {
-                status: Status::Success,
-            } if is_accepted(frame) => self.accepted += 1,
+            Kind::Response { status: Status::Success } if is_accepted(frame) => self.accepted += 1,
             Kind::HeartbeatAck { .. } => self.heartbeats += 1,
             _ => self.refused += 1,
         }

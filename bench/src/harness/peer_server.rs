@@ -34,17 +34,11 @@ struct Probe {
 /// Returns the installed version, or the reason the server is unavailable.
 pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
     if !script(kind).exists() {
-        return Ok(Err(
-            "only a source checkout can start it; use --target".to_owned()
-        ));
+        return Ok(Err("only a source checkout can start it; use --target".to_owned()));
     }
     let output = Command::new(script(kind)).arg("check").output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    Ok(if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(text(&output.stderr))
-    })
+    Ok(if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) })
 }
 
 /// A free address whose next port is free too. r-nacos serves HTTP there.
@@ -52,11 +46,7 @@ fn free_pair() -> io::Result<SocketAddr> {
     let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     for _ in 0..1_000 {
         let address = bind(0)?.local_addr()?;
-        if address
-            .port()
-            .checked_add(1)
-            .is_some_and(|next| bind(next).is_ok())
-        {
+        if address.port().checked_add(1).is_some_and(|next| bind(next).is_ok()) {
             return Ok(address);
         }
     }
@@ -65,11 +55,8 @@ fn free_pair() -> io::Result<SocketAddr> {
 
 /// Returns the command that starts a server, and the address it will listen on.
 pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketAddr)> {
-    let address = if kind.has_own_network() {
-        SocketAddr::from((NETNS_ADDRESS, 9600))
-    } else {
-        free_pair()?
-    };
+    let address =
+        if kind.has_own_network() { SocketAddr::from((NETNS_ADDRESS, 9600)) } else { free_pair()? };
     let mut command = Command::new(script(kind));
     command.args(["start", &address.port().to_string()]);
     command.arg(folder);
@@ -85,26 +72,18 @@ pub(crate) fn wait_until_ready(
     socket: SocketAddr,
     folder: &Path,
 ) -> io::Result<Address> {
-    let address = Address {
-        socket,
-        netns_pid: kind.has_own_network().then(|| process.id()),
-        is_tls: false,
-    };
+    let address =
+        Address { socket, netns_pid: kind.has_own_network().then(|| process.id()), is_tls: false };
     let deadline = Instant::now() + START_TIMEOUT;
     let probes = probes(kind, socket.port());
     while !probes.iter().all(|probe| passes_probe(address, *probe)) {
         interrupt::check()?;
         if let Some(status) = process.try_wait()? {
-            return Err(io::Error::other(format!(
-                "it ended with {status}: {}",
-                last_line(folder)
-            )));
+            return Err(io::Error::other(format!("it ended with {status}: {}", last_line(folder))));
         }
         if Instant::now() > deadline {
             let last = last_line(folder);
-            return Err(io::Error::other(format!(
-                "not ready within {START_TIMEOUT:?}: {last}"
-            )));
+            return Err(io::Error::other(format!("not ready within {START_TIMEOUT:?}: {last}")));
         }
         std::thread::sleep(PROBE_INTERVAL);
     }
@@ -113,9 +92,7 @@ pub(crate) fn wait_until_ready(
 
 fn script(kind: Kind) -> PathBuf {
     let name = format!("{}.sh", kind.name());
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("peers")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("peers").join(name)
 }
 
 fn log(folder: &Path) -> PathBuf {
@@ -130,37 +107,23 @@ fn last_line(folder: &Path) -> String {
 
 fn probes(kind: Kind, port: u16) -> Vec<Probe> {
     const HEALTH: &str = "GET /health/check HTTP/1.0\r\n\r\n";
-    let probe = |port, request, expected| Probe {
-        port,
-        request,
-        expected,
-    };
+    let probe = |port, request, expected| Probe { port, request, expected };
     match kind {
         Kind::Redis => vec![probe(port, "PING\r\n", "+PONG")],
         Kind::Nats => vec![probe(port, "", "INFO ")],
         // An HTTP/2 server responds to the client's preface and settings with its own SETTINGS
         // frame.
-        Kind::Rnacos => vec![probe(
-            port,
-            "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
-            "\x04",
-        )],
+        Kind::Rnacos => {
+            vec![probe(port, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0", "\x04")]
+        }
         Kind::Zookeeper => vec![probe(port, "srvr", "Mode: standalone")],
-        Kind::Etcd => vec![probe(
-            port,
-            "GET /health HTTP/1.0\r\n\r\n",
-            r#""health":"true""#,
-        )],
+        Kind::Etcd => vec![probe(port, "GET /health HTTP/1.0\r\n\r\n", r#""health":"true""#)],
         Kind::Sofaregistry => vec![
             probe(9615, HEALTH, " 200 "),
             probe(9622, HEALTH, " 200 "),
             probe(9603, HEALTH, " 200 "),
             // The server list fills about a second later.
-            probe(
-                9603,
-                "GET /api/servers/query HTTP/1.0\r\n\r\n",
-                "10.99.0.1:9600",
-            ),
+            probe(9603, "GET /api/servers/query HTTP/1.0\r\n\r\n", "10.99.0.1:9600"),
         ],
         _ => Vec::new(),
     }

@@ -13,10 +13,7 @@ use std::time::Duration;
 pub(crate) fn cpu_time(pid: u32) -> Duration {
     let pid = libc::pid_t::try_from(pid).expect("the kernel numbers processes far below");
     let mut clock = 0;
-    let mut time = libc::timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: both calls write only through the given pointers and do not retain them.
     let is_read = unsafe {
         libc::clock_getcpuclockid(pid, &raw mut clock) == 0
@@ -24,11 +21,7 @@ pub(crate) fn cpu_time(pid: u32) -> Duration {
     };
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);
-    if is_read {
-        Duration::new(seconds, nanos)
-    } else {
-        Duration::ZERO
-    }
+    if is_read { Duration::new(seconds, nanos) } else { Duration::ZERO }
 }
 
 /// The scheduler's counters of one thread.
@@ -73,10 +66,7 @@ impl ThreadTimes {
     pub(crate) fn of(pid: u32) -> Self {
         let demand = threads(pid).into_iter();
         let demand = demand.map(|thread| (thread.id, thread.ran + thread.waited));
-        Self {
-            demand: demand.collect(),
-            cpu: cpu_time(pid),
-        }
+        Self { demand: demand.collect(), cpu: cpu_time(pid) }
     }
 
     /// Returns how long the busiest thread has run or waited for a CPU since `before`.

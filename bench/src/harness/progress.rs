@@ -35,13 +35,7 @@ impl Progress {
                 .with_style(style.progress_chars("=> "))
                 .with_prefix(label.clone())
         });
-        Self {
-            label,
-            steps,
-            bar,
-            done: Cell::new(0),
-            printed_at: Cell::new(None),
-        }
+        Self { label, steps, bar, done: Cell::new(0), printed_at: Cell::new(None) }
     }
 
     /// Announces the next step.
@@ -86,10 +80,7 @@ pub(crate) struct StatusLine {
 
 impl StatusLine {
     pub(crate) fn new() -> Self {
-        Self {
-            spinner: ProgressBar::new_spinner(),
-            printed_at: Mutex::new(Instant::now()),
-        }
+        Self { spinner: ProgressBar::new_spinner(), printed_at: Mutex::new(Instant::now()) }
     }
 
     pub(crate) fn show(&self, status: String) {

@@ -95,12 +95,7 @@ impl<S: RequestProtocol> RequestBench<S> {
             load.protocol.write_handshake(connection, &mut handshake);
             clients.send(connection, &handshake)?;
         }
-        let mut bench = Self {
-            target,
-            clients,
-            load,
-            rounds: Vec::new(),
-        };
+        let mut bench = Self { target, clients, load, rounds: Vec::new() };
         bench.send_requests()?;
         bench.await_responses()?;
         Ok(bench)
@@ -108,18 +103,13 @@ impl<S: RequestProtocol> RequestBench<S> {
 
     /// Sends requests on all connections for `length`.
     pub(crate) fn round(&mut self, length: Duration) -> io::Result<()> {
-        let (before, meter, start) = (
-            self.load.answered,
-            Meter::start(&self.target),
-            Instant::now(),
-        );
+        let (before, meter, start) =
+            (self.load.answered, Meter::start(&self.target), Instant::now());
         self.load.is_stopping = false;
         self.send_requests()?;
         self.poll_until(length, |_| start.elapsed() >= length)?;
-        self.rounds.push(RequestRound {
-            window: meter.stop(),
-            answered: self.load.answered - before,
-        });
+        self.rounds
+            .push(RequestRound { window: meter.stop(), answered: self.load.answered - before });
         self.load.is_stopping = true;
         self.await_responses()
     }
@@ -146,8 +136,7 @@ impl<S: RequestProtocol> RequestBench<S> {
             };
             self.clients.poll(left, &mut self.load)?;
             while let Some(connection) = self.load.to_reconnect.pop() {
-                self.clients
-                    .reconnect(connection, S::address(&self.target)?)?;
+                self.clients.reconnect(connection, S::address(&self.target)?)?;
                 let mut out = Vec::new();
                 self.load.protocol.write_handshake(connection, &mut out);
                 if self.load.is_waiting[connection] {
@@ -162,9 +151,7 @@ impl<S: RequestProtocol> RequestBench<S> {
     fn await_responses(&mut self) -> io::Result<()> {
         let done = self.poll_until(TIMEOUT, |load| load.in_flight == 0)?;
         done.then_some(()).ok_or_else(|| {
-            let RequestLoad {
-                in_flight, closed, ..
-            } = self.load;
+            let RequestLoad { in_flight, closed, .. } = self.load;
             io::Error::other(format!(
                 "{}: {in_flight} questions were never answered, {closed} connections ended",
                 self.target.name
@@ -196,8 +183,7 @@ impl<S: RequestProtocol> ByteHandler for RequestLoad<S> {
     ) -> io::Result<usize> {
         let mut consumed = 0;
         while let Some((len, is_response)) =
-            self.protocol
-                .parse_message(connection, &bytes[consumed..], out)?
+            self.protocol.parse_message(connection, &bytes[consumed..], out)?
         {
             consumed += len;
             if is_response {

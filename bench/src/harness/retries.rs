@@ -40,8 +40,7 @@ impl Retries {
                     self.spare_ids_used = (self.spare_ids_used + 1) % SPARE_IDS_FROM;
                     request_id = SPARE_IDS_FROM + self.spare_ids_used;
                 }
-                self.pending
-                    .insert((connection, request_id), frames[..len].to_vec());
+                self.pending.insert((connection, request_id), frames[..len].to_vec());
             }
             wire::append_as(&mut out, &frames[..len], request_id);
             frames = &frames[len..];
@@ -51,10 +50,7 @@ impl Retries {
     }
 
     pub(super) fn has_pending(&self, connection: usize) -> bool {
-        self.pending
-            .range((connection, 0)..=(connection, u32::MAX))
-            .next()
-            .is_some()
+        self.pending.range((connection, 0)..=(connection, u32::MAX)).next().is_some()
     }
 
     /// Returns the request id by which the scenario knows a frame. For a temporary refusal it returns `None`,
@@ -110,10 +106,7 @@ mod tests {
     fn refuse(retries: &mut Retries, request: &[u8], reason: &str) -> Option<Vec<u8>> {
         let (mut response, mut out) = (Vec::new(), Vec::new());
         write_retry(&mut response, &decoded(request), reason);
-        retries
-            .on_frame(7, &decoded(&response), &mut out)
-            .is_none()
-            .then_some(out)
+        retries.on_frame(7, &decoded(&response), &mut out).is_none().then_some(out)
     }
 
     #[test]
@@ -122,27 +115,18 @@ mod tests {
         let [first, second] = [1, 2].map(|it| retries.track(7, &subscription(it)));
 
         for request in [&second, &first, &second] {
-            assert_eq!(
-                refuse(&mut retries, request, OVERLOADED).as_ref(),
-                Some(request)
-            );
+            assert_eq!(refuse(&mut retries, request, OVERLOADED).as_ref(), Some(request));
         }
         assert_eq!(retries.count, 3);
         let mut last = Vec::new();
         write_retry(&mut last, &decoded(&second), "invalid");
-        assert_eq!(
-            retries.on_frame(7, &decoded(&last), &mut Vec::new()),
-            Some(1)
-        );
+        assert_eq!(retries.on_frame(7, &decoded(&last), &mut Vec::new()), Some(1));
     }
 
     #[test]
     fn another_refusal_is_final_unless_the_server_may_refuse() {
         for repeats_any_refusal in [false, true] {
-            let mut retries = Retries {
-                repeats_any_refusal,
-                ..Retries::default()
-            };
+            let mut retries = Retries { repeats_any_refusal, ..Retries::default() };
             let request = retries.track(7, &subscription(1));
 
             let retry = refuse(&mut retries, &request, "unknown connection");

@@ -32,11 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// host that is just large enough.
 const REGISTERED_BYTES_MAX: u64 = 14 << 30;
 /// The variables for the listeners that can be turned off.
-pub(crate) const OPTIONAL_PORTS: [&str; 3] = [
-    "ROLLCALL__NACOS__GRPC",
-    "ROLLCALL__NACOS__HTTP",
-    "ROLLCALL__DNS__LISTEN",
-];
+pub(crate) const OPTIONAL_PORTS: [&str; 3] =
+    ["ROLLCALL__NACOS__GRPC", "ROLLCALL__NACOS__HTTP", "ROLLCALL__DNS__LISTEN"];
 /// The read buffer size for HTTP responses.
 const READ_BYTES: usize = 64 << 10;
 
@@ -70,10 +67,7 @@ impl Target {
     /// Returns the server under test, followed by the servers to compare it with.
     pub(crate) fn all(common: &CommonOptions, layout: CpuLayout) -> io::Result<Vec<Self>> {
         let first = Self::first(common, layout)?;
-        let others = common
-            .vs
-            .iter()
-            .map(|&kind| Self::start(kind, layout, common.cores));
+        let others = common.vs.iter().map(|&kind| Self::start(kind, layout, common.cores));
         std::iter::once(Ok(first)).chain(others).collect()
     }
 
@@ -103,10 +97,7 @@ impl Target {
 
     /// Wraps a running Nacos server, given its gRPC address and its HTTP port.
     pub(crate) fn running_nacos(grpc: SocketAddr, http_port: u16) -> Self {
-        Self {
-            nacos_http: Some(http_port),
-            ..Self::running(Kind::RunningNacos, grpc)
-        }
+        Self { nacos_http: Some(http_port), ..Self::running(Kind::RunningNacos, grpc) }
     }
 
     /// Starts a server on its CPU and waits until it is ready.
@@ -125,10 +116,7 @@ impl Target {
                 Kind::ForNacos => start.nacos_address()?,
                 Kind::ForWatchers => start.http_api_address()?,
                 Kind::ForDns | Kind::Echo => start.dns_address()?,
-                Kind::Tls => Address {
-                    is_tls: true,
-                    ..start.address()?
-                },
+                Kind::Tls => Address { is_tls: true, ..start.address()? },
                 _ => start.address()?,
             };
             (process, address, start.http, start.nacos_http())
@@ -176,12 +164,7 @@ impl Target {
         }
         command.args(&settings.flags).args(["--log-format", "json"]);
         let (process, log) = execute(command, layout)?;
-        Ok(Starting {
-            name: name.to_owned(),
-            address,
-            process,
-            log,
-        })
+        Ok(Starting { name: name.to_owned(), address, process, log })
     }
 
     /// Kills the server with SIGKILL and restarts it on the same data directory.
@@ -326,14 +309,9 @@ impl Starting {
 /// Creates a data directory in the build folder, or else in `TMPDIR` or `/var/tmp`. `/tmp` may be tmpfs,
 /// where the journal would cost nothing.
 pub(crate) fn data_directory() -> io::Result<TempDir> {
-    let here = build_folder().unwrap_or_else(|| {
-        std::env::var_os("TMPDIR")
-            .unwrap_or_else(|| "/var/tmp".into())
-            .into()
-    });
-    tempfile::Builder::new()
-        .prefix("bench-data-")
-        .tempdir_in(here)
+    let here = build_folder()
+        .unwrap_or_else(|| std::env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into()).into());
+    tempfile::Builder::new().prefix("bench-data-").tempdir_in(here)
 }
 
 fn not_started(kind: Kind, error: &io::Error) -> io::Error {
@@ -464,17 +442,11 @@ fn without_nacos(mut command: Command) -> Command {
 fn rollcall(binary: &Path, cores: usize, data: &TempDir) -> Command {
     let mut command = Command::new(binary);
     command.args(["--cores", &cores.to_string()]);
-    command.env(
-        "ROLLCALL__SESSION__PUBLISHED_BYTES_MAX",
-        REGISTERED_BYTES_MAX.to_string(),
-    );
+    command.env("ROLLCALL__SESSION__PUBLISHED_BYTES_MAX", REGISTERED_BYTES_MAX.to_string());
     for port in ["--listen", "--session-http", "--meta-http", "--data-http"] {
         command.args([port, "127.0.0.1:0"]);
     }
-    command
-        .arg("--data-dir")
-        .arg(data.path())
-        .args(["--log-format", "json"]);
+    command.arg("--data-dir").arg(data.path()).args(["--log-format", "json"]);
     command
 }
 
@@ -538,22 +510,13 @@ fn build() -> io::Result<PathBuf> {
     let profile = profile_of(&here);
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo)
-        .args([
-            "build",
-            "--quiet",
-            "--package",
-            "rollcall",
-            "--profile",
-            profile,
-        ])
+        .args(["build", "--quiet", "--package", "rollcall", "--profile", profile])
         .arg("--target-dir")
         .arg(here.parent().unwrap_or(&here))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .status()?;
     if !built.success() {
-        return Err(io::Error::other(format!(
-            "the server does not build: {built}"
-        )));
+        return Err(io::Error::other(format!("the server does not build: {built}")));
     }
     Ok(here.join("rollcall"))
 }

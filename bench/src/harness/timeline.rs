@@ -41,10 +41,7 @@ struct Bucket {
 impl Timeline {
     /// Starts a new round.
     pub(crate) fn begin(&mut self) {
-        self.rounds.push(TimelineRound {
-            start: Instant::now(),
-            buckets: Vec::new(),
-        });
+        self.rounds.push(TimelineRound { start: Instant::now(), buckets: Vec::new() });
     }
 
     /// Records an event that took `nanos` and ended at `now`. Events before the first round are
@@ -65,16 +62,12 @@ impl Timeline {
 
     /// Events per second.
     pub(crate) fn rates(&self, name: &str) -> TimeSeries {
-        self.series(name, |bucket| {
-            Some(bucket.count as f64 / BUCKET.as_secs_f64())
-        })
+        self.series(name, |bucket| Some(bucket.count as f64 / BUCKET.as_secs_f64()))
     }
 
     /// The maximum latency of each non-empty bucket, in milliseconds.
     pub(crate) fn slowest_ms(&self, name: &str) -> TimeSeries {
-        self.series(name, |bucket| {
-            (bucket.count > 0).then(|| bucket.slowest_nanos as f64 / 1e6)
-        })
+        self.series(name, |bucket| (bucket.count > 0).then(|| bucket.slowest_nanos as f64 / 1e6))
     }
 
     fn series(&self, name: &str, value: impl Fn(&Bucket) -> Option<f64>) -> TimeSeries {
@@ -85,14 +78,9 @@ impl Timeline {
             let at = |index: usize| {
                 round.start + BUCKET * u32::try_from(index).expect("a run ends") + BUCKET / 2
             };
-            buckets
-                .filter_map(|(index, bucket)| Some((at(index), value(bucket)?)))
-                .collect()
+            buckets.filter_map(|(index, bucket)| Some((at(index), value(bucket)?))).collect()
         };
-        TimeSeries {
-            name: name.to_owned(),
-            lines: self.rounds.iter().map(line).collect(),
-        }
+        TimeSeries { name: name.to_owned(), lines: self.rounds.iter().map(line).collect() }
     }
 }
 

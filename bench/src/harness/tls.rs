@@ -48,9 +48,7 @@ pub(crate) fn verified_config(
     let text =
         pem::normalize_key(&std::fs::read(key).map_err(in_file(key))?).map_err(in_file(key))?;
     let secret = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(in_file(key))?;
-    builder
-        .with_client_auth_cert(certificates(certificate)?, secret)
-        .map_err(in_file(key))
+    builder.with_client_auth_cert(certificates(certificate)?, secret).map_err(in_file(key))
 }
 
 fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -59,11 +57,7 @@ fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let all: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(in_file(file))?;
-    if all.is_empty() {
-        Err(in_file(file)("contains no certificate"))
-    } else {
-        Ok(all)
-    }
+    if all.is_empty() { Err(in_file(file)("contains no certificate")) } else { Ok(all) }
 }
 
 fn in_file<E: std::fmt::Display>(file: &Path) -> impl Fn(E) -> io::Error {

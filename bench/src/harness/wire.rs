@@ -87,10 +87,7 @@ impl Registration {
 
     /// Appends a frame that publishes `boxes`.
     pub(crate) fn publish(&self, request_id: u32, boxes: &Boxes, out: &mut Vec<u8>) {
-        let message = PublisherRegister {
-            base: self.base(),
-            boxes: boxes.clone(),
-        };
+        let message = PublisherRegister { base: self.base(), boxes: boxes.clone() };
         head(request_id, publisher_register::CLASS).write(out, |out| message.encode(out));
     }
 
@@ -144,9 +141,7 @@ pub(crate) fn random_text(change: u64, bytes: usize) -> String {
 pub(crate) fn oversized_push(frame: &[u8]) -> Frame<'_> {
     Frame {
         protocol: Protocol::V1,
-        kind: Kind::Request {
-            timeout_ms: TIMEOUT_MS,
-        },
+        kind: Kind::Request { timeout_ms: TIMEOUT_MS },
         codec: rollcall_core::protocol::bolt::CODEC_HESSIAN,
         request_id: request_id_of(frame),
         class: received_data::CLASS.as_bytes(),
@@ -173,17 +168,12 @@ pub(crate) fn append_as(out: &mut Vec<u8>, frame: &[u8], request_id: u32) {
 pub(crate) fn acknowledgement() -> Vec<u8> {
     let head = Head {
         protocol: Protocol::V1,
-        kind: Kind::Response {
-            status: Status::Success,
-        },
+        kind: Kind::Response { status: Status::Success },
         codec: rollcall_core::protocol::bolt::CODEC_HESSIAN,
         request_id: 0,
         class: result::CLASS,
     };
-    let message = PushResult {
-        success: true,
-        message: None,
-    };
+    let message = PushResult { success: true, message: None };
     let mut out = Vec::new();
     head.write(&mut out, |out| message.encode(out));
     out
@@ -245,9 +235,7 @@ impl PushTemplate {
         let version = 0x1122_3344_5566_7788;
         let bytes = push_prefix(data_id, &register_id, version);
         let offset_of = |needle: &[u8]| {
-            let found = bytes
-                .windows(needle.len())
-                .position(|window| window == needle);
+            let found = bytes.windows(needle.len()).position(|window| window == needle);
             found.expect("it was just written")
         };
         Self {
@@ -299,11 +287,7 @@ pub(crate) struct ExpectedList {
 impl ExpectedList {
     /// Expects a list with a single publisher.
     pub(crate) fn new(data_id: &str, boxes: Boxes) -> Self {
-        Self {
-            template: PushTemplate::new(data_id),
-            list: push_list(&boxes),
-            boxes,
-        }
+        Self { template: PushTemplate::new(data_id), list: push_list(&boxes), boxes }
     }
 
     /// Returns the version of a push if it carries exactly this list for the subscriber.

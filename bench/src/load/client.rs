@@ -56,11 +56,7 @@ impl Client {
 
     pub(super) fn subscribe(&self) {
         let topics = self.caller.role().consumes.iter();
-        self.consumers.replace(
-            topics
-                .map(|&it| (it, Consumer::start(&self.caller, it)))
-                .collect(),
-        );
+        self.consumers.replace(topics.map(|&it| (it, Consumer::start(&self.caller, it))).collect());
     }
 
     pub(super) fn query(&self, topic: usize, due_at: Instant) {
@@ -86,11 +82,7 @@ impl Client {
 
     /// Checks its lists, and returns the number of those that lack a change.
     pub(super) fn check(&self, now: Instant) -> usize {
-        self.consumers
-            .borrow()
-            .values()
-            .filter(|it| !it.check(now))
-            .count()
+        self.consumers.borrow().values().filter(|it| !it.check(now)).count()
     }
 
     pub(super) fn stop_consuming(&self) {
@@ -119,9 +111,7 @@ impl Client {
             self.lose_link(Instant::now());
             // Like the SDKs, it follows a redirect only to a server in its list.
             let redirect = ending.as_ref().ok().and_then(|to| {
-                nodes
-                    .iter()
-                    .position(|it| it.address(Protocol::Http).to_string() == *to)
+                nodes.iter().position(|it| it.address(Protocol::Http).to_string() == *to)
             });
             failures = if ending.is_ok() || started_at.elapsed() > HEARTBEAT_INTERVAL {
                 0
@@ -129,9 +119,7 @@ impl Client {
                 failures + 1
             };
             if let Err(failure) = ending {
-                caller
-                    .dialer
-                    .count_error(&failure.at(nodes[node].address(caller.role().protocol)));
+                caller.dialer.count_error(&failure.at(nodes[node].address(caller.role().protocol)));
             }
             // The clients of a lost node spread over the others.
             let stride = if failures == 0 {
@@ -192,14 +180,9 @@ impl Client {
     fn on_push(&self, node: usize, push: Push) {
         let (Push::List(topic, _) | Push::ConfigChanged(topic)) = push;
         match (self.consumers.borrow().get(&topic), push) {
-            (Some(consumer), Push::List(_, list)) => consumer.on_list(
-                &list,
-                Arrival {
-                    node,
-                    requested_at: None,
-                    at: Instant::now(),
-                },
-            ),
+            (Some(consumer), Push::List(_, list)) => {
+                consumer.on_list(&list, Arrival { node, requested_at: None, at: Instant::now() })
+            }
             (Some(consumer), Push::ConfigChanged(_)) => consumer.refresh(),
             (None, _) => {}
         }

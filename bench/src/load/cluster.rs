@@ -59,10 +59,7 @@ impl From<&Target> for Cluster {
         let main = target.address.socket;
         let http = target.address_of_nacos_http().map_or(main, |it| it.socket);
         Self {
-            nodes: vec![Node {
-                host: main.ip().to_string(),
-                addresses: [main, main, http],
-            }],
+            nodes: vec![Node { host: main.ip().to_string(), addresses: [main, main, http] }],
             tls: target.address.is_tls.then(tls::unverified_config),
             pids: Vec::from_iter(target.pid()),
             netns_pid: target.address.netns_pid,

@@ -65,22 +65,16 @@ impl Run {
     }
 
     pub(super) fn ledger(&self, topic: usize) -> RwLockReadGuard<'_, Ledger> {
-        self.ledgers[topic]
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.ledgers[topic].read().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn ledger_mut(&self, topic: usize) -> RwLockWriteGuard<'_, Ledger> {
-        self.ledgers[topic]
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.ledgers[topic].write().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn token(&self) -> Option<Arc<str>> {
         self.cluster.key.as_ref()?;
-        lock(&self.token)
-            .as_ref()
-            .map(|(token, _)| Arc::clone(token))
+        lock(&self.token).as_ref().map(|(token, _)| Arc::clone(token))
     }
 
     pub(super) fn tolerance(&self) -> Duration {
@@ -93,9 +87,7 @@ impl Run {
 
     /// The time from the end of the setup until `at`.
     pub(super) fn time_of(&self, at: Instant) -> Duration {
-        self.measured_from
-            .get()
-            .map_or(Duration::ZERO, |&from| at - from)
+        self.measured_from.get().map_or(Duration::ZERO, |&from| at - from)
     }
 
     /// The number of operations in progress.

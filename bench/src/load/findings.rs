@@ -54,9 +54,7 @@ pub(crate) struct Findings {
 impl Findings {
     /// One line for each kind.
     pub(crate) fn summary(&self) -> impl Iterator<Item = String> {
-        self.counts
-            .iter()
-            .map(|(kind, count)| format!("wrong lists: {} ({count})", kind.name()))
+        self.counts.iter().map(|(kind, count)| format!("wrong lists: {} ({count})", kind.name()))
     }
 
     pub(crate) fn has_uncorrected(&self) -> bool {
@@ -64,10 +62,7 @@ impl Findings {
     }
 
     pub(super) fn add(&mut self, new: Finding) {
-        let latest = self
-            .latest
-            .get(&(new.topic, new.fault))
-            .map(|&it| &mut self.all[it]);
+        let latest = self.latest.get(&(new.topic, new.fault)).map(|&it| &mut self.all[it]);
         if let Some(old) = latest.filter(|it| new.from <= it.until) {
             (old.from, old.until) = (old.from.min(new.from), old.until.max(new.until));
             old.times_seen += 1;

@@ -61,20 +61,13 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(providers: usize) -> Self {
-        Self {
-            providers: vec![Revisions::default(); providers].into(),
-            changes: 0,
-        }
+        Self { providers: vec![Revisions::default(); providers].into(), changes: 0 }
     }
 
     /// Records a revision before it is sent.
     pub(super) fn push(&mut self, index: usize, step: Step, due_at: Option<Instant>) {
         let provider = &mut self.providers[index];
-        provider.all.push(Revision {
-            step,
-            due_at,
-            acknowledged_at: None,
-        });
+        provider.all.push(Revision { step, due_at, acknowledged_at: None });
         if step != Step::Register {
             provider.last_absence = provider.latest();
         }

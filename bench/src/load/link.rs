@@ -38,10 +38,9 @@ impl Link {
             Protocol::Grpc => within(TIMEOUT, GrpcLink::open(dialer, node, on_push))
                 .await
                 .map(|(it, driver)| (Self::Grpc(it), driver)),
-            Protocol::Http => Ok((
-                Self::Http(HttpLink::new(dialer, node)),
-                Box::pin(std::future::pending()),
-            )),
+            Protocol::Http => {
+                Ok((Self::Http(HttpLink::new(dialer, node)), Box::pin(std::future::pending())))
+            }
         }
     }
 

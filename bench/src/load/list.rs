@@ -80,23 +80,14 @@ impl Scanner {
 
     pub(super) fn config(&self, bytes: &[u8]) -> List {
         let marks = Vec::from_iter(self.marks(bytes));
-        List {
-            has_unmarked: marks.is_empty(),
-            marks,
-            ..List::default()
-        }
+        List { has_unmarked: marks.is_empty(), marks, ..List::default() }
     }
 
     /// Reads a Nacos list, by itself or inside a gRPC message.
     pub(super) fn nacos(&self, json: &[u8]) -> List {
-        let version = after(&self.version, json)
-            .next()
-            .and_then(|it| number(&mut it.trim_ascii_start()));
-        let mut list = List {
-            marks: self.marks(json).collect(),
-            version,
-            ..List::default()
-        };
+        let version =
+            after(&self.version, json).next().and_then(|it| number(&mut it.trim_ascii_start()));
+        let mut list = List { marks: self.marks(json).collect(), version, ..List::default() };
         if self.has_addresses(json, &list.marks)
             && self.healthy.find_iter(json).count() == list.marks.len()
             && self.disabled.find(json).is_none()
@@ -112,10 +103,7 @@ impl Scanner {
             .filter(|it| it["healthy"] != false && it["enabled"] != false)
         {
             let host = host.to_string().into_bytes();
-            let mark = self
-                .marks(&host)
-                .next()
-                .filter(|&it| self.has_addresses(&host, &[it]));
+            let mark = self.marks(&host).next().filter(|&it| self.has_addresses(&host, &[it]));
             list.has_unmarked |= mark.is_none();
             list.marks.extend(mark);
         }
@@ -124,26 +112,18 @@ impl Scanner {
 
     /// Reads the values of a Bolt list, each of which starts with its address.
     pub(super) fn bolt(&self, push: &ReceivedData<'_>) -> List {
-        let mut list = List {
-            version: push.version,
-            is_discarded_if_older: true,
-            ..List::default()
-        };
+        let mut list =
+            List { version: push.version, is_discarded_if_older: true, ..List::default() };
         for text in push.data.iter().flat_map(|(_, it)| it.texts()) {
             // A long text has several chunks, and no single payload.
-            let joined = text
-                .filter(|it| it.payload().is_empty())
-                .map(|it| it.to_string_lossy());
+            let joined = text.filter(|it| it.payload().is_empty()).map(|it| it.to_string_lossy());
             let mut rest = joined
                 .as_deref()
                 .map(str::as_bytes)
                 .or(text.map(|it| it.payload()))
                 .unwrap_or_default();
             let checksum = address_checksum(ip(&mut rest), port(rest));
-            let mark = self
-                .marks(rest)
-                .next()
-                .filter(|it| u64::from(it.checksum) == checksum);
+            let mark = self.marks(rest).next().filter(|it| u64::from(it.checksum) == checksum);
             list.has_unmarked |= mark.is_none();
             list.marks.extend(mark);
         }
@@ -151,9 +131,7 @@ impl Scanner {
     }
 
     fn has_addresses(&self, json: &[u8], marks: &[Mark]) -> bool {
-        let ips = after(&self.ip, json)
-            .map(|it| ip(&mut it.get(1..).unwrap_or_default()))
-            .sum();
+        let ips = after(&self.ip, json).map(|it| ip(&mut it.get(1..).unwrap_or_default())).sum();
         address_checksum(ips, after(&self.port, json).map(port).sum())
             == address_checksum(marks.iter().map(|it| u64::from(it.checksum)).sum(), 0)
     }
@@ -168,17 +146,14 @@ fn port(mut text: &[u8]) -> u64 {
 }
 
 fn after<'a>(finder: &'a Finder<'static>, bytes: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
-    finder
-        .find_iter(bytes)
-        .map(move |at| &bytes[at + finder.needle().len()..])
+    finder.find_iter(bytes).map(move |at| &bytes[at + finder.needle().len()..])
 }
 
 /// Takes a decimal number and the byte after it.
 fn number<T: TryFrom<u64>>(rest: &mut &[u8]) -> Option<T> {
     let digits = rest.iter().take(19).take_while(|it| it.is_ascii_digit());
-    let (len, value) = digits.fold((0, 0), |(len, value), digit| {
-        (len + 1, value * 10 + u64::from(digit - b'0'))
-    });
+    let (len, value) =
+        digits.fold((0, 0), |(len, value), digit| (len + 1, value * 10 + u64::from(digit - b'0')));
     *rest = rest.get(len + 1..).unwrap_or_default();
     T::try_from(value).ok().filter(|_| len > 0)
 }

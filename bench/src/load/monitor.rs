@@ -60,36 +60,23 @@ pub(super) async fn watch(
     ready: oneshot::Sender<()>,
     mut stop: oneshot::Receiver<()>,
 ) -> Samples {
-    let (link, duration) = (
-        Rc::new(HttpLink::new(Dialer::new(run, None), 0)),
-        run.plan.workload.duration,
-    );
+    let (link, duration) =
+        (Rc::new(HttpLink::new(Dialer::new(run, None), 0)), run.plan.workload.duration);
     let mut readings = read_servers(run, &link).await;
     let (started_at, mut samples) = (Instant::now(), Samples::default());
     let _ = ready.send(());
-    let interval = Duration::from_secs_f64(
-        (duration / SAMPLES_MAX)
-            .max(1.0)
-            .min(duration / 4.0)
-            .max(0.05),
-    );
+    let interval =
+        Duration::from_secs_f64((duration / SAMPLES_MAX).max(1.0).min(duration / 4.0).max(0.05));
     loop {
         let previous_at = samples.all.last().map_or(started_at, |it| it.ended_at);
-        let is_last = tokio::time::timeout_at((previous_at + interval).into(), &mut stop)
-            .await
-            .is_ok();
+        let is_last =
+            tokio::time::timeout_at((previous_at + interval).into(), &mut stop).await.is_ok();
         let (ended_at, tally) = (Instant::now(), run.take_tally());
         // A cluster without metrics is asked only once.
-        let mut servers = if readings.is_empty() {
-            BTreeMap::new()
-        } else {
-            read_servers(run, &link).await
-        };
+        let mut servers =
+            if readings.is_empty() { BTreeMap::new() } else { read_servers(run, &link).await };
         subtract_previous(&mut servers, &mut readings);
-        let timings = tally
-            .times
-            .iter()
-            .map(|(&timing, it)| (timing, TimingSample::of(it)));
+        let timings = tally.times.iter().map(|(&timing, it)| (timing, TimingSample::of(it)));
         let sample = Sample {
             ended_at,
             seconds: (ended_at - previous_at).as_secs_f64(),
@@ -111,9 +98,7 @@ pub(super) async fn watch(
             return samples;
         }
         // After a failure, the next round asks the next node.
-        let _ = link
-            .log_in(samples.all.len() % run.cluster.nodes.len())
-            .await;
+        let _ = link.log_in(samples.all.len() % run.cluster.nodes.len()).await;
     }
 }
 
@@ -130,31 +115,19 @@ impl TimingSample {
 impl Samples {
     /// The memory of all servers before the clients left.
     pub(crate) fn last_memory_mib(&self) -> Option<f64> {
-        self.all
-            .last()?
-            .servers
-            .values()
-            .map(|it| it.memory_mib)
-            .reduce(|a, b| a + b)
+        self.all.last()?.servers.values().map(|it| it.memory_mib).reduce(|a, b| a + b)
     }
 }
 
 impl Sample {
     fn describe(&self, run: &Run, total: &Tally) -> String {
-        let responses: u64 = self
-            .timings
-            .range(..Timing::Pushed)
-            .map(|(_, it)| it.count)
-            .sum();
+        let responses: u64 = self.timings.range(..Timing::Pushed).map(|(_, it)| it.count).sum();
         let pushed = self
             .timings
             .get(&Timing::Pushed)
             .map(|it| format!("change to consumer p99 {} ms, ", format_number(it.p99_ms)));
-        let verdict = if !run.has_faults.load(Ordering::Relaxed) {
-            "lists right"
-        } else {
-            "WRONG LISTS"
-        };
+        let verdict =
+            if !run.has_faults.load(Ordering::Relaxed) { "lists right" } else { "WRONG LISTS" };
         format!(
             "{:.0} responses/s, {}{} errors, {verdict}",
             responses as f64 / self.seconds,
@@ -170,16 +143,9 @@ fn subtract_previous(
     readings: &mut BTreeMap<String, Usage>,
 ) {
     for (name, usage) in servers {
-        let before = readings
-            .insert(name.clone(), *usage)
-            .unwrap_or(*usage)
-            .cpu_seconds;
+        let before = readings.insert(name.clone(), *usage).unwrap_or(*usage).cpu_seconds;
         // A restart resets the counter.
-        usage.cpu_seconds -= if before <= usage.cpu_seconds {
-            before
-        } else {
-            0.0
-        };
+        usage.cpu_seconds -= if before <= usage.cpu_seconds { before } else { 0.0 };
     }
 }
 
@@ -198,11 +164,7 @@ async fn read_servers(run: &Run, link: &Rc<HttpLink>) -> BTreeMap<String, Usage>
         );
         for (node, scrape) in cluster.nodes.iter().zip(scrapes) {
             usages.extend(
-                scrape
-                    .await
-                    .ok()
-                    .flatten()
-                    .map(|it| (node.addresses[0].ip().to_string(), it)),
+                scrape.await.ok().flatten().map(|it| (node.addresses[0].ip().to_string(), it)),
             );
         }
     }
@@ -210,11 +172,7 @@ async fn read_servers(run: &Run, link: &Rc<HttpLink>) -> BTreeMap<String, Usage>
 }
 
 async fn scrape(link: Rc<HttpLink>, node: usize, port: u16) -> Option<Usage> {
-    let metrics = Metrics::new(
-        within(SCRAPE_TIMEOUT, link.metrics(node, port))
-            .await
-            .ok()?,
-    );
+    let metrics = Metrics::new(within(SCRAPE_TIMEOUT, link.metrics(node, port)).await.ok()?);
     Some(Usage {
         cpu_seconds: metrics.sum("rollcall_cpu_milliseconds_total", &[])? / 1e3,
         memory_mib: metrics.sum("rollcall_resident_bytes", &[])? / f64::from(1 << 20),

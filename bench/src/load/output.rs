@@ -19,35 +19,22 @@ const ERRORS_PRINTED: usize = 5;
 const PLOTS: [(&str, &str, &str); 6] = [
     ("responses_per_second", "Throughput", "per second"),
     ("response_p99_ms", "Response time, p99", "ms"),
-    (
-        "delivery_p99_ms",
-        "Time from a change to its consumers, p99",
-        "ms",
-    ),
+    ("delivery_p99_ms", "Time from a change to its consumers, p99", "ms"),
     ("failures", "Failures", "count"),
     ("server_cpu_percent", "Server CPU", "% of one CPU"),
     ("server_memory_mib", "Server memory", "MiB"),
 ];
 
 pub(crate) fn print(result: &RunResult) -> io::Result<()> {
-    let sizes = [
-        "protocols",
-        "clients",
-        "services",
-        "providers",
-        "consumers",
-        "configs",
-    ]
-    .map(|it| format!("{it} {}", cell(&result.workload[it])));
+    let sizes = ["protocols", "clients", "services", "providers", "consumers", "configs"]
+        .map(|it| format!("{it} {}", cell(&result.workload[it])));
     let mut lines = vec![
         format!("Nodes: {}", result.nodes.join(", ")),
         format!("Namespace: {}", result.namespace),
         format!("Workload: {}", sizes.join(", ")),
     ];
-    let rates = result
-        .workload
-        .iter()
-        .filter(|(key, rate)| key.ends_with("_rate") && **rate != 0.0);
+    let rates =
+        result.workload.iter().filter(|(key, rate)| key.ends_with("_rate") && **rate != 0.0);
     lines.extend(
         rates.map(|(key, rate)| format!("Requested {}: {} a second", heading(key), cell(rate))),
     );
@@ -55,11 +42,7 @@ pub(crate) fn print(result: &RunResult) -> io::Result<()> {
         let lasted = format!("{}{} s", if it.until_end { ">" } else { "" }, format_number(it.duration_seconds));
         json!({"wrong_list": it.kind, "time (UTC)": it.time_utc, "lasted": lasted, "service": it.service, "provider": it.provider})
     });
-    for rows in tables(result)
-        .into_iter()
-        .map(|(_, rows)| rows)
-        .chain([wrong.collect()])
-    {
+    for rows in tables(result).into_iter().map(|(_, rows)| rows).chain([wrong.collect()]) {
         lines.extend(table_lines(rows));
     }
     if result.wrong_lists.len() > WRONG_LISTS_PRINTED {
@@ -129,10 +112,7 @@ pub(crate) fn write_html(result: &RunResult, path: &Path) -> io::Result<()> {
                 .map(|(error, count)| json!({"count": count, "error": error}))
                 .collect(),
         ),
-        (
-            "wrong lists",
-            result.wrong_lists.iter().map(|it| json!(it)).collect(),
-        ),
+        ("wrong lists", result.wrong_lists.iter().map(|it| json!(it)).collect()),
     ];
     for (title, rows) in tables(result).into_iter().chain(details) {
         rows.into_iter().for_each(|row| page.row(title, row));
@@ -145,8 +125,7 @@ pub(crate) fn compare([(a_name, a), (b_name, b)]: [(String, RunResult); 2]) -> i
     let both = [("A: ", &a), ("B: ", &b)];
     let labeled = |of: fn(&RunResult) -> &Vec<String>| {
         Vec::from_iter(
-            both.iter()
-                .flat_map(|(label, it)| of(it).iter().map(move |it| format!("{label}{it}"))),
+            both.iter().flat_map(|(label, it)| of(it).iter().map(move |it| format!("{label}{it}"))),
         )
     };
     let (problems, warnings) = (labeled(|it| &it.problems), labeled(|it| &it.warnings));
@@ -165,10 +144,7 @@ pub(crate) fn compare([(a_name, a), (b_name, b)]: [(String, RunResult); 2]) -> i
     differences.retain(|it| it["A"] != it["B"]);
     for (title, rows) in [
         ("workload differences", differences),
-        (
-            "figures",
-            side_by_side("figure", &comparable(&a), &comparable(&b)),
-        ),
+        ("figures", side_by_side("figure", &comparable(&a), &comparable(&b))),
     ] {
         rows.iter().for_each(|row| page.row(title, row.clone()));
         lines.extend(table_lines(rows));
@@ -190,35 +166,23 @@ fn verdict(result: &RunResult) -> &'static str {
 fn tables(result: &RunResult) -> [(&'static str, Vec<Json>); 3] {
     let servers = result.servers.iter().map(|(name, it)| json!({"server": name, "cpu_seconds": it.cpu_seconds, "peak_memory_mib": it.peak_memory_mib}));
     [
-        (
-            "operations",
-            result.operations.iter().map(|it| json!(it)).collect(),
-        ),
+        ("operations", result.operations.iter().map(|it| json!(it)).collect()),
         ("totals", named_rows(&result.totals, "total")),
         ("servers", servers.collect()),
     ]
 }
 
 fn named_rows(figures: &Figures, column: &str) -> Vec<Json> {
-    figures
-        .iter()
-        .map(|(name, value)| json!({column: heading(name), "value": value}))
-        .collect()
+    figures.iter().map(|(name, value)| json!({column: heading(name), "value": value})).collect()
 }
 
 fn comparable(result: &RunResult) -> Figures {
     let operations = result.operations.iter().flat_map(|it| {
-        [
-            ("per second", it.per_second),
-            ("p50 ms", it.p50_ms),
-            ("p99 ms", it.p99_ms),
-        ]
-        .map(|(name, value)| (format!("{}, {name}", it.operation), json!(value)))
+        [("per second", it.per_second), ("p50 ms", it.p50_ms), ("p99 ms", it.p99_ms)]
+            .map(|(name, value)| (format!("{}, {name}", it.operation), json!(value)))
     });
     let ramp = result.ramp.iter().flat_map(display::comparable);
-    ramp.chain(operations)
-        .chain(result.totals.clone())
-        .collect()
+    ramp.chain(operations).chain(result.totals.clone()).collect()
 }
 
 fn side_by_side(column: &str, a: &Figures, b: &Figures) -> Vec<Json> {
@@ -226,10 +190,7 @@ fn side_by_side(column: &str, a: &Figures, b: &Figures) -> Vec<Json> {
         let [a, b] = [a, b].map(|it| it.get(name).unwrap_or(&Json::Null));
         json!({column: heading(name), "A": a, "B": b, "B / A": a.as_f64().zip(b.as_f64()).map(|(a, b)| rounded(b / a))})
     };
-    a.keys()
-        .chain(b.keys().filter(|it| !a.contains_key(*it)))
-        .map(row)
-        .collect()
+    a.keys().chain(b.keys().filter(|it| !a.contains_key(*it))).map(row).collect()
 }
 
 /// Writes the plot of answered against offered operations. Each result has a prefix for the name of its line.
@@ -242,10 +203,7 @@ pub(crate) fn write_svg(results: &[(&str, &RunResult)], path: &Path) -> io::Resu
 }
 
 fn ramps<'a>(results: &[(&'a str, &'a RunResult)]) -> Vec<(&'a str, &'a RampSummary)> {
-    results
-        .iter()
-        .filter_map(|&(label, it)| Some((label, it.ramp.as_ref()?)))
-        .collect()
+    results.iter().filter_map(|&(label, it)| Some((label, it.ramp.as_ref()?))).collect()
 }
 
 fn add_plots(page: &mut Report, results: &[(&str, &RunResult)]) {
@@ -260,10 +218,7 @@ fn add_plots(page: &mut Report, results: &[(&str, &RunResult)]) {
                 lines: vec![points.clone()],
             })
         });
-        page.plot(
-            "over time",
-            Plot::over("seconds", title.to_owned(), unit, series.collect()),
-        );
+        page.plot("over time", Plot::over("seconds", title.to_owned(), unit, series.collect()));
     }
 }
 
@@ -271,12 +226,8 @@ fn table_lines(rows: Vec<Json>) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();
     }
-    let table = Table {
-        rows: rows.iter().filter_map(Json::as_object).cloned().collect(),
-    };
-    std::iter::once(String::new())
-        .chain(table.lines(heading, cell))
-        .collect()
+    let table = Table { rows: rows.iter().filter_map(Json::as_object).cloned().collect() };
+    std::iter::once(String::new()).chain(table.lines(heading, cell)).collect()
 }
 
 /// Wraps long lines at spaces.

@@ -62,17 +62,12 @@ pub(crate) fn execute(
     let _netns = cluster.netns_pid.map(NetnsGuard::enter).transpose()?;
     let plan = Plan::new(workload, wire::random_id(), cluster.namespace.as_deref())
         .map_err(io::Error::other)?;
-    let sockets = plan.clients.iter().map(|it| {
-        if it.protocol == Protocol::Http {
-            4 * cluster.nodes.len()
-        } else {
-            1
-        }
-    });
-    let (needed, limit) = (
-        (sockets.sum::<usize>() + 4 * threads + 32) as u64,
-        host::raise_descriptors(),
-    );
+    let sockets = plan
+        .clients
+        .iter()
+        .map(|it| if it.protocol == Protocol::Http { 4 * cluster.nodes.len() } else { 1 });
+    let (needed, limit) =
+        ((sockets.sum::<usize>() + 4 * threads + 32) as u64, host::raise_descriptors());
     if needed > limit {
         return Err(io::Error::other(format!(
             "the clients need up to {needed} open files: limit is {limit}; raise it with ulimit -n"
@@ -82,11 +77,8 @@ pub(crate) fn execute(
     let warnings = probe(&run)?;
     warnings.iter().for_each(|it| eprintln!("warning: {it}"));
     thread::scope(|scope| {
-        let phases = Phases {
-            run: &run,
-            workers: Workers::start(scope, &run)?,
-            status: StatusLine::new(),
-        };
+        let phases =
+            Phases { run: &run, workers: Workers::start(scope, &run)?, status: StatusLine::new() };
         let outcome = phases.set_up().and_then(|()| phases.measure());
         let leftover = phases.clean_up();
         let mut outcome =
@@ -110,10 +102,7 @@ impl Phases<'_> {
             ))),
             None => interrupt::check(),
         };
-        for (order, what) in [
-            (Order::Check, "registering"),
-            (Order::Subscribe, "subscribing"),
-        ] {
+        for (order, what) in [(Order::Check, "registering"), (Order::Subscribe, "subscribing")] {
             if let pending @ 1.. = self.complete(order, what, check)? {
                 let tally = self.run.take_tally();
                 let cause = tally.most_frequent_error().unwrap_or("no response");
@@ -133,10 +122,8 @@ impl Phases<'_> {
         let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
         thread::scope(|scope| {
             let monitor = scope.spawn(move || {
-                LocalSet::new().block_on(
-                    &runtime,
-                    monitor::watch(run, &self.status, ready, is_stopped),
-                )
+                LocalSet::new()
+                    .block_on(&runtime, monitor::watch(run, &self.status, ready, is_stopped))
             });
             let _ = is_ready.blocking_recv();
             let meter = Meter::of_pids(Some(run.cluster.pids.clone()).filter(|it| !it.is_empty()));
@@ -229,9 +216,7 @@ impl Phases<'_> {
             if behind == 0 || is_last {
                 return Ok(());
             }
-            self.status.show(format!(
-                "waiting for {behind} lists to have the last changes"
-            ));
+            self.status.show(format!("waiting for {behind} lists to have the last changes"));
             sleep_until(Instant::now() + 2 * POLL_INTERVAL)?;
         }
     }
@@ -246,11 +231,7 @@ impl Phases<'_> {
         } else {
             "until they expire, instances of services"
         };
-        (!matches!(
-            self.complete(Order::Deregister, "cleaning up", || Ok(())),
-            Ok(0)
-        ))
-        .then(|| {
+        (!matches!(self.complete(Order::Deregister, "cleaning up", || Ok(())), Ok(0))).then(|| {
             format!(
                 "the cleanup is incomplete: {left} named {}* may be left in the namespace {}",
                 plan.name_prefix(),
@@ -261,7 +242,5 @@ impl Phases<'_> {
 }
 
 fn probe(run: &Arc<Run>) -> io::Result<Vec<String>> {
-    LocalSet::new()
-        .block_on(&runtime()?, probe::probe_nodes(run))
-        .map_err(io::Error::other)
+    LocalSet::new().block_on(&runtime()?, probe::probe_nodes(run)).map_err(io::Error::other)
 }

@@ -72,20 +72,10 @@ impl Plan {
         namespace: Option<&str>,
     ) -> Result<Self, String> {
         workload.validate()?;
-        let (providers, consumers) = (
-            sizes(&workload, workload.providers),
-            sizes(&workload, workload.consumers),
-        );
-        let largest = providers
-            .iter()
-            .chain(&consumers)
-            .copied()
-            .max()
-            .unwrap_or(0);
-        workload.clients = workload
-            .clients
-            .max(largest)
-            .max(workload.protocols.used().count());
+        let (providers, consumers) =
+            (sizes(&workload, workload.providers), sizes(&workload, workload.consumers));
+        let largest = providers.iter().chain(&consumers).copied().max().unwrap_or(0);
+        workload.clients = workload.clients.max(largest).max(workload.protocols.used().count());
         let entries: usize = providers.iter().zip(&consumers).map(|(a, b)| a * b).sum();
         if workload.clients > CLIENTS_MAX || entries > LIST_ENTRIES_MAX {
             return Err(format!(
@@ -93,9 +83,7 @@ impl Plan {
             ));
         }
         let metadata_query = metadata(&workload);
-        let pairs = metadata_query
-            .split('&')
-            .filter_map(|it| it.split_once('='));
+        let pairs = metadata_query.split('&').filter_map(|it| it.split_once('='));
         let mut plan = Self {
             run_id,
             namespace: namespace.map_or_else(|| format!("bench-{run_id:08x}"), str::to_owned),
@@ -104,9 +92,7 @@ impl Plan {
             clients: roles(&workload),
             nacos_clients: Vec::new(),
             offsets: vec![0],
-            metadata_members: pairs
-                .map(|(key, value)| format!(r#","{key}":"{value}""#))
-                .collect(),
+            metadata_members: pairs.map(|(key, value)| format!(r#","{key}":"{value}""#)).collect(),
             metadata_query,
             workload,
         };
@@ -136,9 +122,8 @@ impl Plan {
         let clients = || 0..self.workload.clients;
         let grpc =
             Vec::from_iter(clients().filter(|&it| self.clients[it].protocol == Protocol::Grpc));
-        self.nacos_clients = clients()
-            .filter(|&it| self.clients[it].protocol != Protocol::Bolt)
-            .collect();
+        self.nacos_clients =
+            clients().filter(|&it| self.clients[it].protocol != Protocol::Bolt).collect();
         let (listeners, mut turns) = (self.workload.config_listeners, grpc.iter().cycle());
         if listeners > grpc.len() {
             return Err(format!(
@@ -160,9 +145,7 @@ impl Plan {
     pub(super) fn is_reader(&self, client: usize) -> bool {
         let (role, workload) = (&self.clients[client], &self.workload);
         !role.consumes.is_empty()
-            || workload
-                .operation
-                .is_some_and(|it| it.is_read() && it.exists_in(role.protocol))
+            || workload.operation.is_some_and(|it| it.is_read() && it.exists_in(role.protocol))
             || role.protocol != Protocol::Bolt
                 && workload.query_rate + workload.config_read_rate > 0.0
     }
@@ -176,9 +159,7 @@ impl Plan {
     }
 
     pub(super) fn providers_of(&self, topic: usize) -> usize {
-        self.offsets
-            .get(topic + 1)
-            .map_or(1, |end| end - self.offsets[topic])
+        self.offsets.get(topic + 1).map_or(1, |end| end - self.offsets[topic])
     }
 
     /// The service and the index of the nth of all providers.
@@ -210,23 +191,11 @@ impl Plan {
 
     /// Identifies an instance in a list. No protocol escapes these characters.
     pub(super) fn mark(&self, it: Instance) -> String {
-        let checksum = address_checksum(
-            self.ip(it.topic, it.index).to_bits().into(),
-            it.port().into(),
-        );
-        let Instance {
-            topic,
-            index,
-            revision,
-            variant,
-            ..
-        } = it;
+        let checksum =
+            address_checksum(self.ip(it.topic, it.index).to_bits().into(), it.port().into());
+        let Instance { topic, index, revision, variant, .. } = it;
         let mut mark = String::with_capacity(2 * MARK_BYTES);
-        let _ = write!(
-            mark,
-            "{}{topic}_{index}_{revision}_{checksum}_",
-            self.mark_prefix
-        );
+        let _ = write!(mark, "{}{topic}_{index}_{revision}_{checksum}_", self.mark_prefix);
         if variant > 0 {
             let _ = write!(mark, "{variant}");
         }
@@ -234,11 +203,7 @@ impl Plan {
     }
 
     pub(super) fn metadata_json(&self, it: Instance) -> String {
-        format!(
-            r#"{{"bench":"{}"{}}}"#,
-            self.mark(it),
-            self.metadata_members
-        )
+        format!(r#"{{"bench":"{}"{}}}"#, self.mark(it), self.metadata_members)
     }
 
     pub(super) fn config_content(&self, it: Instance) -> String {
@@ -283,9 +248,7 @@ fn roles(workload: &Workload) -> Vec<ClientRole> {
             consumes: Vec::new(),
         }
     };
-    (0..workload.clients + workload.stalled_clients)
-        .map(role)
-        .collect()
+    (0..workload.clients + workload.stalled_clients).map(role).collect()
 }
 
 fn metadata(workload: &Workload) -> String {
@@ -293,10 +256,7 @@ fn metadata(workload: &Workload) -> String {
         Metadata::Plain => String::new(),
         Metadata::Dubbo => format!("&{DUBBO_METADATA}"),
     };
-    match workload
-        .metadata_bytes
-        .saturating_sub(MARK_BYTES + keys.len() + "padding".len())
-    {
+    match workload.metadata_bytes.saturating_sub(MARK_BYTES + keys.len() + "padding".len()) {
         0 => keys,
         bytes => format!("{keys}&padding={}", "x".repeat(bytes)),
     }
@@ -309,12 +269,7 @@ mod tests {
     #[test]
     fn a_skew_keeps_the_totals_and_no_client_provides_a_service_twice() {
         let protocols = "grpc=3,bolt".parse().expect("valid");
-        let workload = Workload {
-            skew: 1.0,
-            clients: 2,
-            protocols,
-            ..Workload::default()
-        };
+        let workload = Workload { skew: 1.0, clients: 2, protocols, ..Workload::default() };
 
         let plan = Plan::new(workload, 1, None).expect("valid");
 

@@ -23,41 +23,29 @@ pub(super) async fn probe_nodes(run: &Arc<Run>) -> Result<Vec<String>, String> {
     for probe in probes {
         failures.extend(probe.await.expect("it does not panic").err());
     }
-    if failures.len() == run.cluster.nodes.len() {
-        Err(failures.join("\n"))
-    } else {
-        Ok(failures)
-    }
+    if failures.len() == run.cluster.nodes.len() { Err(failures.join("\n")) } else { Ok(failures) }
 }
 
 async fn probe_node(dialer: Rc<Dialer>, node: usize) -> Result<(), String> {
     let (http, cluster) = (HttpLink::new(Rc::clone(&dialer), node), &dialer.run.cluster);
     let explain = |what: &str, protocol, failure: Failure| {
-        let Failure {
-            reason, is_denial, ..
-        } = failure;
+        let Failure { reason, is_denial, .. } = failure;
         let advice = match (is_denial, &cluster.tls) {
             (true, _) => "check --key",
             _ if reason.contains("refused") => "check the address and the port",
             (_, Some(_)) => "check the port, --tls-ca and --tls-cert",
             (_, None) => "check the port, and whether it requires TLS (--tls-ca)",
         };
-        format!(
-            "{what} at {} failed: {reason}; {advice}",
-            cluster.nodes[node].address(protocol)
-        )
+        format!("{what} at {} failed: {reason}; {advice}", cluster.nodes[node].address(protocol))
     };
-    log_in(&http, node)
-        .await
-        .map_err(|it| explain("login", Protocol::Http, it))?;
+    log_in(&http, node).await.map_err(|it| explain("login", Protocol::Http, it))?;
     for protocol in dialer.run.plan.workload.protocols.used() {
         let (what, result) = match protocol {
             Protocol::Bolt => ("Bolt", ping(&dialer, protocol, node).await),
             Protocol::Grpc => ("Nacos gRPC", ping(&dialer, protocol, node).await),
-            Protocol::Http => (
-                "Nacos HTTP",
-                http.call_node(node, Request::Query(0)).await.map(drop),
-            ),
+            Protocol::Http => {
+                ("Nacos HTTP", http.call_node(node, Request::Query(0)).await.map(drop))
+            }
         };
         // An overloaded node has understood the request.
         if let Some(failure) = result.err().filter(|it| !it.is_overload()) {
@@ -86,11 +74,7 @@ async fn ping(dialer: &Rc<Dialer>, protocol: Protocol, node: usize) -> Result<()
     // One signed request finds a wrong key before the attempts of all clients have the address throttled.
     let calls = async {
         link.call(Request::Ping).await?;
-        link.call(Request::Subscribe(0))
-            .await
-            .err()
-            .filter(|it| it.is_denial)
-            .map_or(Ok(()), Err)
+        link.call(Request::Subscribe(0)).await.err().filter(|it| it.is_denial).map_or(Ok(()), Err)
     };
     tokio::select! {
         biased;

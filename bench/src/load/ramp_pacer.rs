@@ -43,14 +43,7 @@ impl<'a> Pacer<'a> {
                 batch_max = batch_max.min(if is_http { 1 } else { topics.count() });
             }
         }
-        Self {
-            run,
-            workers,
-            status,
-            clients,
-            turn: 0,
-            batch_max,
-        }
+        Self { run, workers, status, clients, turn: 0, batch_max }
     }
 
     /// Appends the outcome of each step, so that an interrupted ramp keeps the finished ones.
@@ -111,11 +104,7 @@ impl<'a> Pacer<'a> {
             self.turn = (self.turn + 1) % self.clients.len();
             slices[slices::index_of(time)].offered += batch as u64;
             // Operations that a thread does not take are never sent, and so count as dropped.
-            self.workers.submit(
-                self.clients[self.turn],
-                Operation::Ramp(batch),
-                starts_at + time,
-            );
+            self.workers.submit(self.clients[self.turn], Operation::Ramp(batch), starts_at + time);
         }
         sleep_until(starts_at + length)?;
         let window = meter.stop();

@@ -77,25 +77,10 @@ impl RunResult {
         let protocol = run.plan.clients[0].protocol;
         let mut result = Self {
             valid: outcome.problems.is_empty() && outcome.findings.counts.is_empty(),
-            problems: outcome
-                .problems
-                .iter()
-                .cloned()
-                .chain(outcome.findings.summary())
-                .collect(),
-            warnings: outcome
-                .warnings
-                .iter()
-                .cloned()
-                .chain(load_warnings(outcome))
-                .collect(),
+            problems: outcome.problems.iter().cloned().chain(outcome.findings.summary()).collect(),
+            warnings: outcome.warnings.iter().cloned().chain(load_warnings(outcome)).collect(),
             environment: figures(environment),
-            nodes: run
-                .cluster
-                .nodes
-                .iter()
-                .map(|it| it.address(protocol).to_string())
-                .collect(),
+            nodes: run.cluster.nodes.iter().map(|it| it.address(protocol).to_string()).collect(),
             namespace: run.plan.namespace.clone(),
             workload: figures(&json!(run.plan.workload)),
             operations: operations(outcome),
@@ -113,21 +98,11 @@ impl RunResult {
                 .iter()
                 .map(|(message, &count)| (format!("in the setup: {message}"), count)),
         );
-        outcome
-            .samples
-            .all
-            .iter()
-            .for_each(|it| result.add_sample(outcome, it));
+        outcome.samples.all.iter().for_each(|it| result.add_sample(outcome, it));
         result.totals = result.totals(outcome);
-        result.wrong_lists = outcome
-            .findings
-            .all
-            .iter()
-            .map(|it| result.describe(outcome, it))
-            .collect();
-        result
-            .wrong_lists
-            .sort_by(|a, b| a.at_seconds.total_cmp(&b.at_seconds));
+        result.wrong_lists =
+            outcome.findings.all.iter().map(|it| result.describe(outcome, it)).collect();
+        result.wrong_lists.sort_by(|a, b| a.at_seconds.total_cmp(&b.at_seconds));
         result.add_ramp(outcome);
         result
     }
@@ -140,18 +115,14 @@ impl RunResult {
         self.warnings.extend(ramp.warnings());
         if ramp.capacity_per_second.is_none() {
             self.valid = false;
-            self.problems
-                .push("the ramp found no rate that is answered in time".to_owned());
+            self.problems.push("the ramp found no rate that is answered in time".to_owned());
         }
         self.ramp = Some(ramp);
     }
 
     fn totals(&self, outcome: &Outcome) -> Figures {
-        let (total, plan, seconds) = (
-            &outcome.samples.total,
-            &outcome.run.plan,
-            outcome.window.wall.as_secs_f64(),
-        );
+        let (total, plan, seconds) =
+            (&outcome.samples.total, &outcome.run.plan, outcome.window.wall.as_secs_f64());
         let clients = &plan.clients[..plan.workload.clients];
         let readers = (0..clients.len()).filter(|&it| plan.is_reader(it)).count();
         let each = |counter: Counter, clients: usize| {
@@ -163,11 +134,7 @@ impl RunResult {
             (clients > 0).then(|| rounded(counts.sum::<f64>() / clients as f64 / seconds))
         };
         let sum = |of: fn(&ServerResult) -> f64| {
-            self.servers
-                .values()
-                .map(of)
-                .reduce(|a, b| a + b)
-                .map(rounded)
+            self.servers.values().map(of).reduce(|a, b| a + b).map(rounded)
         };
         figures(&json!({
             "seconds_measured": rounded(seconds),
@@ -210,21 +177,13 @@ impl RunResult {
             if let Some(sampled) = sampled {
                 let is_delivery = (Timing::Pushed..Timing::GeneratorLag).contains(&timing);
                 plot(
-                    if is_delivery {
-                        "delivery_p99_ms"
-                    } else {
-                        "response_p99_ms"
-                    },
+                    if is_delivery { "delivery_p99_ms" } else { "response_p99_ms" },
                     timing.name(),
                     sampled.p99_ms,
                 );
             }
         }
-        plot(
-            "failures",
-            "failed attempts",
-            sample.counts[Counter::Errors as usize] as f64,
-        );
+        plot("failures", "failed attempts", sample.counts[Counter::Errors as usize] as f64);
         plot(
             "failures",
             "faults that consumers saw",
@@ -232,11 +191,7 @@ impl RunResult {
         );
         for (name, usage) in &sample.servers {
             if has_rates {
-                plot(
-                    "server_cpu_percent",
-                    name,
-                    100.0 * usage.cpu_seconds / sample.seconds,
-                );
+                plot("server_cpu_percent", name, 100.0 * usage.cpu_seconds / sample.seconds);
             }
             plot("server_memory_mib", name, usage.memory_mib);
             let server = self.servers.entry(name.clone()).or_default();
@@ -323,10 +278,8 @@ fn load_warnings(outcome: &Outcome) -> impl Iterator<Item = String> {
         outcome.window.client_demand(),
         quantile_ms(&outcome.samples.total.times(Timing::GeneratorLag), 0.99),
     );
-    let (skipped, overtime) = (
-        outcome.skipped,
-        outcome.window.wall.as_secs_f64() - outcome.run.plan.workload.duration,
-    );
+    let (skipped, overtime) =
+        (outcome.skipped, outcome.window.wall.as_secs_f64() - outcome.run.plan.workload.duration);
     let limited = (demand >= BUSY_FROM || lag_ms >= LATE_FROM_MS).then(|| {
         format!(
             "the load generator was the limit: its busiest thread needed a CPU {:.0} % of the time, and 1 % of the operations started \
@@ -341,9 +294,5 @@ fn load_warnings(outcome: &Outcome) -> impl Iterator<Item = String> {
         .then(|| "this is a debug build, so its timings are not representative".to_owned());
     // A ramp exceeds the limits on purpose, and has its own warnings.
     let has_fixed_rates = !outcome.run.plan.workload.ramp;
-    [limited, missed]
-        .into_iter()
-        .flatten()
-        .filter(move |_| has_fixed_rates)
-        .chain(debug)
+    [limited, missed].into_iter().flatten().filter(move |_| has_fixed_rates).chain(debug)
 }

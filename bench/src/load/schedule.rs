@@ -31,19 +31,10 @@ enum Source {
 /// Yields each operation with its time from the start and its client.
 pub(super) fn operations(plan: &Plan) -> impl Iterator<Item = (Duration, (usize, Operation))> {
     use Source::{Changes, ConfigReads, ConfigWrites, Queries, Reconnects, Storms};
-    let mut counts = [
-        Changes,
-        Queries,
-        Reconnects,
-        Storms,
-        ConfigReads,
-        ConfigWrites,
-    ]
-    .map(|it| (it, 0));
+    let mut counts =
+        [Changes, Queries, Reconnects, Storms, ConfigReads, ConfigWrites].map(|it| (it, 0));
     std::iter::from_fn(move || {
-        let due = counts
-            .iter_mut()
-            .filter_map(|it| Some((it.0.due(plan, it.1)?, it)));
+        let due = counts.iter_mut().filter_map(|it| Some((it.0.due(plan, it.1)?, it)));
         let (time, (source, count)) = due.min_by_key(|(time, _)| *time)?;
         *count += 1;
         Some((time, source.operation(plan, *count - 1)))
@@ -76,10 +67,7 @@ impl Source {
         let workload = &plan.workload;
         let pick = |turn: usize, count: usize| (turn as u128 * STRIDE % count as u128) as usize;
         let query = |topic| {
-            (
-                plan.nacos_clients[number % plan.nacos_clients.len()],
-                Operation::Query(topic),
-            )
+            (plan.nacos_clients[number % plan.nacos_clients.len()], Operation::Query(topic))
         };
         let change =
             |(topic, index), step| (plan.client_of(topic, index), Operation::Change(topic, step));
@@ -92,18 +80,14 @@ impl Source {
                     ChangeKind::Update | ChangeKind::Register => (number, Step::Register),
                     ChangeKind::Deregister => (number, Step::Deregister),
                 };
-                change(
-                    plan.provider(pick(turn, workload.services * workload.providers)),
-                    step,
-                )
+                change(plan.provider(pick(turn, workload.services * workload.providers)), step)
             }
             Self::Queries => query(pick(number, workload.services)),
             Self::Reconnects | Self::Storms => (number % workload.clients, Operation::Reconnect),
             Self::ConfigReads => query(workload.services + pick(number, workload.configs)),
-            Self::ConfigWrites => change(
-                (workload.services + number % workload.configs, 0),
-                Step::Register,
-            ),
+            Self::ConfigWrites => {
+                change((workload.services + number % workload.configs, 0), Step::Register)
+            }
         }
     }
 }
@@ -126,10 +110,7 @@ mod tests {
 
         let (times, mut all): (Vec<_>, Vec<_>) = operations(&plan).unzip();
 
-        assert_eq!(
-            times,
-            Vec::from_iter((0..20).map(|it| Duration::from_millis(100 * it)))
-        );
+        assert_eq!(times, Vec::from_iter((0..20).map(|it| Duration::from_millis(100 * it))));
         all.sort_by_key(|(client, _)| *client);
         let replace = |client| {
             [Step::Deregister, Step::Register].map(|it| (client, Operation::Change(0, it)))

@@ -79,10 +79,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(super) fn record(&mut self, timing: Timing, time: Duration) {
-        self.times
-            .entry(timing)
-            .or_insert_with(histogram)
-            .saturating_record(nanos(time));
+        self.times.entry(timing).or_insert_with(histogram).saturating_record(nanos(time));
     }
 
     pub(super) fn add(&mut self, counter: Counter, amount: u64) {
@@ -99,9 +96,7 @@ impl Tally {
 
     pub(crate) fn most_frequent_error(&self) -> Option<&str> {
         let named = self.errors.iter().filter(|(it, _)| *it != OTHER_ERRORS);
-        named
-            .max_by_key(|(_, count)| **count)
-            .map(|(it, _)| it.as_str())
+        named.max_by_key(|(_, count)| **count).map(|(it, _)| it.as_str())
     }
 
     pub(crate) fn count(&self, counter: Counter) -> u64 {
@@ -116,14 +111,8 @@ impl Tally {
         for (&timing, times) in &other.times {
             *self.times.entry(timing).or_insert_with(histogram) += times;
         }
-        self.counts
-            .iter_mut()
-            .zip(other.counts)
-            .for_each(|(own, other)| *own += other);
-        other
-            .errors
-            .iter()
-            .for_each(|(message, &count)| self.add_message(message, count));
+        self.counts.iter_mut().zip(other.counts).for_each(|(own, other)| *own += other);
+        other.errors.iter().for_each(|(message, &count)| self.add_message(message, count));
     }
 }
 

@@ -82,10 +82,7 @@ impl View {
     /// Takes the registrations of the setup as seen, for a query that has no previous list.
     pub(super) fn assume_setup(&mut self, ledger: &Ledger) {
         for (entry, revisions) in self.entries.iter_mut().zip(&ledger.providers) {
-            entry.reached = revisions
-                .get(1)
-                .is_some_and(|it| it.due_at.is_none())
-                .into();
+            entry.reached = revisions.get(1).is_some_and(|it| it.due_at.is_none()).into();
         }
     }
 
@@ -102,9 +99,7 @@ impl View {
     ) {
         let previous = self.by_node.get(arrival.node).copied().flatten();
         let is_later = previous.is_some_and(|(it, _)| {
-            arrival
-                .requested_at
-                .map_or(it.requested_at.is_none(), |at| at >= it.at)
+            arrival.requested_at.map_or(it.requested_at.is_none(), |at| at >= it.at)
         });
         let (listed, superseded, has_foreign) = self.sort_marks(ledger, list);
         let held = previous.and_then(|(_, version)| version);
@@ -124,16 +119,9 @@ impl View {
         }
         let is_back = !has_foreign && list.version.is_some() && list.version < held;
         self.has_gone_back = is_back && is_later;
-        self.by_node
-            .resize(self.by_node.len().max(arrival.node + 1), None);
-        self.by_node[arrival.node] = Some((
-            arrival,
-            if self.has_gone_back || has_foreign {
-                held
-            } else {
-                list.version
-            },
-        ));
+        self.by_node.resize(self.by_node.len().max(arrival.node + 1), None);
+        self.by_node[arrival.node] =
+            Some((arrival, if self.has_gone_back || has_foreign { held } else { list.version }));
         let follows = is_later && self.node == Some(arrival.node);
         for ((entry, revisions), listed) in
             self.entries.iter_mut().zip(&ledger.providers).zip(listed)
@@ -160,10 +148,7 @@ impl View {
         let (mut listed, mut superseded, mut has_foreign) =
             (vec![0; self.entries.len()], Vec::new(), list.has_unmarked);
         for &mark in &list.marks {
-            let revisions = ledger
-                .providers
-                .get(mark.index)
-                .filter(|_| mark.topic == self.topic);
+            let revisions = ledger.providers.get(mark.index).filter(|_| mark.topic == self.topic);
             if revisions.is_none_or(|it| !it.is_registered_at(mark.revision))
                 || listed[mark.index] == mark.revision
             {
@@ -172,10 +157,7 @@ impl View {
             }
             let newest = &mut listed[mark.index];
             if *newest > 0 {
-                superseded.push(Mark {
-                    revision: mark.revision.min(*newest),
-                    ..mark
-                });
+                superseded.push(Mark { revision: mark.revision.min(*newest), ..mark });
             }
             *newest = mark.revision.max(*newest);
         }
@@ -193,9 +175,7 @@ impl View {
         if !self.is_current(ledger)
             && (self.node.is_some() || now - self.created_at > self.tolerance)
         {
-            self.valid_at = self
-                .valid_at
-                .max(now.checked_sub(lag).unwrap_or(self.valid_at));
+            self.valid_at = self.valid_at.max(now.checked_sub(lag).unwrap_or(self.valid_at));
             self.evaluate(ledger, now, out);
         }
     }
@@ -203,11 +183,7 @@ impl View {
     /// Reports the faults that have not ended.
     pub(super) fn finish(&mut self, now: Instant, is_open: bool, out: &mut Observations) {
         let open = std::mem::take(&mut self.open).into_values();
-        out.ended.extend(open.map(|it| Finding {
-            until: now,
-            is_open,
-            ..it
-        }));
+        out.ended.extend(open.map(|it| Finding { until: now, is_open, ..it }));
     }
 
     fn evaluate(&mut self, ledger: &Ledger, now: Instant, out: &mut Observations) {
@@ -220,16 +196,10 @@ impl View {
             self.entries.iter_mut().zip(&ledger.providers).enumerate()
         {
             let is_new = std::mem::take(&mut entry.has_changed);
-            let shown = if entry.listed == 0 {
-                revisions.last_absence
-            } else {
-                entry.listed
-            };
+            let shown = if entry.listed == 0 { revisions.last_absence } else { entry.listed };
             // A further reconnect does not excuse a provider that is already missing.
             let is_still_missing = entry.listed == 0
-                && revisions
-                    .get(shown)
-                    .is_some_and(|it| it.step == Step::Disconnect)
+                && revisions.get(shown).is_some_and(|it| it.step == Step::Disconnect)
                 && self.open.contains_key(&(FaultKind::Missing, Some(index)));
             if shown == revisions.latest() && !is_still_missing {
                 continue;
@@ -247,26 +217,14 @@ impl View {
         for (mark, &listed_at) in &self.superseded {
             let revisions = &ledger.providers[mark.index];
             faults.extend(overdue_since(revisions, mark.revision).map(|since| {
-                (
-                    (kind_of(revisions, mark.revision), Some(mark.index)),
-                    since.max(listed_at),
-                )
+                ((kind_of(revisions, mark.revision), Some(mark.index)), since.max(listed_at))
             }));
         }
-        faults.extend(
-            self.has_foreign
-                .then_some(((FaultKind::Foreign, None), now)),
-        );
-        faults.extend(
-            self.has_gone_back
-                .then_some(((FaultKind::VersionBack, None), now)),
-        );
+        faults.extend(self.has_foreign.then_some(((FaultKind::Foreign, None), now)));
+        faults.extend(self.has_gone_back.then_some(((FaultKind::VersionBack, None), now)));
         self.current_at = is_current.then_some(ledger.changes);
-        let ended = self
-            .open
-            .extract_if(.., |fault, _| faults.remove(fault).is_none());
-        out.ended
-            .extend(ended.map(|(_, it)| Finding { until: now, ..it }));
+        let ended = self.open.extract_if(.., |fault, _| faults.remove(fault).is_none());
+        out.ended.extend(ended.map(|(_, it)| Finding { until: now, ..it }));
         for (fault, since) in faults {
             out.begun += 1;
             self.open.insert(fault, self.finding(fault, since));
@@ -323,11 +281,7 @@ impl Entry {
     /// The revisions that the new list is the first to reflect. An absence fits every deregistration, so it counts for the
     /// last one only if that preceded the request.
     fn take_delivered<'a>(&mut self, revisions: &'a Revisions, arrival: Arrival) -> &'a [Revision] {
-        let absent_at = || {
-            revisions
-                .get(revisions.last_absence)
-                .and_then(|it| it.acknowledged_at)
-        };
+        let absent_at = || revisions.get(revisions.last_absence).and_then(|it| it.acknowledged_at);
         let is_last_absence =
             self.listed == 0 && absent_at().is_some_and(|at| Some(at) <= arrival.requested_at);
         let through = self
@@ -342,11 +296,7 @@ impl Entry {
 fn kind_of(revisions: &Revisions, listed: u32) -> FaultKind {
     match listed {
         0 => FaultKind::Missing,
-        _ if revisions
-            .after(listed)
-            .iter()
-            .any(|it| it.step == Step::Deregister) =>
-        {
+        _ if revisions.after(listed).iter().any(|it| it.step == Step::Deregister) => {
             FaultKind::Dead
         }
         _ => FaultKind::Outdated,

@@ -30,11 +30,7 @@ pub(super) enum Order {
 }
 
 enum Command {
-    One {
-        client: usize,
-        operation: Operation,
-        due_at: Instant,
-    },
+    One { client: usize, operation: Operation, due_at: Instant },
     All(Order, oneshot::Sender<usize>),
 }
 
@@ -56,23 +52,14 @@ impl Workers {
             })?;
             queues.push(queue);
         }
-        Ok(Self {
-            run: Arc::clone(run),
-            queues,
-        })
+        Ok(Self { run: Arc::clone(run), queues })
     }
 
     /// Returns false if the client's thread has too many operations in progress.
     pub(super) fn submit(&self, client: usize, operation: Operation, due_at: Instant) -> bool {
         let thread = client % self.queues.len();
         self.run.threads[thread].pending() < PENDING_MAX as u64
-            && self.queues[thread]
-                .try_send(Command::One {
-                    client,
-                    operation,
-                    due_at,
-                })
-                .is_ok()
+            && self.queues[thread].try_send(Command::One { client, operation, due_at }).is_ok()
     }
 
     /// Returns when all clients have begun to carry out the order, with the number of lists that lack a change.
@@ -83,25 +70,18 @@ impl Workers {
             answer
         };
         let answers = Vec::from_iter(self.queues.iter().map(ask));
-        answers
-            .into_iter()
-            .map(|it| it.blocking_recv().expect("the thread runs"))
-            .sum()
+        answers.into_iter().map(|it| it.blocking_recv().expect("the thread runs")).sum()
     }
 }
 
 pub(super) fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Command>) {
     let threads = run.threads.len();
     let clients = Vec::from_iter(
-        (thread..run.plan.clients.len())
-            .step_by(threads)
-            .map(|it| Client::start(run, it)),
+        (thread..run.plan.clients.len()).step_by(threads).map(|it| Client::start(run, it)),
     );
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -114,14 +94,8 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
             }
         };
         match command {
-            Some(Command::One {
-                client,
-                operation,
-                due_at,
-            }) => {
-                run.threads[thread]
-                    .tally()
-                    .record(Timing::GeneratorLag, due_at.elapsed());
+            Some(Command::One { client, operation, due_at }) => {
+                run.threads[thread].tally().record(Timing::GeneratorLag, due_at.elapsed());
                 let client = &clients[client / threads];
                 match operation {
                     Operation::Change(topic, step) => {
@@ -129,10 +103,9 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                     }
                     Operation::Query(topic) => client.query(topic, due_at),
                     Operation::Reconnect => client.reconnect(due_at),
-                    Operation::Ramp(count) => client
-                        .ramp_calls
-                        .iter()
-                        .for_each(|it| it.start(count, due_at)),
+                    Operation::Ramp(count) => {
+                        client.ramp_calls.iter().for_each(|it| it.start(count, due_at))
+                    }
                 }
             }
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),

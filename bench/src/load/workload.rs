@@ -153,23 +153,13 @@ pub(crate) enum Preset {
 impl Preset {
     fn keys(self) -> toml::Table {
         let mut all: toml::Table = include_str!("presets.toml").parse().expect("valid TOML");
-        let keys = self
-            .to_possible_value()
-            .and_then(|it| all.remove(it.get_name()));
-        keys.and_then(|it| it.try_into().ok())
-            .expect("each preset has a table")
+        let keys = self.to_possible_value().and_then(|it| all.remove(it.get_name()));
+        keys.and_then(|it| it.try_into().ok()).expect("each preset has a table")
     }
 }
 
 fn seconds(text: &str) -> Result<f64, &'static str> {
-    let mut units = [
-        ("ms", 0.001),
-        ("s", 1.0),
-        ("m", 60.0),
-        ("h", 3_600.0),
-        ("", 1.0),
-    ]
-    .into_iter();
+    let mut units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3_600.0), ("", 1.0)].into_iter();
     let value = units
         .find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * factor));
     value.ok_or("expected a time such as 90, 500ms, 90s, 5m or 1h")
@@ -177,12 +167,8 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 
 fn seconds_in_file<'a, D: serde::Deserializer<'a>>(input: D) -> Result<f64, D::Error> {
     let value = toml::Value::deserialize(input)?;
-    seconds(
-        &value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned),
-    )
-    .map_err(serde::de::Error::custom)
+    seconds(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+        .map_err(serde::de::Error::custom)
 }
 
 impl Default for Workload {
@@ -206,12 +192,7 @@ impl Workload {
         let over = |defaults: toml::Table| -> Result<Self, String> {
             let mut keys = toml::Table::try_from(self).map_err(|it| it.to_string())?;
             let given = layers.iter().flatten().flat_map(toml::Table::clone);
-            keys.extend(
-                defaults
-                    .into_iter()
-                    .chain(given)
-                    .filter(|(key, _)| !is_flag(key)),
-            );
+            keys.extend(defaults.into_iter().chain(given).filter(|(key, _)| !is_flag(key)));
             keys.try_into().map_err(|it| it.to_string())
         };
         let mut workload = over(toml::Table::new())?;
@@ -225,17 +206,12 @@ impl Workload {
     pub(super) fn validate(&self) -> Result<(), String> {
         self.check_ranges()?;
         self.operation.map_or(Ok(()), |it| it.check(self))?;
-        let (has_nacos, has_grpc) = (
-            self.protocols.has_nacos(),
-            self.protocols.weight(Protocol::Grpc) > 0,
-        );
+        let (has_nacos, has_grpc) =
+            (self.protocols.has_nacos(), self.protocols.weight(Protocol::Grpc) > 0);
         let uses_configs =
             self.config_read_rate + self.config_write_rate > 0.0 || self.config_listeners > 0;
         let conflicts = [
-            (
-                self.services + self.configs == 0,
-                "the workload has no services and no configs",
-            ),
+            (self.services + self.configs == 0, "the workload has no services and no configs"),
             (
                 self.change_rate > 0.0 && self.services * self.providers == 0,
                 "change_rate needs services with providers; set it to 0",
@@ -252,24 +228,14 @@ impl Workload {
                 (self.query_rate > 0.0 || self.configs > 0) && !has_nacos,
                 "Bolt has no queries or config entries; set query_rate and configs to 0",
             ),
-            (
-                self.config_listeners > 0 && !has_grpc,
-                "config_listeners needs the protocol grpc",
-            ),
+            (self.config_listeners > 0 && !has_grpc, "config_listeners needs the protocol grpc"),
         ];
-        conflicts
-            .iter()
-            .find(|it| it.0)
-            .map_or(Ok(()), |it| Err(it.1.to_owned()))
+        conflicts.iter().find(|it| it.0).map_or(Ok(()), |it| Err(it.1.to_owned()))
     }
 
     /// About how many revisions the run makes. A reconnect makes two for each provider.
     fn changes(&self) -> f64 {
-        let storm_rate = if self.storm_interval > 0.0 {
-            1.0 / self.storm_interval
-        } else {
-            0.0
-        };
+        let storm_rate = if self.storm_interval > 0.0 { 1.0 / self.storm_interval } else { 0.0 };
         let share = storm_rate + self.reconnect_rate / self.clients.max(self.providers) as f64;
         let reconnected = share * self.services as f64 * self.providers as f64;
         (self.change_rate + self.config_write_rate + 2.0 * reconnected) * self.duration
@@ -280,25 +246,10 @@ impl Workload {
         let providers = services * self.providers as f64;
         let ranges = [
             ("clients", self.clients as f64, 1.0, clients_max),
-            (
-                "stalled_clients",
-                self.stalled_clients as f64,
-                0.0,
-                clients_max,
-            ),
+            ("stalled_clients", self.stalled_clients as f64, 0.0, clients_max),
             ("services", services, 0.0, REGISTRATIONS_MAX),
-            (
-                "services times providers",
-                providers,
-                0.0,
-                REGISTRATIONS_MAX,
-            ),
-            (
-                "services times consumers",
-                services * self.consumers as f64,
-                0.0,
-                REGISTRATIONS_MAX,
-            ),
+            ("services times providers", providers, 0.0, REGISTRATIONS_MAX),
+            ("services times consumers", services * self.consumers as f64, 0.0, REGISTRATIONS_MAX),
             ("configs", self.configs as f64, 0.0, REGISTRATIONS_MAX),
             (
                 "configs times config_listeners",
@@ -323,17 +274,9 @@ impl Workload {
             ("poll_interval", self.poll_interval, 0.01, SECONDS_MAX),
             ("duration", self.duration, 0.001, SECONDS_MAX),
             ("tolerance", self.tolerance, 0.001, SECONDS_MAX),
-            (
-                "the number of changes in the run",
-                self.changes(),
-                0.0,
-                CHANGES_MAX,
-            ),
+            ("the number of changes in the run", self.changes(), 0.0, CHANGES_MAX),
         ];
-        match ranges
-            .into_iter()
-            .find(|&(_, value, min, max)| !(min..=max).contains(&value))
-        {
+        match ranges.into_iter().find(|&(_, value, min, max)| !(min..=max).contains(&value)) {
             Some((name, value, min, max)) => {
                 Err(format!("{name} is {value}: must be {min} to {max}"))
             }
@@ -348,11 +291,7 @@ fn read_file(path: &Path) -> Result<toml::Table, String> {
     let keys = toml::from_str::<Workload>(&text)
         .and_then(|_| text.parse::<toml::Table>())
         .map_err(|it| it.to_string().trim_end().to_owned())?;
-    if keys.is_empty() {
-        Err("it has no keys".to_owned())
-    } else {
-        Ok(keys)
-    }
+    if keys.is_empty() { Err("it has no keys".to_owned()) } else { Ok(keys) }
 }
 
 #[cfg(test)]
@@ -372,12 +311,7 @@ mod tests {
     #[test]
     fn every_preset_is_valid() {
         for &preset in Preset::value_variants() {
-            assert_eq!(
-                Workload::default()
-                    .layered(Some(preset), None, |_| false)
-                    .err(),
-                None
-            );
+            assert_eq!(Workload::default().layered(Some(preset), None, |_| false).err(), None);
         }
     }
 

@@ -32,9 +32,7 @@ impl Bolt {
         Self {
             kind,
             acknowledgement: wire::acknowledgement(),
-            register_ids: (1..=subscribers)
-                .map(|number| wire::register_id(2, number))
-                .collect(),
+            register_ids: (1..=subscribers).map(|number| wire::register_id(2, number)).collect(),
             expected: None,
             last_change: Vec::new(),
         }
@@ -51,17 +49,11 @@ impl Bolt {
     fn on_push(&self, subscriber: usize, frame: &Frame<'_>) -> Received {
         let Some(expected) = &self.expected else {
             let push = ReceivedData::decode(frame.content).ok();
-            return push
-                .and_then(|push| push.version)
-                .map_or(Received::Wrong, Received::Ready);
+            return push.and_then(|push| push.version).map_or(Received::Wrong, Received::Ready);
         };
-        let named = self
-            .kind
-            .names_subscribers()
-            .then(|| self.register_ids[subscriber - 1].as_str());
-        expected
-            .version_of(frame.content, named)
-            .map_or(Received::Wrong, Received::Value)
+        let named =
+            self.kind.names_subscribers().then(|| self.register_ids[subscriber - 1].as_str());
+        expected.version_of(frame.content, named).map_or(Received::Wrong, Received::Value)
     }
 }
 

@@ -46,9 +46,7 @@ impl Etcd {
         let Some(kv) = result["events"].get(0).map(|event| &event["kv"]) else {
             return Err(invalid(event.to_string()));
         };
-        let version = kv["mod_revision"]
-            .as_str()
-            .and_then(|text| text.parse().ok());
+        let version = kv["mod_revision"].as_str().and_then(|text| text.parse().ok());
         let is_expected = kv["value"].as_str() == Some(&self.value);
         Ok(match version {
             Some(version) if is_expected => Received::Value(version),
@@ -111,10 +109,8 @@ fn parsed(json: &[u8]) -> io::Result<Json> {
 
 fn post(path: &str, body: &Json, out: &mut Vec<u8>) {
     let body = body.to_string();
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
+    let head =
+        format!("POST {path} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n", body.len());
     out.extend_from_slice(head.as_bytes());
     out.extend_from_slice(body.as_bytes());
 }
@@ -129,9 +125,7 @@ mod tests {
         etcd.subscribe(1, &mut Vec::new());
         etcd.publish(7, "seven", &mut Vec::new());
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-        let received = etcd
-            .parse_message(1, head, &mut Vec::new())
-            .expect("no fault");
+        let received = etcd.parse_message(1, head, &mut Vec::new()).expect("no fault");
         assert_eq!(received, Some((Received::Nothing, head.len())));
 
         let event = r#"{"result":{"events":[{"kv":{"mod_revision":"42","value":"c2V2ZW4="}}]}}"#;
@@ -142,9 +136,7 @@ mod tests {
             assert_eq!(received.expect("no fault"), None);
         }
 
-        let received = etcd
-            .parse_message(1, bytes, &mut Vec::new())
-            .expect("no fault");
+        let received = etcd.parse_message(1, bytes, &mut Vec::new()).expect("no fault");
         assert_eq!(received, Some((Received::Value(42), bytes.len())));
     }
 }

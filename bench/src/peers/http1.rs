@@ -17,16 +17,12 @@ pub(crate) struct Head {
 pub(crate) fn any_head(bytes: &[u8]) -> io::Result<Option<Head>> {
     let mut fields = [httparse::EMPTY_HEADER; 64];
     let mut parsed = httparse::Response::new(&mut fields);
-    let httparse::Status::Complete(len) = parsed
-        .parse(bytes)
-        .map_err(|_| invalid("the response is not HTTP/1.1"))?
+    let httparse::Status::Complete(len) =
+        parsed.parse(bytes).map_err(|_| invalid("the response is not HTTP/1.1"))?
     else {
         return Ok(None);
     };
-    let field = parsed
-        .headers
-        .iter()
-        .find(|it| it.name.eq_ignore_ascii_case("content-length"));
+    let field = parsed.headers.iter().find(|it| it.name.eq_ignore_ascii_case("content-length"));
     Ok(Some(Head {
         status: parsed.code.unwrap_or_default(),
         len,
@@ -37,9 +33,9 @@ pub(crate) fn any_head(bytes: &[u8]) -> io::Result<Option<Head>> {
 /// Like [`any_head`], but fails unless the status is 200.
 pub(super) fn head(bytes: &[u8]) -> io::Result<Option<Head>> {
     match any_head(bytes)? {
-        Some(head) if head.status != 200 => Err(invalid(
-            String::from_utf8_lossy(&bytes[..head.len]).into_owned(),
-        )),
+        Some(head) if head.status != 200 => {
+            Err(invalid(String::from_utf8_lossy(&bytes[..head.len]).into_owned()))
+        }
         head => Ok(head),
     }
 }
@@ -51,9 +47,7 @@ pub(super) fn response(bytes: &[u8]) -> io::Result<Option<(Cow<'_, [u8]>, usize)
 
 /// The same for a response whose head is parsed.
 pub(crate) fn body<'a>(head: &Head, bytes: &'a [u8]) -> io::Result<Option<(Cow<'a, [u8]>, usize)>> {
-    let Head {
-        len, content_len, ..
-    } = *head;
+    let Head { len, content_len, .. } = *head;
     if let Some(content_len) = content_len {
         let body = bytes[len..].get(..content_len);
         return Ok(body.map(|body| (body.into(), len + content_len)));

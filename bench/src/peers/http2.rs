@@ -57,12 +57,7 @@ pub(crate) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>
         return Err(invalid("padded data"));
     }
     let stream = u32::from_be_bytes(stream);
-    let frame = Frame {
-        kind,
-        flags,
-        stream,
-        payload,
-    };
+    let frame = Frame { kind, flags, stream, payload };
     Ok(Some((frame, end)))
 }
 

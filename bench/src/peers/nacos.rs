@@ -66,18 +66,12 @@ impl Nacos {
             parts: Vec::new(),
             previous_parts: Vec::new(),
         };
-        Self {
-            expected,
-            clients: Vec::new(),
-        }
+        Self { expected, clients: Vec::new() }
     }
 
     /// Opens the next connection.
     fn open(&mut self, out: &mut Vec<u8>) {
-        self.clients.push(Client {
-            connection: Connection::open(out),
-            last: LastPush::default(),
-        });
+        self.clients.push(Client { connection: Connection::open(out), last: LastPush::default() });
     }
 
     /// Appends the registration of all instances, each with its part of the value.
@@ -186,20 +180,14 @@ impl ExpectedList {
     fn check(&self, push: &[u8], last: &mut LastPush) -> Received {
         let version = version(push);
         // Rollcall pushes a change again that closely followed the response to a subscription.
-        let last_parts = if last.change == self.change {
-            &self.parts
-        } else {
-            &self.previous_parts
-        };
+        let last_parts =
+            if last.change == self.change { &self.parts } else { &self.previous_parts };
         if last.change > 0 && last.version == version && self.has_parts(push, last_parts) {
             return Received::Nothing;
         }
         if self.change > 0 && self.has_parts(push, &self.parts) {
             let is_repeated = last.change == self.change;
-            *last = LastPush {
-                change: self.change,
-                version,
-            };
+            *last = LastPush { change: self.change, version };
             return match (self.is_strict, is_repeated) {
                 (true, _) => version.map_or(Received::Wrong, Received::Value),
                 (false, true) => Received::Nothing,
@@ -209,11 +197,7 @@ impl ExpectedList {
         let has_value = TEXT.find(push).is_some();
         // The push that follows a subscription may arrive after the first change was published.
         let is_initial = !has_value && last.change == 0;
-        if is_initial || has_value && !self.is_strict {
-            Received::Nothing
-        } else {
-            Received::Wrong
-        }
+        if is_initial || has_value && !self.is_strict { Received::Nothing } else { Received::Wrong }
     }
 
     fn has_parts(&self, push: &[u8], parts: &[String]) -> bool {

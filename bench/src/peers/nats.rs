@@ -92,9 +92,7 @@ mod tests {
             let received = nats.parse_message(1, &message[..len], &mut Vec::new());
             assert_eq!(received.expect("no fault"), None);
         }
-        let received = nats
-            .parse_message(1, message, &mut Vec::new())
-            .expect("no fault");
+        let received = nats.parse_message(1, message, &mut Vec::new()).expect("no fault");
         assert_eq!(received, Some((Received::Value(7), message.len())));
     }
 

@@ -23,10 +23,7 @@ impl Redis {
     ) -> io::Result<Option<(Received, usize)>> {
         let mut parts = [&bytes[..0]; 3];
         if count != parts.len() {
-            return Err(invalid(format!(
-                "a reply of {count} parts, not {}",
-                parts.len()
-            )));
+            return Err(invalid(format!("a reply of {count} parts, not {}", parts.len())));
         }
         let mut at = head;
         for part in &mut parts {
@@ -114,9 +111,7 @@ mod tests {
             let received = redis.parse_message(1, &message[..len], &mut Vec::new());
             assert_eq!(received.expect("no fault"), None);
         }
-        let received = redis
-            .parse_message(1, message, &mut Vec::new())
-            .expect("no fault");
+        let received = redis.parse_message(1, message, &mut Vec::new()).expect("no fault");
         assert_eq!(received, Some((Received::Value(7), message.len())));
     }
 
@@ -126,9 +121,7 @@ mod tests {
         redis.publish(7, "seven", &mut Vec::new());
 
         let old = b"*3\r\n$7\r\nmessage\r\n$2\r\nch\r\n$3\r\nsix\r\n";
-        let received = redis
-            .parse_message(1, old, &mut Vec::new())
-            .expect("no fault");
+        let received = redis.parse_message(1, old, &mut Vec::new()).expect("no fault");
 
         assert_eq!(received, Some((Received::Wrong, old.len())));
     }

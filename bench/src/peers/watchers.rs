@@ -83,8 +83,7 @@ impl PubSubProtocol for Watchers {
     }
 
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
-        self.watchers
-            .resize(subscriber + 1, WatcherState::Requested);
+        self.watchers.resize(subscriber + 1, WatcherState::Requested);
         let request = format!(
             "GET {SERVICE} HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"
         );
@@ -134,9 +133,7 @@ mod tests {
                 let received = watchers.parse_message(1, &bytes[..len], &mut Vec::new());
                 assert_eq!(received.expect("no fault"), None);
             }
-            let received = watchers
-                .parse_message(1, bytes, &mut Vec::new())
-                .expect("no fault");
+            let received = watchers.parse_message(1, bytes, &mut Vec::new()).expect("no fault");
             assert_eq!(received.expect("it is complete").1, bytes.len());
             received.map(|(received, _)| received)
         };

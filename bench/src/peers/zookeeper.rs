@@ -44,9 +44,7 @@ impl Zookeeper {
         if granted_ms == SESSION_MS {
             Ok(Received::Nothing)
         } else {
-            Err(invalid(format!(
-                "a session of {granted_ms} ms, not {SESSION_MS}"
-            )))
+            Err(invalid(format!("a session of {granted_ms} ms, not {SESSION_MS}")))
         }
     }
 
@@ -206,17 +204,12 @@ mod tests {
 
     #[test]
     fn a_notification_triggers_a_read_that_counts_as_the_delivery() {
-        let mut zookeeper = Zookeeper {
-            has_session: vec![true; 2],
-            ..Zookeeper::default()
-        };
+        let mut zookeeper = Zookeeper { has_session: vec![true; 2], ..Zookeeper::default() };
         zookeeper.publish(7, "seven", &mut Vec::new());
         let mut output = Vec::new();
 
         let notice = answer(NOTIFICATION_XID, &[0; 12]);
-        let received = zookeeper
-            .parse_message(1, &notice, &mut output)
-            .expect("no fault");
+        let received = zookeeper.parse_message(1, &notice, &mut output).expect("no fault");
         assert_eq!(received, Some((Received::Nothing, notice.len())));
         assert!(output.ends_with(b"/fanout\x01"), "{output:?}");
 
@@ -226,9 +219,7 @@ mod tests {
         body.extend_from_slice(&42_i64.to_be_bytes());
         body.extend_from_slice(&[0; 52]);
         let data = answer(REREAD_XID, &body);
-        let received = zookeeper
-            .parse_message(1, &data, &mut output)
-            .expect("no fault");
+        let received = zookeeper.parse_message(1, &data, &mut output).expect("no fault");
         assert_eq!(received, Some((Received::Value(42), data.len())));
     }
 }

@@ -45,9 +45,7 @@ pub(crate) fn format_number(value: f64) -> String {
     };
     let text = format!("{value:.digits$}");
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
-    let (sign, whole) = whole
-        .strip_prefix('-')
-        .map_or(("", whole), |whole| ("-", whole));
+    let (sign, whole) = whole.strip_prefix('-').map_or(("", whole), |whole| ("-", whole));
     let mut grouped = String::new();
     for (index, digit) in whole.char_indices() {
         if index > 0 && (whole.len() - index).is_multiple_of(3) {
@@ -72,21 +70,14 @@ mod tests {
 
     #[test]
     fn numbers_keep_their_significant_digits() {
-        let formatted: Vec<_> = [0.0, 0.1234, 1.5, 12.34, 531_207.4, -1_000.0]
-            .map(format_number)
-            .into();
+        let formatted: Vec<_> =
+            [0.0, 0.1234, 1.5, 12.34, 531_207.4, -1_000.0].map(format_number).into();
 
-        assert_eq!(
-            formatted,
-            ["0", "0.123", "1.5", "12.3", "531,207", "-1,000"]
-        );
+        assert_eq!(formatted, ["0", "0.123", "1.5", "12.3", "531,207", "-1,000"]);
     }
 
     #[test]
     fn lengths_have_a_unit() {
-        assert_eq!(
-            [128, 1 << 10, 65_536].map(bytes),
-            ["128 B", "1 KiB", "64 KiB"]
-        );
+        assert_eq!([128, 1 << 10, 65_536].map(bytes), ["128 B", "1 KiB", "64 KiB"]);
     }
 }

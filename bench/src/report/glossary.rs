@@ -10,32 +10,17 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "p50_ms",
         "Half of the times are below; of fan-outs from the publish to the last subscriber, median of the rounds' medians.",
     ),
-    (
-        "raw_p50_ms",
-        "The same for clients that do no more than a load generator must.",
-    ),
+    ("raw_p50_ms", "The same for clients that do no more than a load generator must."),
     ("by_raw", "This by that, median of the rounds' ratios."),
-    (
-        "first_byte_ms",
-        "Half of the answers began within this time.",
-    ),
-    (
-        "best_ms",
-        "The shortest of all: what a quiet machine would show.",
-    ),
-    (
-        "delivery_p99_ms",
-        "99 % of single deliveries came within this time of the publish.",
-    ),
+    ("first_byte_ms", "Half of the answers began within this time."),
+    ("best_ms", "The shortest of all: what a quiet machine would show."),
+    ("delivery_p99_ms", "99 % of single deliveries came within this time of the publish."),
     (
         "server_us",
         "CPU time of the whole server process per delivery or registration, in microseconds, median of the rounds.",
     ),
     ("server_us_best", "The same in the best round."),
-    (
-        "client_us",
-        "CPU time of the load generator per delivery, in microseconds.",
-    ),
+    ("client_us", "CPU time of the load generator per delivery, in microseconds."),
     (
         "server_busy",
         "Share of the measured time in which the server ran or stood in line for its CPU.",
@@ -86,22 +71,10 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "The same less what a registration says: data id, group, zone, application, text, 16 bytes of its id, 6 of the client's address. Below \
          zero where records leave out what the one before them told.",
     ),
-    (
-        "ready_ms",
-        "From the exec of a server that was killed until it said that it is ready.",
-    ),
-    (
-        "replay_ms",
-        "Of that, the time in which the slowest core read its journal.",
-    ),
-    (
-        "replayed_per_second",
-        "Publishers that one core replays in a second, reading included.",
-    ),
-    (
-        "listed",
-        "Publishers in the lists after the start; nobody has come back yet.",
-    ),
+    ("ready_ms", "From the exec of a server that was killed until it said that it is ready."),
+    ("replay_ms", "Of that, the time in which the slowest core read its journal."),
+    ("replayed_per_second", "Publishers that one core replays in a second, reading included."),
+    ("listed", "Publishers in the lists after the start; nobody has come back yet."),
     ("awaited", "Publishers whose client has not come back."),
     ("owned_by", "Which node owns the services that are changed."),
     (
@@ -112,18 +85,9 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "link_bytes_each",
         "Bytes that nodes wrote to each other by the registrations that were answered, all that they say at rest included.",
     ),
-    (
-        "link_bytes",
-        "Bytes that the nodes sent to each other during the fault and the recovery.",
-    ),
-    (
-        "link_messages",
-        "Messages in those bytes. Older releases do not count them.",
-    ),
-    (
-        "link_messages_each",
-        "Messages between nodes per registration or change.",
-    ),
+    ("link_bytes", "Bytes that the nodes sent to each other during the fault and the recovery."),
+    ("link_messages", "Messages in those bytes. Older releases do not count them."),
+    ("link_messages_each", "Messages between nodes per registration or change."),
     (
         "instructions_each",
         "User-space instructions of all servers per registration, where the host can count them.",
@@ -133,35 +97,17 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "The size of the affected lists, once for each node that needs them; bench/README.md has the formulas.",
     ),
     ("by_needed", "link_bytes divided by needed_bytes."),
-    (
-        "by_data",
-        "link_bytes divided by the size of all published values.",
-    ),
-    (
-        "by_floor",
-        "p50 divided by that of processes that only pass a message along the same hops.",
-    ),
-    (
-        "lag_ms",
-        "At the last change, the age of the value that the subscriber had.",
-    ),
+    ("by_data", "link_bytes divided by the size of all published values."),
+    ("by_floor", "p50 divided by that of processes that only pass a message along the same hops."),
+    ("lag_ms", "At the last change, the age of the value that the subscriber had."),
     ("grown_mib", "Growth of the node's resident memory."),
-    (
-        "gauge_mib",
-        "What the node reports as held in rollcall_published_bytes.",
-    ),
-    (
-        "lost",
-        "Acknowledged registrations that the data node does not store.",
-    ),
+    ("gauge_mib", "What the node reports as held in rollcall_published_bytes."),
+    ("lost", "Acknowledged registrations that the data node does not store."),
     (
         "serial_percent",
         "CPU time of the threads that belong to no core, plus that of core 0 beyond the average of the other cores.",
     ),
-    (
-        "link_bytes_each_unbatched",
-        "The same for one client that sends one registration at a time.",
-    ),
+    ("link_bytes_each_unbatched", "The same for one client that sends one registration at a time."),
     ("elections", "How often the term of Raft grew."),
     ("led", "Whether the node that was killed led Raft."),
     (
@@ -177,23 +123,11 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "Lists of a version below one that the client had, or that anybody had before the nodes were killed.",
     ),
     ("p50_by_before", "p50 by that of the row before."),
-    (
-        "outstanding",
-        "Registrations that each connection leaves unanswered.",
-    ),
-    (
-        "max_over_median",
-        "Fairness: the slowest client by the median one.",
-    ),
+    ("outstanding", "Registrations that each connection leaves unanswered."),
+    ("max_over_median", "Fairness: the slowest client by the median one."),
     ("rss_mib", "Resident memory of the server."),
-    (
-        "bytes_each",
-        "Growth of the server's resident memory by the count: everything included.",
-    ),
-    (
-        "overhead_bytes_each",
-        "The same without the published text.",
-    ),
+    ("bytes_each", "Growth of the server's resident memory by the count: everything included."),
+    ("overhead_bytes_each", "The same without the published text."),
     (
         "kernel_slab_bytes_each",
         "Growth of the kernel's slab memory by the count, both ends of the connection included.",

@@ -49,13 +49,7 @@ pub(crate) fn measurement(
     unit: &'static str,
     measured: Option<f64>,
 ) {
-    report.goal(Goal {
-        measure,
-        measured: figure(measured),
-        unit,
-        must: None,
-        stretch: None,
-    });
+    report.goal(Goal { measure, measured: figure(measured), unit, must: None, stretch: None });
 }
 
 /// Adds a goal with upper bounds.
@@ -96,10 +90,7 @@ pub(crate) fn at_least(
 
 /// Converts an optional value to a result.
 pub(crate) fn figure(figure: Option<f64>) -> Measured {
-    figure.map_or_else(
-        || Measured::Missing(NOT_MEASURED.to_owned()),
-        Measured::Figure,
-    )
+    figure.map_or_else(|| Measured::Missing(NOT_MEASURED.to_owned()), Measured::Figure)
 }
 
 impl Bound {

@@ -185,13 +185,7 @@ fn names(report: &Report) -> Vec<&str> {
 fn colour(names: &[&str], name: &str) -> String {
     let place = names.iter().position(|other| *other == name).unwrap_or(0);
     own_class(name).map_or_else(
-        || {
-            format!(
-                "series s{}{}",
-                place % COLOURS,
-                ["", " dashed"][place / COLOURS % 2]
-            )
-        },
+        || format!("series s{}{}", place % COLOURS, ["", " dashed"][place / COLOURS % 2]),
         str::to_owned,
     )
 }

@@ -94,10 +94,7 @@ impl Plot {
         label: &'static str,
         times: impl IntoIterator<Item = (&'a str, &'a Histogram<u64>)>,
     ) -> Self {
-        let times: Vec<_> = times
-            .into_iter()
-            .filter(|(_, all)| !all.is_empty())
-            .collect();
+        let times: Vec<_> = times.into_iter().filter(|(_, all)| !all.is_empty()).collect();
         let quantiles = times.iter().map(|(_, all)| {
             let mut row = [all.max() as f64 / 1e6; QUANTILES.len() + 1];
             for (cell, (_, quantile)) in row.iter_mut().zip(QUANTILES) {
@@ -107,19 +104,10 @@ impl Plot {
         });
         Self {
             title,
-            x: Axis {
-                label,
-                kind: AxisKind::Logarithmic,
-            },
-            y: Axis {
-                label: "% of all",
-                kind: AxisKind::Percent,
-            },
+            x: Axis { label, kind: AxisKind::Logarithmic },
+            y: Axis { label: "% of all", kind: AxisKind::Percent },
             quantiles: quantiles.collect(),
-            series: times
-                .iter()
-                .map(|(name, all)| cumulative_series(name, all))
-                .collect(),
+            series: times.iter().map(|(name, all)| cumulative_series(name, all)).collect(),
             begin: None,
             events: Vec::new(),
         }
@@ -130,9 +118,7 @@ impl Plot {
         let all = || moments.iter().flat_map(|series| &series.lines).flatten();
         let begin = all().map(|(at, _)| *at).min();
         let since = |at: Instant| {
-            begin.map_or(0.0, |begin| {
-                at.saturating_duration_since(begin).as_secs_f64()
-            })
+            begin.map_or(0.0, |begin| at.saturating_duration_since(begin).as_secs_f64())
         };
         let line = |line: &Vec<(Instant, f64)>| {
             let points = line.iter().map(|(at, value)| (since(*at), *value));
@@ -142,24 +128,16 @@ impl Plot {
             name: series.name.clone(),
             lines: series.lines.iter().map(line).collect(),
         });
-        Self {
-            begin,
-            ..Self::over("seconds", title, label, series.collect())
-        }
+        Self { begin, ..Self::over("seconds", title, label, series.collect()) }
     }
 
     /// Adds labeled event markers to a plot over time.
     pub(crate) fn with_events(self, events: &[(Instant, String)]) -> Self {
         let since = |at: Instant| {
-            self.begin.map_or(0.0, |begin| {
-                at.saturating_duration_since(begin).as_secs_f64()
-            })
+            self.begin.map_or(0.0, |begin| at.saturating_duration_since(begin).as_secs_f64())
         };
         let events = events.iter().map(|(at, what)| (since(*at), what.clone()));
-        Self {
-            events: events.collect(),
-            ..self
-        }
+        Self { events: events.collect(), ..self }
     }
 
     /// Plots values over an arbitrary x axis.
@@ -171,14 +149,8 @@ impl Plot {
     ) -> Self {
         Self {
             title,
-            x: Axis {
-                label: x,
-                kind: AxisKind::Extent,
-            },
-            y: Axis {
-                label: y,
-                kind: AxisKind::Auto,
-            },
+            x: Axis { label: x, kind: AxisKind::Extent },
+            y: Axis { label: y, kind: AxisKind::Auto },
             series,
             quantiles: Vec::new(),
             begin: None,
@@ -188,9 +160,7 @@ impl Plot {
 
     /// Whether there is nothing to draw.
     pub(super) fn is_empty(&self) -> bool {
-        self.series
-            .iter()
-            .all(|series| series.lines.iter().all(Vec::is_empty))
+        self.series.iter().all(|series| series.lines.iter().all(Vec::is_empty))
     }
 
     /// Returns the series names.
@@ -216,10 +186,7 @@ impl Plot {
     pub(crate) fn to_svg(&self) -> String {
         let colour =
             |name: &str| format!("s{}", self.names().position(|it| it == name).unwrap_or(0));
-        let (height, spacing) = (
-            IMAGE_HEADER + HEIGHT,
-            (WIDTH - LEFT) / self.series.len() as f64,
-        );
+        let (height, spacing) = (IMAGE_HEADER + HEIGHT, (WIDTH - LEFT) / self.series.len() as f64);
         let image = html! {
             svg xmlns="http://www.w3.org/2000/svg" width=(WIDTH) height=(height) viewBox=(format!("0 0 {WIDTH} {height}")) role="img" {
                 title { (self.title) }
@@ -239,21 +206,13 @@ impl Plot {
     }
 
     fn axes_and_lines(&self, colour: &dyn Fn(&str) -> String) -> Markup {
-        let points = || {
-            self.series
-                .iter()
-                .flat_map(|series| &series.lines)
-                .flatten()
-        };
+        let points = || self.series.iter().flat_map(|series| &series.lines).flatten();
         let x = self.x.scale(points().map(|(x, _)| *x));
         let y = self.y.scale(points().map(|(_, y)| *y));
         let position = |(vx, vy): (f64, f64)| {
             let width = WIDTH - LEFT - RIGHT;
             let height = HEIGHT - TOP - BOTTOM;
-            (
-                LEFT + x.position(vx) * width,
-                TOP + (1.0 - y.position(vy)) * height,
-            )
+            (LEFT + x.position(vx) * width, TOP + (1.0 - y.position(vy)) * height)
         };
         let (left, bottom) = (LEFT, HEIGHT - BOTTOM);
         html! {
@@ -347,27 +306,20 @@ fn cumulative_series(name: &str, times: &Histogram<u64>) -> Series {
         let value = step.value_iterated_to().min(times.max());
         line.push((value as f64 / 1e6, below as f64 / all * 100.0));
     }
-    Series {
-        name: name.to_owned(),
-        lines: vec![line],
-    }
+    Series { name: name.to_owned(), lines: vec![line] }
 }
 
 fn draw_line(points: impl Iterator<Item = (f64, f64)>) -> Markup {
     let mut drawn: Vec<(f64, f64)> = Vec::new();
     let mut points = points.peekable();
     while let Some((x, y)) = points.next() {
-        let is_near = drawn
-            .last()
-            .is_some_and(|last| (x - last.0).abs() < NEAR && (y - last.1).abs() < NEAR);
+        let is_near =
+            drawn.last().is_some_and(|last| (x - last.0).abs() < NEAR && (y - last.1).abs() < NEAR);
         if !is_near || points.peek().is_none() {
             drawn.push((x, y));
         }
     }
-    let text: Vec<_> = drawn
-        .iter()
-        .map(|(x, y)| format!("{x:.1},{y:.1}"))
-        .collect();
+    let text: Vec<_> = drawn.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
     html! {
         polyline points=(text.join(" ")) {}
         @if drawn.len() < FEW {
@@ -418,18 +370,12 @@ mod tests {
 
     #[test]
     fn what_is_drawn_is_escaped_and_has_a_line() {
-        let series = Series {
-            name: "a<b".to_owned(),
-            lines: vec![vec![(0.0, 1.0), (1.0, 2.0)]],
-        };
+        let series = Series { name: "a<b".to_owned(), lines: vec![vec![(0.0, 1.0), (1.0, 2.0)]] };
         let plot = Plot::over("n", "title".to_owned(), "ms", vec![series]);
 
         let drawn = plot.draw(&|_| "s0".to_owned()).into_string();
 
         assert!(drawn.contains("<polyline points=\"58.0,"), "{drawn}");
-        assert!(
-            drawn.contains("a&lt;b") && !drawn.contains("a<b"),
-            "{drawn}"
-        );
+        assert!(drawn.contains("a&lt;b") && !drawn.contains("a<b"), "{drawn}");
     }
 }

@@ -41,11 +41,7 @@ impl Scale {
 
     /// Returns a linear scale with the given ends.
     pub(super) fn between(low: f64, high: f64) -> Self {
-        Self {
-            low,
-            high: high.max(low + 1e-9),
-            is_log: false,
-        }
+        Self { low, high: high.max(low + 1e-9), is_log: false }
     }
 
     fn logarithmic_between(low: f64, high: f64) -> Self {
@@ -53,11 +49,7 @@ impl Scale {
         let low = log_ticks(low / 10.0, low).last().unwrap_or(low);
         let above = |end: &f64| *end > low * 1.001;
         let high = log_ticks(high, high * 10.0).find(above).unwrap_or(high);
-        Self {
-            low,
-            high,
-            is_log: true,
-        }
+        Self { low, high, is_log: true }
     }
 
     /// Returns the position of a value on the axis, from 0 to 1.
@@ -102,9 +94,7 @@ fn step(length: f64) -> f64 {
     let rough = length / TICKS;
     let power = 10_f64.powf(rough.log10().floor());
     let factors = [1.0, 2.0, 5.0, 10.0];
-    let factor = factors
-        .into_iter()
-        .find(|factor| factor * power >= rough * 0.999);
+    let factor = factors.into_iter().find(|factor| factor * power >= rough * 0.999);
     factor.unwrap_or(10.0) * power
 }
 

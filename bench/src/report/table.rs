@@ -13,9 +13,7 @@ pub(crate) struct Table {
 impl Table {
     /// Prints the table with the names and numbers of its JSON form.
     pub(super) fn print(&self) {
-        self.lines(str::to_owned, format_cell)
-            .iter()
-            .for_each(|line| println!("{line}"));
+        self.lines(str::to_owned, format_cell).iter().for_each(|line| println!("{line}"));
     }
 
     /// Formats the table in aligned columns, with text on the left.
@@ -46,10 +44,7 @@ impl Table {
 
     /// The names of its columns.
     pub(super) fn columns(&self) -> impl Iterator<Item = &str> {
-        self.rows
-            .first()
-            .into_iter()
-            .flat_map(|row| row.keys().map(String::as_str))
+        self.rows.first().into_iter().flat_map(|row| row.keys().map(String::as_str))
     }
 }
 
@@ -78,9 +73,7 @@ pub(crate) fn heading(name: &str) -> String {
 pub(crate) fn cell(value: &Json) -> String {
     match value {
         Json::Null => "–".to_owned(),
-        Json::Number(number) => number
-            .as_f64()
-            .map_or_else(|| number.to_string(), format_number),
+        Json::Number(number) => number.as_f64().map_or_else(|| number.to_string(), format_number),
         Json::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join("  "),
         other => format_cell(other),
     }

@@ -32,10 +32,7 @@ pub(crate) fn run(
     report: &mut Report,
 ) -> io::Result<()> {
     let apart = layout.dedicated.ok_or_else(|| {
-        io::Error::other(format!(
-            "two cores on a CPU each need 4 CPUs, here are {}",
-            layout.cpus
-        ))
+        io::Error::other(format!("two cores on a CPU each need 4 CPUs, here are {}", layout.cpus))
     })?;
     let layout = layout.with_dedicated(apart);
     let mut servers = Vec::new();

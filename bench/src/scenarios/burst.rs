@@ -59,9 +59,7 @@ pub(crate) fn run(
 fn burst(target: &Target, options: &Burst, round: usize) -> io::Result<BurstResponses> {
     let mut clients = Clients::new()?;
     let connections = clients.connect(target.address, options.connections)?;
-    let bursts: Vec<_> = connections
-        .map(|connection| frames(options, connection, round))
-        .collect();
+    let bursts: Vec<_> = connections.map(|connection| frames(options, connection, round)).collect();
     let mut responses = BurstResponses::new();
     let expected = options.connections * options.registrations;
     responses.start = Instant::now();
@@ -87,11 +85,7 @@ fn frames(options: &Burst, connection: usize, round: usize) -> Vec<u8> {
             ),
             version: 1,
         };
-        registration.publish(
-            u32::try_from(number).expect("a burst is small"),
-            &boxes,
-            &mut frames,
-        );
+        registration.publish(u32::try_from(number).expect("a burst is small"), &boxes, &mut frames);
     }
     frames
 }

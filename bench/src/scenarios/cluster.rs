@@ -44,11 +44,7 @@ type SeparateStep = fn(&StepContext<'_>, &mut Report) -> io::Result<()>;
 /// The steps that start their own nodes, in order.
 const SEPARATE_STEPS: [(&str, SeparateStep); 14] = [
     ("a fourth node joins", |context, report| {
-        let Sizes {
-            joined_publishers,
-            quiet,
-            ..
-        } = *context.sizes;
+        let Sizes { joined_publishers, quiet, .. } = *context.sizes;
         growth::run(context.layout, joined_publishers, quiet, report)
     }),
     ("no meta node lives", |context, report| {
@@ -67,25 +63,16 @@ const SEPARATE_STEPS: [(&str, SeparateStep); 14] = [
     ("kill among 20 nodes", resends::kill),
     ("serial share", many_cores::serial_share),
     ("resident memory", footprint::empty),
-    (UPGRADE, |context, report| {
-        rolling::upgrade(context.layout, context.sizes.clients, report)
-    }),
+    (UPGRADE, |context, report| rolling::upgrade(context.layout, context.sizes.clients, report)),
 ];
 /// Runs only if `ROLLCALL_OTHER` names another build.
 const UPGRADE: &str = "nodes are upgraded";
 
 /// The steps that run on three nodes with all roles, in order.
 const STEPS: [(&str, Step); 10] = [
-    ("idle nodes", |context, nodes, report| {
-        footprint::idle(nodes, context.sizes.rest, report)
-    }),
+    ("idle nodes", |context, nodes, report| footprint::idle(nodes, context.sizes.rest, report)),
     ("memory of copies", |context, nodes, report| {
-        footprint::memory(
-            nodes,
-            context.sizes.publishers,
-            context.sizes.rest / 5,
-            report,
-        )
+        footprint::memory(nodes, context.sizes.publishers, context.sizes.rest / 5, report)
     }),
     ("one change at a time", |context, nodes, report| {
         latency::run(nodes, context.sizes.changes, context.layout, report)
@@ -108,38 +95,18 @@ const STEPS: [(&str, Step); 10] = [
         }
         Ok(())
     }),
-    (
-        "a node is killed with its clients",
-        |context, nodes, report| {
-            let Sizes {
-                storm,
-                clients,
-                observe_for,
-                ..
-            } = *context.sizes;
-            node_kills::kill_one(nodes, storm, observe_for, report)?;
-            nodes.wait_until_empty()?;
-            node_kills::kill_one(nodes, clients, observe_for, report)
-        },
-    ),
-    (
-        "nodes are restarted one after the other",
-        |context, nodes, report| {
-            let Sizes {
-                roaming_clients,
-                even_within,
-                ..
-            } = *context.sizes;
-            rolling::run(nodes, roaming_clients, even_within, report)
-        },
-    ),
+    ("a node is killed with its clients", |context, nodes, report| {
+        let Sizes { storm, clients, observe_for, .. } = *context.sizes;
+        node_kills::kill_one(nodes, storm, observe_for, report)?;
+        nodes.wait_until_empty()?;
+        node_kills::kill_one(nodes, clients, observe_for, report)
+    }),
+    ("nodes are restarted one after the other", |context, nodes, report| {
+        let Sizes { roaming_clients, even_within, .. } = *context.sizes;
+        rolling::run(nodes, roaming_clients, even_within, report)
+    }),
     ("all nodes are killed", |context, nodes, report| {
-        let Sizes {
-            restarted_clients,
-            restarts,
-            observe_for,
-            ..
-        } = *context.sizes;
+        let Sizes { restarted_clients, restarts, observe_for, .. } = *context.sizes;
         node_kills::kill_all(nodes, restarted_clients, restarts, observe_for, report)
     }),
 ];
@@ -160,20 +127,14 @@ pub(crate) fn run(
     } else {
         Sizes::full(common, options)
     };
-    let context = StepContext {
-        common,
-        sizes,
-        layout,
-    };
+    let context = StepContext { common, sizes, layout };
     let mut left = None;
     let only = &options.only;
     let is_selected = |what: &str| only.is_empty() || only.iter().any(|it| what.contains(&**it));
     for (what, step) in STEPS.into_iter().filter(|(what, _)| is_selected(what)) {
         interrupt::check()?;
         eprintln!("== {what}");
-        let nodes = left
-            .take()
-            .map_or_else(|| Nodes::start(&[ALL_ROLES; 3], layout), Ok);
+        let nodes = left.take().map_or_else(|| Nodes::start(&[ALL_ROLES; 3], layout), Ok);
         let result = nodes.and_then(|mut nodes| {
             step(&context, &mut nodes, report)?;
             nodes.wait_until_empty()?;
@@ -205,8 +166,6 @@ fn check_selection(only: &[String]) -> io::Result<()> {
     let is_unknown = |text: &&String| !names.iter().any(|name| name.contains(text.as_str()));
     only.iter().find(is_unknown).map_or(Ok(()), |text| {
         let names = names.join("; ");
-        Err(io::Error::other(format!(
-            "no step has {text:?} in its name; the steps are: {names}"
-        )))
+        Err(io::Error::other(format!("no step has {text:?} in its name; the steps are: {names}")))
     })
 }

@@ -31,26 +31,10 @@ const STEPS: [(ConfigStep, &str); 4] = [
 ];
 /// The goals, by the number of nodes and the column.
 const GOALS: [(usize, &str, &str); 4] = [
-    (
-        1,
-        "notified_ratio",
-        "config change notified, against a naming push plus a commit, 1 node",
-    ),
-    (
-        1,
-        "fetched_ratio",
-        "config change fetched, against a naming push plus a commit, 1 node",
-    ),
-    (
-        3,
-        "notified_ratio",
-        "config change notified, against a naming push plus a commit, 3 nodes",
-    ),
-    (
-        3,
-        "fetched_ratio",
-        "config change fetched, against a naming push plus a commit, 3 nodes",
-    ),
+    (1, "notified_ratio", "config change notified, against a naming push plus a commit, 1 node"),
+    (1, "fetched_ratio", "config change fetched, against a naming push plus a commit, 1 node"),
+    (3, "notified_ratio", "config change notified, against a naming push plus a commit, 3 nodes"),
+    (3, "fetched_ratio", "config change fetched, against a naming push plus a commit, 3 nodes"),
 ];
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between changes, in which the servers handle the acknowledgements.
@@ -78,21 +62,14 @@ pub(crate) fn run(
 
 fn measure(servers: &[Address], options: &Config, report: &mut Report) -> io::Result<()> {
     let nodes = servers.len();
-    let progress = Progress::new(
-        format!("config changes, nodes: {nodes}"),
-        options.changes + 1,
-    );
+    let progress = Progress::new(format!("config changes, nodes: {nodes}"), options.changes + 1);
     let mut bench = ConfigBench::set_up(servers, options.listeners)?;
     let mut times: [Histogram<u64>; 4] = STEPS.map(|_| latency_histogram());
     // The first round warms up.
     for round in 0..=options.changes {
         for ((step, _), times) in STEPS.into_iter().zip(&mut times) {
             // The entries are written on each node in turn. An instance belongs to one connection.
-            let writer = if step == ConfigStep::NamingPush {
-                0
-            } else {
-                round % nodes
-            };
+            let writer = if step == ConfigStep::NamingPush { 0 } else { round % nodes };
             let time = bench.change(step, writer, options.payload)?;
             if round > 0 {
                 times.saturating_record(nanos(time));
@@ -170,13 +147,12 @@ impl ConfigBench {
     /// Waits until a count is zero.
     fn wait(&mut self, what: &str, count: fn(&ConfigClients) -> usize) -> io::Result<()> {
         let is_over = |it: &ConfigClients| count(it) == 0 || it.closed > 0;
-        self.sockets
-            .poll_until(TIMEOUT, &mut self.clients, is_over)?;
+        self.sockets.poll_until(TIMEOUT, &mut self.clients, is_over)?;
         match (count(&self.clients), self.clients.closed) {
             (0, 0) => Ok(()),
-            (left, closed) => Err(io::Error::other(format!(
-                "{left} {what}; {closed} connections ended"
-            ))),
+            (left, closed) => {
+                Err(io::Error::other(format!("{left} {what}; {closed} connections ended")))
+            }
         }
     }
 }

@@ -54,10 +54,8 @@ pub(crate) fn run(
             outstanding,
             ROUNDS * common.rounds,
         )?;
-        let measurements = benches
-            .iter()
-            .map(CoreMeasurements::registrations)
-            .collect::<io::Result<Vec<_>>>()?;
+        let measurements =
+            benches.iter().map(CoreMeasurements::registrations).collect::<io::Result<Vec<_>>>()?;
         write_rows(&registrations(outstanding), &measurements, report);
     }
     let load = FanoutLoad {
@@ -66,10 +64,8 @@ pub(crate) fn run(
         length: RoundLength::default_for(options.subscribers),
     };
     let benches = fanout::run_servers(targets(common, layout)?, load, common.rounds)?;
-    let measurements = benches
-        .iter()
-        .map(CoreMeasurements::deliveries)
-        .collect::<io::Result<Vec<_>>>()?;
+    let measurements =
+        benches.iter().map(CoreMeasurements::deliveries).collect::<io::Result<Vec<_>>>()?;
     write_rows(DELIVERIES, &measurements, report);
     draw(&benches, report);
     Ok(())
@@ -86,10 +82,7 @@ fn targets(common: &CommonOptions, layout: CpuLayout) -> io::Result<Vec<Target>>
         name.clone_into(&mut target.name);
         Ok(target)
     };
-    [(2, "2 cores"), (1, ONE_CORE)]
-        .into_iter()
-        .map(start)
-        .collect()
+    [(2, "2 cores"), (1, ONE_CORE)].into_iter().map(start).collect()
 }
 
 /// The measurements of one server.
@@ -167,15 +160,10 @@ fn write_rows(load: &str, measurements: &[CoreMeasurements], report: &mut Report
                 "cpu_ratio_rounds": ratios,
             }),
         );
-        server
-            .problem
-            .iter()
-            .for_each(|problem| report.problem(problem.clone()));
+        server.problem.iter().for_each(|problem| report.problem(problem.clone()));
         meter::check_bottleneck(load, &server.name, &windows, report);
     }
-    let ratios = measurements[0]
-        .cpu_us_each()
-        .zip(measurements[1].cpu_us_each());
+    let ratios = measurements[0].cpu_us_each().zip(measurements[1].cpu_us_each());
     report.headline(
         format!("{:.2}x", median(ratios.map(|(two, one)| two / one))),
         format!("server CPU with two cores on one CPU: {load}"),
@@ -187,11 +175,7 @@ fn draw(benches: &[Fanout], report: &mut Report) {
     let time_series: Vec<TimeSeries> = benches.iter().map(Fanout::time_series).collect();
     report.plot(
         TITLE,
-        Plot::over_time(
-            "Each change until all have it".to_owned(),
-            "ms",
-            time_series,
-        ),
+        Plot::over_time("Each change until all have it".to_owned(), "ms", time_series),
     );
     let deliveries: Vec<_> = benches.iter().map(Fanout::deliveries).collect();
     let names = benches.iter().map(|bench| bench.target.name.as_str());

@@ -67,11 +67,7 @@ pub(crate) fn run(
         write_rows(&target, options, &quiet, report);
         write_rows(&target, options, &busy, report);
         draw(&target, options, &quiet.pushes, &busy.pushes, report);
-        registered
-            .passive
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        registered.passive.problem().into_iter().for_each(|problem| report.problem(problem));
     }
     Ok(())
 }
@@ -162,11 +158,7 @@ fn measure_phase(
     duration: Duration,
     query_clients: usize,
 ) -> io::Result<QueryPhase> {
-    let pause = if options.console {
-        CONSOLE_INTERVAL
-    } else {
-        Duration::ZERO
-    };
+    let pause = if options.console { CONSOLE_INTERVAL } else { Duration::ZERO };
     let meter = Meter::start(target);
     let is_over = AtomicBool::new(false);
     let (pushes, results, (scrapes, resident_kib)) = thread::scope(|scope| {
@@ -374,14 +366,8 @@ impl FrameHandler for Pushes {
 }
 
 fn write_rows(target: &Target, options: &Curious, seen: &QueryPhase, report: &mut Report) {
-    let QueryPhase {
-        query_clients,
-        pushes,
-        queries: results,
-        scrapes,
-        resident_kib,
-        window,
-    } = seen;
+    let QueryPhase { query_clients, pushes, queries: results, scrapes, resident_kib, window } =
+        seen;
     report.row(
         TITLE,
         json!({
@@ -426,10 +412,7 @@ fn draw(target: &Target, options: &Curious, quiet: &Pushes, busy: &Pushes, repor
             options.askers,
             format_number(options.publishers as f64)
         ),
-        format!(
-            "alone {} ms",
-            format_number(quantile_ms(&quiet.times, 0.99))
-        ),
+        format!("alone {} ms", format_number(quantile_ms(&quiet.times, 0.99))),
     );
     report.plot(
         TITLE,
@@ -444,10 +427,7 @@ fn draw(target: &Target, options: &Curious, quiet: &Pushes, busy: &Pushes, repor
         Plot::over_time(
             format!("Slowest of every 50 ms, {}", target.name),
             "ms",
-            vec![
-                quiet.timeline.slowest_ms("nobody asks"),
-                busy.timeline.slowest_ms("asked"),
-            ],
+            vec![quiet.timeline.slowest_ms("nobody asks"), busy.timeline.slowest_ms("asked")],
         ),
     );
 }

@@ -32,10 +32,7 @@ pub(crate) fn run(
     };
     let deaf = (options.subscribers * options.deaf_percent).div_ceil(100);
     let mut benches = Vec::new();
-    for (name, deaf) in [
-        (format!("{deaf} never read"), deaf),
-        (ALL_READ.to_owned(), 0),
-    ] {
+    for (name, deaf) in [(format!("{deaf} never read"), deaf), (ALL_READ.to_owned(), 0)] {
         let mut target = Target::start(common.spawn, layout, common.cores)?;
         target.name = name;
         let mut bench = FanoutBench::set_up(target, options.subscribers)?;
@@ -69,18 +66,12 @@ fn write_rows(benches: &[FanoutBench], options: &Deaf, report: &mut Report) {
                 "p99_ratio_rounds": ratios,
             }),
         );
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         meter::check_bottleneck("deaf", &bench.target.name, &windows, report);
     }
     let p99 = |bench: &FanoutBench| {
-        format!(
-            "{:.1} ms",
-            median(bench.rounds.iter().map(FanoutRound::p99_ms))
-        )
+        format!("{:.1} ms", median(bench.rounds.iter().map(FanoutRound::p99_ms)))
     };
     report.headline(
         p99(first),
@@ -89,9 +80,7 @@ fn write_rows(benches: &[FanoutBench], options: &Deaf, report: &mut Report) {
             format_number(options.subscribers as f64),
             first.target.name
         ),
-        benches
-            .get(1)
-            .map_or_else(String::new, |all| format!("{ALL_READ}: {}", p99(all))),
+        benches.get(1).map_or_else(String::new, |all| format!("{ALL_READ}: {}", p99(all))),
     );
     let deliveries: Vec<_> = benches.iter().map(FanoutBench::deliveries).collect();
     let names = benches.iter().map(|bench| bench.target.name.as_str());

@@ -26,10 +26,7 @@ const QUESTION: &[u8] =
     b"\x01\0\0\x01\0\0\0\0\0\0\x03com\x07example\x04Echo\x08rollcall\0\0\x01\0\x01";
 const SERVICE: &str = "com.example.Echo";
 /// The time after which a datagram counts as lost.
-const TIMEOUT: Timespec = Timespec {
-    tv_sec: 2,
-    tv_nsec: 0,
-};
+const TIMEOUT: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
 
 /// One server with its client.
 struct DnsBench {
@@ -135,9 +132,7 @@ impl DnsBench {
             let is_running = now.duration_since(start) < length;
             let sent_at = &mut self.sent_at;
             let count = self.batcher.serve(|_, answer, out| {
-                let number = answer
-                    .first_chunk()
-                    .map(|number| u16::from_be_bytes(*number));
+                let number = answer.first_chunk().map(|number| u16::from_be_bytes(*number));
                 let number = usize::from(number.unwrap_or_default());
                 let Some(sent_at) = sent_at.get_mut(number) else {
                     return;
@@ -158,11 +153,7 @@ impl DnsBench {
                 return Err(io::Error::other(lost));
             }
         }
-        self.rounds.push(DnsRound {
-            answered,
-            window: meter.stop(),
-            micros,
-        });
+        self.rounds.push(DnsRound { answered, window: meter.stop(), micros });
         Ok(())
     }
 
@@ -172,8 +163,7 @@ impl DnsBench {
         let rounds = self.rounds.iter();
         for micros in rounds.flat_map(|round| round.micros.iter_recorded()) {
             let nanos = micros.value_iterated_to() * 1_000;
-            all.record_n(nanos, micros.count_at_value())
-                .expect("it grows");
+            all.record_n(nanos, micros.count_at_value()).expect("it grows");
         }
         all
     }

@@ -74,11 +74,7 @@ pub(crate) fn run(
     let mut failures = Failures::default();
     for subscribers in smallest_first(&options.subscribers) {
         let length = RoundLength::of(options, subscribers);
-        let load = |payload| FanoutLoad {
-            subscribers,
-            payload,
-            length,
-        };
+        let load = |payload| FanoutLoad { subscribers, payload, length };
         let payloads = smallest_first(&options.payload);
         let loads: Vec<_> = payloads.into_iter().map(load).collect();
         for common in groups(common, subscribers) {
@@ -112,12 +108,7 @@ fn compare(
     let mut benches = rounds::set_up(targets, first, &mut failures.handler_for(first))?;
     for &load in loads {
         benches.retain(|bench| failures.find(bench.target.kind, load).is_none());
-        rounds::run_rounds(
-            &mut benches,
-            load,
-            common.rounds,
-            &mut failures.handler_for(load),
-        )?;
+        rounds::run_rounds(&mut benches, load, common.rounds, &mut failures.handler_for(load))?;
         results::write_rows(&benches, load, report);
         results::draw(&benches, load, report);
         failures.write_rows(common, load, report);
@@ -148,11 +139,7 @@ impl fmt::Display for FanoutLoad {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = if self.subscribers == 1 { "" } else { "s" };
         let subscribers = format_number(self.subscribers as f64);
-        write!(
-            out,
-            "{subscribers} subscriber{plural}, {}",
-            bytes(self.payload)
-        )
+        write!(out, "{subscribers} subscriber{plural}, {}", bytes(self.payload))
     }
 }
 
@@ -173,10 +160,7 @@ impl RoundLength {
 
     /// A fixed number of changes without a time limit.
     pub(crate) fn exactly(changes: usize) -> Self {
-        Self {
-            changes,
-            at_most: Duration::MAX,
-        }
+        Self { changes, at_most: Duration::MAX }
     }
 
     /// The number of changes, unless the time limit ends the round first.
@@ -202,10 +186,7 @@ fn groups(common: &CommonOptions, subscribers: usize) -> Vec<CommonOptions> {
         return vec![common.clone()];
     }
     let others = common.vs.chunks(at_once.saturating_sub(1).max(1));
-    let group = |vs: &[Kind]| CommonOptions {
-        vs: vs.to_vec(),
-        ..common.clone()
-    };
+    let group = |vs: &[Kind]| CommonOptions { vs: vs.to_vec(), ..common.clone() };
     others.map(group).collect()
 }
 
@@ -281,10 +262,7 @@ impl FanoutBench {
             bench.subscribers.missing = batch;
             for connection in bench.clients.connect(bench.target.address, batch)? {
                 let mut frames = Vec::new();
-                bench
-                    .subscribers
-                    .protocol
-                    .subscribe(connection, &mut frames);
+                bench.subscribers.protocol.subscribe(connection, &mut frames);
                 bench.clients.send(connection, &frames)?;
             }
             let left = deadline.saturating_duration_since(Instant::now());
@@ -324,9 +302,7 @@ impl FanoutBench {
 
     /// Measures one round. Idle servers are pinged between changes, outside the measured time.
     fn round(&mut self, load: FanoutLoad, others: &mut IdleServers<'_>) -> io::Result<()> {
-        let FanoutLoad {
-            length, payload, ..
-        } = load;
+        let FanoutLoad { length, payload, .. } = load;
         // Warm up the caches and wake the CPU.
         self.change(payload)?;
         self.subscribers.deliveries = latency_histogram();
@@ -365,17 +341,14 @@ impl FanoutBench {
         self.changes += 1;
         let text = wire::text(self.changes, payload);
         let mut frames = Vec::new();
-        self.subscribers
-            .protocol
-            .publish(self.changes, &text, &mut frames);
+        self.subscribers.protocol.publish(self.changes, &text, &mut frames);
         self.subscribers.expect();
         self.clients.send(PUBLISHER, &frames)?;
         if !self.poll_until(DELIVERY_TIMEOUT, |state| state.missing == 0)? {
             let missing = self.subscribers.missing;
-            return Err(self.fault(&format!(
-                "{missing} subscribers never got change {}",
-                self.changes
-            )));
+            return Err(
+                self.fault(&format!("{missing} subscribers never got change {}", self.changes))
+            );
         }
         Ok(self.subscribers.published_at.elapsed())
     }
@@ -399,12 +372,7 @@ impl FanoutBench {
 
     /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self) -> Option<String> {
-        let Subscribers {
-            wrong,
-            stale,
-            closed,
-            ..
-        } = self.subscribers;
+        let Subscribers { wrong, stale, closed, .. } = self.subscribers;
         (wrong + stale + closed > 0).then(|| {
             format!(
                 "{}: {wrong} pushes of another list than the complete one, {stale} whose version had not grown, {closed} connections ended",
@@ -523,11 +491,8 @@ impl Subscribers {
     }
 
     fn expect(&mut self) {
-        self.missing = self
-            .is_not_reading
-            .iter()
-            .filter(|is_not_reading| !**is_not_reading)
-            .count();
+        self.missing =
+            self.is_not_reading.iter().filter(|is_not_reading| !**is_not_reading).count();
         self.published_at = Instant::now();
     }
 
@@ -542,8 +507,7 @@ impl Subscribers {
             Received::Value(version) if version > self.versions[connection - 1] => {
                 self.versions[connection - 1] = version;
                 self.missing = self.missing.saturating_sub(1);
-                self.deliveries
-                    .saturating_record(nanos(self.published_at.elapsed()));
+                self.deliveries.saturating_record(nanos(self.published_at.elapsed()));
             }
             Received::Value(_) => self.stale += 1,
             Received::Wrong => self.wrong += 1,
@@ -563,8 +527,7 @@ impl ByteHandler for Subscribers {
         }
         let mut consumed = 0;
         while let Some((received, len)) =
-            self.protocol
-                .parse_message(connection, &bytes[consumed..], out)?
+            self.protocol.parse_message(connection, &bytes[consumed..], out)?
         {
             self.on_received(connection, received);
             consumed += len;

@@ -39,10 +39,7 @@ fn measure(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let compared = CommonOptions {
-        vs: vec![Kind::ForWatchers],
-        ..common.clone()
-    };
+    let compared = CommonOptions { vs: vec![Kind::ForWatchers], ..common.clone() };
     let load = Fanout {
         subscribers: vec![options.subscribers],
         payload: vec![options.payload],

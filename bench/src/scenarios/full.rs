@@ -47,29 +47,17 @@ pub(crate) fn run(
     report: &mut Report,
 ) -> io::Result<()> {
     let fits = rollcall_io::host::memory_bytes().map_or(1, |has| HOST_BYTES.div_ceil(has));
-    let part = options
-        .part
-        .map_or(fits.max(DEFAULT_PART) as usize, usize::from);
+    let part = options.part.map_or(fits.max(DEFAULT_PART) as usize, usize::from);
     let cores = layout.cpus.min(2);
-    let layout = layout
-        .dedicated
-        .map_or(layout.shared(), |apart| layout.with_dedicated(apart));
+    let layout = layout.dedicated.map_or(layout.shared(), |apart| layout.with_dedicated(apart));
     let target = Target::start(common.spawn, layout, cores)?;
     let mut population = Population::new(part)?;
-    let usage = fill(
-        &mut population,
-        &target,
-        Duration::from_millis(options.rest_ms),
-        report,
-    )?;
+    let usage = fill(&mut population, &target, Duration::from_millis(options.rest_ms), report)?;
     evaluate_memory(&population, &usage, report);
     report_memory_kinds(&target, report)?;
     let both = vec![target, Target::start(common.spawn, layout, cores)?];
     let mut target = compare_with_empty(both, &mut population, ROUNDS * common.rounds, report)?;
-    population
-        .problem()
-        .into_iter()
-        .for_each(|it| report.problem(it));
+    population.problem().into_iter().for_each(|it| report.problem(it));
     // The connections are still open; otherwise the server would have removed the publishers.
     let start = target.crash(layout, cores)?;
     let replayed: u64 = start.replayed.iter().map(|core| core.publishers).sum();
@@ -79,10 +67,7 @@ pub(crate) fn run(
             population.publishers()
         ));
     }
-    report.row(
-        KILLED,
-        json!({"cores": cores, "publishers": replayed, "ready_ms": ms(start.took)}),
-    );
+    report.row(KILLED, json!({"cores": cores, "publishers": replayed, "ready_ms": ms(start.took)}));
     let whole = rounded(start.took.as_secs_f64() * (part * cores) as f64 / 2.0);
     at_most(
         report,
@@ -112,17 +97,12 @@ fn fill(
 ) -> io::Result<MemoryUsage> {
     let resident = || (target.resident_kib().unwrap_or_default() << 10) as f64;
     let empty = resident();
-    let mut usage = MemoryUsage {
-        empty,
-        filled: empty,
-        each: Default::default(),
-    };
+    let mut usage = MemoryUsage { empty, filled: empty, each: Default::default() };
     let mut line = Vec::new();
     for step in Step::ALL {
         let begin = Instant::now();
-        let count = population.run_step(step, target, || {
-            line.push((Instant::now(), mib(resident())))
-        })?;
+        let count =
+            population.run_step(step, target, || line.push((Instant::now(), mib(resident()))))?;
         let took = begin.elapsed();
         population.idle(idle_time)?;
         let before = std::mem::replace(&mut usage.filled, resident());
@@ -140,17 +120,10 @@ fn fill(
             }),
         );
     }
-    let time_series = TimeSeries {
-        name: target.name.clone(),
-        lines: vec![line],
-    };
+    let time_series = TimeSeries { name: target.name.clone(), lines: vec![line] };
     report.plot(
         EACH,
-        Plot::over_time(
-            "Resident memory while they come".to_owned(),
-            "MiB",
-            vec![time_series],
-        ),
+        Plot::over_time("Resident memory while they come".to_owned(), "MiB", vec![time_series]),
     );
     Ok(usage)
 }
@@ -165,49 +138,16 @@ fn evaluate_memory(population: &Population, usage: &MemoryUsage, report: &mut Re
         format!("{whole} GiB"),
         "for ten million publishers and forty million subscriptions on two million connections"
             .to_owned(),
-        format!(
-            "by 1/{} of them on {} sockets",
-            population.part, population.sockets
-        ),
+        format!("by 1/{} of them on {} sockets", population.part, population.sockets),
     );
     let service = each(Step::Service) - each(Step::Publisher);
     for (measure, unit, measured, must, stretch) in [
-        (
-            "memory for all of it, on fewer sockets",
-            " GiB",
-            on_sockets,
-            16.0,
-            12.0,
-        ),
-        (
-            "the same with two million connections",
-            " GiB",
-            whole,
-            16.0,
-            12.0,
-        ),
-        (
-            "of a subscription",
-            " B",
-            each(Step::Subscription),
-            280.0,
-            200.0,
-        ),
-        (
-            "of a publisher beyond its text",
-            " B",
-            each(Step::Publisher),
-            280.0,
-            200.0,
-        ),
+        ("memory for all of it, on fewer sockets", " GiB", on_sockets, 16.0, 12.0),
+        ("the same with two million connections", " GiB", whole, 16.0, 12.0),
+        ("of a subscription", " B", each(Step::Subscription), 280.0, 200.0),
+        ("of a publisher beyond its text", " B", each(Step::Publisher), 280.0, 200.0),
         ("of a service", " B", service, 600.0, 400.0),
-        (
-            "of an idle connection",
-            " B",
-            each(Step::Connection),
-            540.0,
-            400.0,
-        ),
+        ("of an idle connection", " B", each(Step::Connection), 540.0, 400.0),
     ] {
         at_most(report, measure, unit, Some(measured), must, stretch);
     }
@@ -231,17 +171,8 @@ fn report_memory_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
         10.0,
         5.0,
     );
-    let peak = target
-        .pid()
-        .map(|id| rounded((process::peak_kib(id) << 10) as f64 / resident));
-    at_most(
-        report,
-        "the most memory while it grew, against that at rest",
-        "x",
-        peak,
-        1.25,
-        1.1,
-    );
+    let peak = target.pid().map(|id| rounded((process::peak_kib(id) << 10) as f64 / resident));
+    at_most(report, "the most memory while it grew, against that at rest", "x", peak, 1.25, 1.1);
     Ok(())
 }
 
@@ -260,17 +191,9 @@ fn compare_with_empty(
         length: RoundLength::default_for(SUBSCRIBERS),
     };
     let benches = fanout::run_servers(both, load, rounds)?;
-    benches
-        .iter()
-        .filter_map(fanout::FanoutBench::problem)
-        .for_each(|it| report.problem(it));
-    let times = [0, 1].map(|bench| {
-        benches[bench]
-            .rounds
-            .iter()
-            .map(fanout::FanoutRound::p50_ms)
-            .collect()
-    });
+    benches.iter().filter_map(fanout::FanoutBench::problem).for_each(|it| report.problem(it));
+    let times =
+        [0, 1].map(|bench| benches[bench].rounds.iter().map(fanout::FanoutRound::p50_ms).collect());
     let time = write_row("change until 1,000 have it, ms", times, report);
     at_most(
         report,
@@ -293,26 +216,11 @@ fn compare_with_empty(
         random: false,
     };
     let mut benches = publish::run_servers(both, &options, 32, rounds)?;
-    benches
-        .iter()
-        .filter_map(publish::PublishBench::problem)
-        .for_each(|it| report.problem(it));
-    let rates = [0, 1].map(|bench| {
-        benches[bench]
-            .rounds
-            .iter()
-            .map(publish::PublishRound::per_second)
-            .collect()
-    });
+    benches.iter().filter_map(publish::PublishBench::problem).for_each(|it| report.problem(it));
+    let rates = [0, 1]
+        .map(|bench| benches[bench].rounds.iter().map(publish::PublishRound::per_second).collect());
     let rate = write_row("registrations/s", rates, report);
-    at_least(
-        report,
-        "registrations/s, against an empty server",
-        "x",
-        Some(rate),
-        0.8,
-        0.95,
-    );
+    at_least(report, "registrations/s, against an empty server", "x", Some(rate), 0.8, 0.95);
     Ok(benches.swap_remove(0).target)
 }
 

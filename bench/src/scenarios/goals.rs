@@ -135,18 +135,11 @@ pub(crate) fn run(
 /// Returns options that compare the first server with `others`, skipping those not installed.
 fn compared_with(common: &CommonOptions, others: &[Kind]) -> CommonOptions {
     let is_there = |kind: &&Kind| !kind.is_peer() || common.vs.contains(kind);
-    CommonOptions {
-        vs: others.iter().filter(is_there).copied().collect(),
-        ..common.clone()
-    }
+    CommonOptions { vs: others.iter().filter(is_there).copied().collect(), ..common.clone() }
 }
 
 fn fan_out(subscribers: usize) -> Fanout {
-    Fanout {
-        subscribers: vec![subscribers],
-        payload: vec![PAYLOAD],
-        changes: None,
-    }
+    Fanout { subscribers: vec![subscribers], payload: vec![PAYLOAD], changes: None }
 }
 
 fn fan_out_to_many(
@@ -156,12 +149,7 @@ fn fan_out_to_many(
     report: &mut Report,
 ) -> io::Result<()> {
     let others = [Kind::Floor, Kind::FloorAcks, Kind::Redis];
-    fanout::run(
-        &compared_with(common, &others),
-        &fan_out(sizes.many),
-        layout,
-        report,
-    )
+    fanout::run(&compared_with(common, &others), &fan_out(sizes.many), layout, report)
 }
 
 fn fan_out_to_most(
@@ -205,11 +193,7 @@ fn registrations(
     };
     let common = compared_with(common, &[Kind::Toy]);
     publish::run(&common, &options, layout, report)?;
-    let alone = Publish {
-        connections: 1,
-        outstanding: vec![1],
-        ..options
-    };
+    let alone = Publish { connections: 1, outstanding: vec![1], ..options };
     publish::run(&common, &alone, layout, report)
 }
 
@@ -219,14 +203,8 @@ fn clients_at_once(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let common = CommonOptions {
-        rounds: STORMS.min(common.rounds),
-        ..compared_with(common, &[])
-    };
-    let options = Storm {
-        clients: sizes.storm_clients,
-        publishers: 20,
-    };
+    let common = CommonOptions { rounds: STORMS.min(common.rounds), ..compared_with(common, &[]) };
+    let options = Storm { clients: sizes.storm_clients, publishers: 20 };
     storm::run(&common, &options, layout, report)
 }
 
@@ -305,12 +283,7 @@ fn with_non_readers(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let options = Deaf {
-        subscribers: sizes.many,
-        deaf_percent: 1,
-        payload: PAYLOAD,
-        changes: 160,
-    };
+    let options = Deaf { subscribers: sizes.many, deaf_percent: 1, payload: PAYLOAD, changes: 160 };
     deaf::run(common, &options, layout, report)
 }
 
@@ -365,22 +338,8 @@ fn evaluate_fan_outs(common: &CommonOptions, sizes: &Sizes, report: &mut Report)
     let many = time(report, sizes.many);
     let most = time(report, sizes.most);
     let cpu = of(report, sizes.many, "floor+acks", "cpu_ratio");
-    at_most(
-        report,
-        "fan-out, 1,000 x 1 KiB, p50 against floor+acks",
-        "x",
-        many,
-        1.5,
-        1.25,
-    );
-    at_most(
-        report,
-        "server CPU per delivery against floor+acks",
-        "x",
-        cpu,
-        1.5,
-        1.25,
-    );
+    at_most(report, "fan-out, 1,000 x 1 KiB, p50 against floor+acks", "x", many, 1.5, 1.25);
+    at_most(report, "server CPU per delivery against floor+acks", "x", cpu, 1.5, 1.25);
     // (Rollcall / floor) / (Rollcall / Redis) = Redis / floor.
     let redis = of(report, sizes.many, "redis", "cpu_ratio")
         .zip(of(report, sizes.many, "floor", "cpu_ratio"))
@@ -393,38 +352,18 @@ fn evaluate_fan_outs(common: &CommonOptions, sizes: &Sizes, report: &mut Report)
         must: None,
         stretch: Some(Bound::AtMost(1.0)),
     });
-    at_most(
-        report,
-        "fan-out, 9,000 x 1 KiB, p50 against floor+acks",
-        "x",
-        most,
-        1.5,
-        1.3,
-    );
+    at_most(report, "fan-out, 9,000 x 1 KiB, p50 against floor+acks", "x", most, 1.5, 1.3);
 }
 
 fn evaluate_against_sofaregistry(common: &CommonOptions, sizes: &Sizes, report: &mut Report) {
     let goals = [
-        (
-            "change until 1 subscriber has it, times faster than SOFARegistry",
-            1,
-            100.0,
-            500.0,
-        ),
-        (
-            "change until 1,000 have it, times faster than SOFARegistry",
-            sizes.many,
-            40.0,
-            80.0,
-        ),
+        ("change until 1 subscriber has it, times faster than SOFARegistry", 1, 100.0, 500.0),
+        ("change until 1,000 have it, times faster than SOFARegistry", sizes.many, 40.0, 80.0),
     ];
     for (measure, subscribers, must, stretch) in goals {
         // The ratio in the table is rounded too coarsely, so compute it from the latencies.
         let p50_ms = |kind: Kind| {
-            let row = [
-                ("subscribers", json!(subscribers)),
-                ("server", json!(kind.name())),
-            ];
+            let row = [("subscribers", json!(subscribers)), ("server", json!(kind.name()))];
             report.figure(fanout::TITLE, &row, "p50_ms")
         };
         let ours = p50_ms(Kind::Rollcall);
@@ -442,18 +381,8 @@ fn evaluate_against_sofaregistry(common: &CommonOptions, sizes: &Sizes, report: 
 
 fn evaluate_registrations(sizes: &Sizes, report: &mut Report) {
     let goals = [
-        (
-            "registrations/s, 64 connections, one at a time, against a toy server",
-            1,
-            0.6,
-            0.85,
-        ),
-        (
-            "registrations/s, 64 connections, 32 outstanding, against a toy server",
-            32,
-            0.5,
-            0.75,
-        ),
+        ("registrations/s, 64 connections, one at a time, against a toy server", 1, 0.6, 0.85),
+        ("registrations/s, 64 connections, 32 outstanding, against a toy server", 32, 0.5, 0.75),
     ];
     for (measure, outstanding, must, stretch) in goals {
         let row = [
@@ -464,10 +393,7 @@ fn evaluate_registrations(sizes: &Sizes, report: &mut Report) {
         let ratio = report.figure(publish::TITLE, &row, "rate_ratio");
         at_least(report, measure, "x", ratio, must, stretch);
     }
-    let row = [
-        ("connections", json!(1)),
-        ("server", json!(Kind::Rollcall.name())),
-    ];
+    let row = [("connections", json!(1)), ("server", json!(Kind::Rollcall.name()))];
     let alone = report.figure(publish::TITLE, &row, "p50_us");
     let measure = "registration of a client alone on a node that sleeps, p50";
     at_most(report, measure, " us", alone, 200.0, 60.0);
@@ -483,12 +409,7 @@ fn evaluate_memory(sizes: &Sizes, report: &mut Report) {
         report.figure(idle::TITLE, &row, name)
     };
     let connection = of(report, idle::CONNECTION, sizes.idle[1], "bytes_each");
-    let record = of(
-        report,
-        idle::PUBLISHER,
-        sizes.records,
-        "overhead_bytes_each",
-    );
+    let record = of(report, idle::PUBLISHER, sizes.records, "overhead_bytes_each");
     let measure = "user memory per idle connection with a subscription";
     at_most(report, measure, " B", connection, 2_048.0, 1_024.0);
     let measure = "overhead per publisher record, all but its own text";

@@ -84,11 +84,7 @@ pub(crate) fn run(
     let left = bench.sample_after_disconnect(Duration::from_secs(options.after_s), report)?;
     drop(progress);
     draw(&bench, left, report);
-    bench
-        .passive
-        .problem()
-        .into_iter()
-        .for_each(|problem| report.problem(problem));
+    bench.passive.problem().into_iter().for_each(|problem| report.problem(problem));
     Ok(())
 }
 
@@ -107,9 +103,7 @@ pub(crate) fn measure_subscribers(
     let bench = fanout::FanoutBench::set_up(target, count)?;
     rest();
     let after = bench.target.resident_kib();
-    let more = after
-        .zip(before)
-        .map(|(after, before)| after.saturating_sub(before));
+    let more = after.zip(before).map(|(after, before)| after.saturating_sub(before));
     let each = more.map(|kib| (kib << 10) as f64 / count as f64);
     report.row(
         title,
@@ -123,10 +117,8 @@ pub(crate) fn measure_subscribers(
 }
 
 fn headline(each: Option<u64>, what: &str, count: usize, report: &mut Report) {
-    let figure = each.map_or_else(
-        || "–".to_owned(),
-        |each| format!("{} B", format_number(each as f64)),
-    );
+    let figure =
+        each.map_or_else(|| "–".to_owned(), |each| format!("{} B", format_number(each as f64)));
     let what = format!("{what}, of {}", format_number(count as f64));
     report.headline(figure, what, String::new());
 }
@@ -155,24 +147,19 @@ struct Memory {
 impl IdleBench {
     /// Adds connections until there are `count`.
     fn subscribe(&mut self, count: usize) -> io::Result<()> {
-        let first = self
-            .samples
-            .last()
-            .map_or(0, |(connections, _)| *connections);
+        let first = self.samples.last().map_or(0, |(connections, _)| *connections);
         if first == 0 {
             self.samples.push((0, self.memory()));
         }
         for from in (first..count).step_by(CONNECTIONS_PER_SAMPLE) {
-            let added = self.clients.connect(
-                self.target.address,
-                CONNECTIONS_PER_SAMPLE.min(count - from),
-            )?;
+            let added = self
+                .clients
+                .connect(self.target.address, CONNECTIONS_PER_SAMPLE.min(count - from))?;
             let connections = added.end;
-            self.passive
-                .register(&mut self.clients, added, 1, |connection, out| {
-                    subscription(connection).subscribe(1, out);
-                    1
-                })?;
+            self.passive.register(&mut self.clients, added, 1, |connection, out| {
+                subscription(connection).subscribe(1, out);
+                1
+            })?;
             self.samples.push((connections, self.memory()));
         }
         Ok(())
@@ -204,10 +191,7 @@ impl IdleBench {
     }
 
     fn memory(&self) -> Memory {
-        Memory {
-            server: self.target.resident_kib().unwrap_or(0),
-            slab: process::kernel_slab_kib(),
-        }
+        Memory { server: self.target.resident_kib().unwrap_or(0), slab: process::kernel_slab_kib() }
     }
 
     /// Reports the memory used by `count` items and returns the server's bytes per item.
@@ -221,11 +205,7 @@ impl IdleBench {
         self.idle()?;
         let before = self.target.cpu_time();
         self.idle()?;
-        let cpu = self
-            .target
-            .cpu_time()
-            .zip(before)
-            .map(|(after, before)| after - before);
+        let cpu = self.target.cpu_time().zip(before).map(|(after, before)| after - before);
         let memory = self.memory();
         let each = |kib: u64, start: u64| {
             (count > 0).then(|| (kib.saturating_sub(start) * 1024) / count as u64)
@@ -261,10 +241,7 @@ impl IdleBench {
         let what = format!("{} s after all left", duration.as_secs());
         let left = mib(self.memory().server);
         report.row(TITLE, json!({"what": what, "count": 0, "rss_mib": left}));
-        Ok(TimeSeries {
-            name: self.target.name.clone(),
-            lines: vec![line],
-        })
+        Ok(TimeSeries { name: self.target.name.clone(), lines: vec![line] })
     }
 
     fn idle(&mut self) -> io::Result<()> {
@@ -274,8 +251,7 @@ impl IdleBench {
     /// Waits while still acknowledging pushes.
     fn pause(&mut self, time: Duration) -> io::Result<()> {
         let until = Instant::now() + time;
-        self.clients
-            .poll_until(time, &mut self.passive, |_| Instant::now() >= until)?;
+        self.clients.poll_until(time, &mut self.passive, |_| Instant::now() >= until)?;
         Ok(())
     }
 }
@@ -305,14 +281,8 @@ fn draw(bench: &IdleBench, left: TimeSeries, report: &mut Report) {
         vec![points.collect()]
     };
     let series = vec![
-        Series {
-            name: bench.target.name.clone(),
-            lines: curve(|memory| memory.server),
-        },
-        Series {
-            name: "kernel, both ends".to_owned(),
-            lines: curve(|memory| memory.slab),
-        },
+        Series { name: bench.target.name.clone(), lines: curve(|memory| memory.server) },
+        Series { name: "kernel, both ends".to_owned(), lines: curve(|memory| memory.slab) },
     ];
     report.plot(
         TITLE,
@@ -325,11 +295,7 @@ fn draw(bench: &IdleBench, left: TimeSeries, report: &mut Report) {
     );
     report.plot(
         TITLE,
-        Plot::over_time(
-            "Resident memory after all left".to_owned(),
-            "MiB",
-            vec![left],
-        ),
+        Plot::over_time("Resident memory after all left".to_owned(), "MiB", vec![left]),
     );
 }
 

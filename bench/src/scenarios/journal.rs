@@ -85,14 +85,8 @@ pub(crate) fn measure(
 pub(crate) fn evaluate_goals(report: &mut Report) {
     let unjournaled = ("server", json!(Kind::Unjournaled.name()));
     let goals = [
-        (
-            "registrations/s, one at a time, with the journal against without",
-            OUTSTANDING[0],
-        ),
-        (
-            "registrations/s, 32 outstanding, with the journal against without",
-            OUTSTANDING[1],
-        ),
+        ("registrations/s, one at a time, with the journal against without", OUTSTANDING[0]),
+        ("registrations/s, 32 outstanding, with the journal against without", OUTSTANDING[1]),
     ];
     for (measure, outstanding) in goals {
         let row = [("outstanding", json!(outstanding)), unjournaled.clone()];
@@ -205,10 +199,7 @@ fn report_registrations(
                 "rate_ratio_rounds": rates,
             }),
         );
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let load = format!("journal, {outstanding} outstanding");
         meter::check_bottleneck(&load, &bench.target.name, &windows, report);
@@ -222,9 +213,7 @@ fn written(bench: &Registering, is_journaled: bool) -> io::Result<Option<f64>> {
         return Ok(None);
     }
     wait_for_writes(&bench.target)?;
-    let bytes = bench
-        .target
-        .metric("rollcall_journal_written_bytes_total")?;
+    let bytes = bench.target.metric("rollcall_journal_written_bytes_total")?;
     Ok(Some(bytes as f64 / bench.answered().max(1) as f64))
 }
 
@@ -277,10 +266,7 @@ fn deliveries(
                 "more_us_rounds": more,
             }),
         );
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let name = format!("journal, {load}");
         meter::check_bottleneck(&name, &bench.target.name, &windows, report);
@@ -303,10 +289,6 @@ fn draw(benches: &[Fanout], load: FanoutLoad, report: &mut Report) {
     let time_series: Vec<TimeSeries> = benches.iter().map(Fanout::time_series).collect();
     report.plot(
         DELIVERIES,
-        Plot::over_time(
-            format!("Each change, servers in turns: {load}"),
-            "ms",
-            time_series,
-        ),
+        Plot::over_time(format!("Each change, servers in turns: {load}"), "ms", time_series),
     );
 }

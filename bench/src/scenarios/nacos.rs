@@ -59,15 +59,11 @@ pub(crate) fn measure(
     report: &mut Report,
 ) -> io::Result<()> {
     let peer = common.vs.contains(&Kind::Rnacos).then_some(Kind::Rnacos);
-    let compared_with = |vs: Vec<Kind>| CommonOptions {
-        vs,
-        ..common.clone()
-    };
+    let compared_with = |vs: Vec<Kind>| CommonOptions { vs, ..common.clone() };
     let with_peer = [Some(Kind::ForNacos), peer].into_iter().flatten();
-    for (subscribers, vs) in [
-        (1, with_peer.clone().collect()),
-        (options.subscribers, vec![Kind::ForNacos]),
-    ] {
+    for (subscribers, vs) in
+        [(1, with_peer.clone().collect()), (options.subscribers, vec![Kind::ForNacos])]
+    {
         measure_fanout(&compared_with(vs), subscribers, options, layout, report)?;
     }
     let start = |kind| Target::start(kind, layout, common.cores);
@@ -96,11 +92,8 @@ fn measure_running(
         None => find_ports(address)?,
     };
     let grpc = SocketAddr::new(address.ip(), grpc_port);
-    let common = &CommonOptions {
-        target: vec![grpc.into()],
-        spawn: Kind::RunningNacos,
-        ..common.clone()
-    };
+    let common =
+        &CommonOptions { target: vec![grpc.into()], spawn: Kind::RunningNacos, ..common.clone() };
     for subscribers in [1, options.subscribers] {
         measure_fanout(common, subscribers, options, layout, report)?;
     }
@@ -139,11 +132,8 @@ fn measure_fanout(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let load = Fanout {
-        subscribers: vec![subscribers],
-        payload: vec![options.payload],
-        changes: None,
-    };
+    let load =
+        Fanout { subscribers: vec![subscribers], payload: vec![options.payload], changes: None };
     fanout::run(common, &load, layout, report)
 }
 
@@ -155,14 +145,7 @@ fn measure_rates(
     report: &mut Report,
 ) -> io::Result<()> {
     let registrations = || Registrations::new(options.connections);
-    rates(
-        common,
-        targets()?,
-        REGISTRATIONS,
-        registrations,
-        options,
-        report,
-    )?;
+    rates(common, targets()?, REGISTRATIONS, registrations, options, report)?;
     let beats = || Heartbeats::new(options.connections, 1);
     rates(common, targets()?, HEARTBEATS, beats, options, report)
 }
@@ -177,10 +160,7 @@ fn rates<S: RequestProtocol>(
     report: &mut Report,
 ) -> io::Result<()> {
     let set_up = |target| RequestBench::set_up(protocol(), target, options.connections);
-    let mut benches = targets
-        .into_iter()
-        .map(set_up)
-        .collect::<io::Result<Vec<_>>>()?;
+    let mut benches = targets.into_iter().map(set_up).collect::<io::Result<Vec<_>>>()?;
     let progress = Progress::new(what, common.rounds * benches.len());
     for round in 0..common.rounds {
         for bench in &mut benches {
@@ -250,14 +230,7 @@ pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &m
         report.figure(fanout::TITLE, &row, name)
     };
     let one = change(report, 1, Kind::ForNacos, "p50_ms");
-    at_most(
-        report,
-        "change until 1 Nacos client has it, p50",
-        " ms",
-        one,
-        2.0,
-        0.5,
-    );
+    at_most(report, "change until 1 Nacos client has it, p50", " ms", one, 2.0, 0.5);
     let against_bolt = |report: &Report, name: &str| {
         let of = |kind| change(report, options.subscribers, kind, name);
         let ratio = of(Kind::ForNacos).zip(of(Kind::Rollcall));
@@ -276,18 +249,10 @@ pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &m
             4.0,
             8.0,
         ),
-        (
-            "beats/s by HTTP, times those of r-nacos",
-            HEARTBEATS,
-            3.0,
-            6.0,
-        ),
+        ("beats/s by HTTP, times those of r-nacos", HEARTBEATS, 3.0, 6.0),
     ];
     for (measure, what, must, stretch) in peers {
-        let row = [
-            ("what", json!(what)),
-            ("server", json!(Kind::Rnacos.name())),
-        ];
+        let row = [("what", json!(what)), ("server", json!(Kind::Rnacos.name()))];
         let faster = report.figure(RATES, &row, "rate_ratio");
         report.goal(Goal {
             measure,

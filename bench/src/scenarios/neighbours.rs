@@ -73,40 +73,25 @@ pub(crate) fn run(
         let mut push = || bench.deliver(options.payload).map(|_| options.subscribers);
         let busy = measure_phase(meter, address, rate, loaded, BUSY, Some(&mut push))?;
         progress.step();
-        let size = PushSize {
-            subscribers: options.subscribers,
-            bytes: options.payload,
-        };
+        let size = PushSize { subscribers: options.subscribers, bytes: options.payload };
         write_rows(&bench.target, size, "none", &quiet, report);
         write_rows(&bench.target, size, LOADED, &busy, report);
         if options.listed > 0 {
             progress.begin("others while it pushes a long list");
             let mut list = LongList::set_up(&bench.target, options.listed)?;
             let meter = Meter::start(&bench.target);
-            let long_list = measure_phase(
-                meter,
-                address,
-                rate,
-                loaded,
-                LISTED,
-                Some(&mut || list.push()),
-            )?;
+            let long_list =
+                measure_phase(meter, address, rate, loaded, LISTED, Some(&mut || list.push()))?;
             let size = PushSize {
                 subscribers: LONG_LIST_SUBSCRIBERS,
                 bytes: options.listed * LISTED_TEXT,
             };
             write_rows(&bench.target, size, LONG, &long_list, report);
-            list.passive
-                .problem()
-                .into_iter()
-                .for_each(|it| report.problem(it));
+            list.passive.problem().into_iter().for_each(|it| report.problem(it));
         }
         drop(progress);
         draw(&bench, options, &quiet.latencies, &busy.latencies, report);
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
     }
     Ok(())
 }
@@ -136,15 +121,9 @@ fn measure_phase(
         while let Some(push) = push.as_mut().filter(|_| !others.is_finished()) {
             pushes += push()?;
         }
-        others
-            .join()
-            .unwrap_or_else(|_| Err(io::Error::other("the thread of the others panicked")))
+        others.join().unwrap_or_else(|_| Err(io::Error::other("the thread of the others panicked")))
     })?;
-    Ok(LatencyPhase {
-        latencies,
-        pushes,
-        window: meter.stop(),
-    })
+    Ok(LatencyPhase { latencies, pushes, window: meter.stop() })
 }
 
 /// A service with a long list, which every push carries in full.
@@ -169,11 +148,7 @@ impl LongList {
             listed(8, connection, 1).subscribe(0, frames);
             1
         })?;
-        Ok(Self {
-            clients,
-            passive,
-            changes: 0,
-        })
+        Ok(Self { clients, passive, changes: 0 })
     }
 
     fn push(&mut self) -> io::Result<usize> {
@@ -183,10 +158,7 @@ impl LongList {
         self.clients.register(0, &frame)?;
         let pushes = self.passive.pushes + LONG_LIST_SUBSCRIBERS;
         let all_have_it = |passive: &PassiveClients| passive.pushes >= pushes;
-        if self
-            .clients
-            .poll_until(TIMEOUT, &mut self.passive, all_have_it)?
-        {
+        if self.clients.poll_until(TIMEOUT, &mut self.passive, all_have_it)? {
             Ok(LONG_LIST_SUBSCRIBERS)
         } else {
             Err(io::Error::other("a long list did not reach everybody"))
@@ -244,18 +216,13 @@ impl RequestLatencies {
                 break;
             }
             while Instant::now() < due {
-                clients.poll(
-                    due.saturating_duration_since(Instant::now()),
-                    &mut latencies,
-                )?;
+                clients.poll(due.saturating_duration_since(Instant::now()), &mut latencies)?;
             }
             latencies.due.push(due);
             latencies.unanswered += 1;
             clients.register(number as usize % CONNECTIONS, &encode_request(number, kind))?;
         }
-        clients.poll_until(TIMEOUT, &mut latencies, |latencies| {
-            latencies.unanswered == 0
-        })?;
+        clients.poll_until(TIMEOUT, &mut latencies, |latencies| latencies.unanswered == 0)?;
         Ok(latencies)
     }
 }
@@ -268,9 +235,7 @@ fn encode_request(number: u32, kind: u16) -> Vec<u8> {
         wire::heartbeat(number, &mut frame);
         return frame;
     }
-    let boxes: Boxes = [wire::text(u64::from(number), 64).as_str()]
-        .into_iter()
-        .collect();
+    let boxes: Boxes = [wire::text(u64::from(number), 64).as_str()].into_iter().collect();
     let client = number as usize % CONNECTIONS;
     let registration = Registration {
         data_id: format!("com.example.Neighbour{client}:1.0@DEFAULT"),
@@ -323,11 +288,7 @@ fn write_rows(
 ) {
     let name = target.name.as_str();
     let PushSize { subscribers, bytes } = size;
-    let LatencyPhase {
-        latencies,
-        pushes,
-        window,
-    } = seen;
+    let LatencyPhase { latencies, pushes, window } = seen;
     report.row(
         TITLE,
         json!({
@@ -398,10 +359,7 @@ fn draw(
         Plot::over_time(
             format!("Slowest of every 50 ms, {}", bench.target.name),
             "ms",
-            vec![
-                quiet.timeline.slowest_ms("no pushes"),
-                busy.timeline.slowest_ms(LOADED),
-            ],
+            vec![quiet.timeline.slowest_ms("no pushes"), busy.timeline.slowest_ms(LOADED)],
         ),
     );
 }

@@ -57,10 +57,8 @@ pub(crate) fn run_servers(
     outstanding: usize,
     rounds: usize,
 ) -> io::Result<Vec<PublishBench>> {
-    let progress = Progress::new(
-        format!("publish, {outstanding} outstanding"),
-        rounds * targets.len(),
-    );
+    let progress =
+        Progress::new(format!("publish, {outstanding} outstanding"), rounds * targets.len());
     let mut benches = Vec::new();
     for target in targets {
         benches.push(PublishBench::set_up(target, options, outstanding)?);
@@ -113,16 +111,11 @@ impl PublishBench {
         if options.subscriber {
             generator.subscribe_to_all(&target)?;
         }
-        Ok(Self {
-            target,
-            generator,
-            rounds: Vec::new(),
-        })
+        Ok(Self { target, generator, rounds: Vec::new() })
     }
 
     fn round(&mut self, length: Duration) -> io::Result<()> {
-        self.rounds
-            .push(self.generator.round(&[&self.target], length)?);
+        self.rounds.push(self.generator.round(&[&self.target], length)?);
         Ok(())
     }
 
@@ -155,10 +148,7 @@ impl Generator {
     ) -> io::Result<Self> {
         let mut clients = Clients::new()?;
         clients.connect(target.address, options.connections)?;
-        Ok(Self {
-            clients,
-            load: PublishLoad::new(options, outstanding, first),
-        })
+        Ok(Self { clients, load: PublishLoad::new(options, outstanding, first) })
     }
 
     /// Adds a connection that subscribes to every service.
@@ -197,16 +187,10 @@ impl Generator {
             }
             self.clients.send(connection, &out)?;
         }
-        self.clients
-            .poll_until(length, &mut self.load, |_| start.elapsed() >= length)?;
-        let round = PublishRound {
-            window: meter.stop(),
-            answered: self.load.answered - answered,
-        };
+        self.clients.poll_until(length, &mut self.load, |_| start.elapsed() >= length)?;
+        let round = PublishRound { window: meter.stop(), answered: self.load.answered - answered };
         self.load.is_stopping = true;
-        let done = self
-            .clients
-            .poll_until(TIMEOUT, &mut self.load, |load| load.in_flight == 0)?;
+        let done = self.clients.poll_until(TIMEOUT, &mut self.load, |load| load.in_flight == 0)?;
         if done {
             Ok(round)
         } else {
@@ -224,14 +208,9 @@ impl Generator {
 
     /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self, target: &Target) -> Option<String> {
-        let PublishLoad {
-            refused, closed, ..
-        } = self.load;
+        let PublishLoad { refused, closed, .. } = self.load;
         (refused + closed > 0).then(|| {
-            format!(
-                "{}: {refused} registrations refused, {closed} connections ended",
-                target.name
-            )
+            format!("{}: {refused} registrations refused, {closed} connections ended", target.name)
         })
     }
 }
@@ -287,9 +266,7 @@ impl PublishLoad {
             PreparedFrame::new(service(connection, number), register_id, &text)
         };
         let sender = |connection| Sender {
-            frames: (0..PUBLISHERS)
-                .map(|number| ready(connection, number))
-                .collect(),
+            frames: (0..PUBLISHERS).map(|number| ready(connection, number)).collect(),
             sent: 0,
             sent_at: vec![Instant::now(); outstanding],
         };
@@ -375,10 +352,7 @@ impl PreparedFrame {
         };
         // A search could find a short value in another field.
         let (bytes, other) = (encode(text), encode(&"-".repeat(text.len())));
-        let text_at = bytes
-            .iter()
-            .zip(&other)
-            .position(|(ours, other)| ours != other);
+        let text_at = bytes.iter().zip(&other).position(|(ours, other)| ours != other);
         let version_at = memchr::memmem::find(&bytes, &registration.version.to_be_bytes());
         Self {
             version_at: version_at.expect("it was just written"),
@@ -425,10 +399,8 @@ fn write_rows(
             rounded(bench.generator.load.latency.value_at_quantile(quantile) as f64 / 1e3)
         };
         let server_us: Option<Vec<_>> = rounds.iter().map(PublishRound::server_us).collect();
-        let server_busy: Option<Vec<_>> = rounds
-            .iter()
-            .map(|round| round.window.server_busy())
-            .collect();
+        let server_busy: Option<Vec<_>> =
+            rounds.iter().map(|round| round.window.server_busy()).collect();
         report.row(
             TITLE,
             json!({
@@ -448,10 +420,7 @@ fn write_rows(
                 "rate_ratio_rounds": rates,
             }),
         );
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let load = format!("publish, {outstanding} outstanding");
         meter::check_bottleneck(&load, &bench.target.name, &windows, report);
@@ -469,9 +438,8 @@ fn draw(benches: &[PublishBench], outstanding: usize, report: &mut Report) {
         format!("registrations, {outstanding} outstanding per connection"),
         comparison,
     );
-    let latencies = benches
-        .iter()
-        .map(|bench| (bench.target.name.as_str(), &bench.generator.load.latency));
+    let latencies =
+        benches.iter().map(|bench| (bench.target.name.as_str(), &bench.generator.load.latency));
     report.plot(
         TITLE,
         Plot::distribution(
@@ -480,9 +448,7 @@ fn draw(benches: &[PublishBench], outstanding: usize, report: &mut Report) {
             latencies,
         ),
     );
-    let rates = benches
-        .iter()
-        .map(|bench| bench.generator.load.timeline.rates(&bench.target.name));
+    let rates = benches.iter().map(|bench| bench.generator.load.timeline.rates(&bench.target.name));
     report.plot(
         TITLE,
         Plot::over_time(

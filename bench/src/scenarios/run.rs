@@ -26,16 +26,9 @@ pub(crate) fn workload(
     options: &Run,
     is_flag: impl Fn(&str) -> bool,
 ) -> Result<Workload, String> {
-    let needs_target = [
-        "key",
-        "tls_ca",
-        "bolt_port",
-        "grpc_port",
-        "metrics_port",
-        "pids",
-    ]
-    .into_iter()
-    .any(&is_flag);
+    let needs_target = ["key", "tls_ca", "bolt_port", "grpc_port", "metrics_port", "pids"]
+        .into_iter()
+        .any(&is_flag);
     let is_rollcall = matches!(common.spawn, Kind::Rollcall | Kind::Other);
     let conflicts = [
         (
@@ -56,11 +49,7 @@ pub(crate) fn workload(
             "--nodes and --cores apply only to local Rollcall nodes",
         ),
         (
-            options
-                .access
-                .key
-                .as_ref()
-                .is_some_and(|it| !it.contains(':')),
+            options.access.key.as_ref().is_some_and(|it| !it.contains(':')),
             "the key must have the form NAME:SECRET",
         ),
     ];
@@ -74,11 +63,8 @@ pub(crate) fn workload(
     {
         flags.protocols = ProtocolMix::BOLT;
     }
-    let workload = flags.layered(
-        options.preset.or(options.preset_flag),
-        options.file.as_deref(),
-        is_flag,
-    )?;
+    let workload =
+        flags.layered(options.preset.or(options.preset_flag), options.file.as_deref(), is_flag)?;
     if options.svg.is_some() && !workload.ramp {
         return Err("--svg needs --ramp".to_owned());
     }
@@ -87,10 +73,7 @@ pub(crate) fn workload(
 
 /// Returns whether the run has passed.
 pub(crate) fn run(common: &CommonOptions, options: &Run, workload: Workload) -> io::Result<bool> {
-    for path in [&common.json, &common.html, &options.svg]
-        .into_iter()
-        .flatten()
-    {
+    for path in [&common.json, &common.html, &options.svg].into_iter().flatten() {
         check_writable(path).map_err(about(path))?;
     }
     interrupt::listen()?;
@@ -117,13 +100,9 @@ pub(crate) fn run(common: &CommonOptions, options: &Run, workload: Workload) -> 
         local_cluster(&nodes)
     };
     cluster.namespace.clone_from(&options.access.namespace);
-    let threads = options
-        .threads
-        .map_or_else(std::thread::available_parallelism, |it| Ok(it.into()))?;
-    let result = RunResult::new(
-        &phases::execute(workload, &cluster, threads.get())?,
-        &environment,
-    );
+    let threads =
+        options.threads.map_or_else(std::thread::available_parallelism, |it| Ok(it.into()))?;
+    let result = RunResult::new(&phases::execute(workload, &cluster, threads.get())?, &environment);
     let printed = output::print(&result);
     if let Some(path) = &common.json {
         fs::write(path, serde_json::to_string_pretty(&result)? + "\n").map_err(about(path))?;
@@ -142,28 +121,17 @@ pub(crate) fn compare(common: &CommonOptions, options: &Compare) -> io::Result<(
         let text = fs::read_to_string(path).map_err(about(path))?;
         let result = serde_json::from_str::<RunResult>(text.trim_start_matches('\u{feff}'))
             .map_err(|error| format!("not a result of `run --json`: {error}"));
-        result
-            .map(|it| (path.display().to_string(), it))
-            .map_err(about(path))
+        result.map(|it| (path.display().to_string(), it)).map_err(about(path))
     };
     let (a, b) = (read(&options.a)?, read(&options.b)?);
     if let Some(path) = &options.svg {
         let label = |file: &Path| format!("{}: ", file.file_stem().unwrap_or_default().display());
-        output::write_svg(
-            &[(&label(&options.a), &a.1), (&label(&options.b), &b.1)],
-            path,
-        )
-        .map_err(about(path))?;
+        output::write_svg(&[(&label(&options.a), &a.1), (&label(&options.b), &b.1)], path)
+            .map_err(about(path))?;
     }
     let page = output::compare([a, b])?;
-    common
-        .json
-        .iter()
-        .try_for_each(|it| page.write_json(it).map_err(about(it)))?;
-    common
-        .html
-        .iter()
-        .try_for_each(|it| page.write_html(it).map_err(about(it)))
+    common.json.iter().try_for_each(|it| page.write_json(it).map_err(about(it)))?;
+    common.html.iter().try_for_each(|it| page.write_html(it).map_err(about(it)))
 }
 
 fn local_cluster(nodes: &Nodes) -> Cluster {
@@ -175,9 +143,7 @@ fn local_cluster(nodes: &Nodes) -> Cluster {
             node.address.socket.ip(),
             node.pid().unwrap_or_default()
         );
-        cluster
-            .nodes
-            .extend(Node::all_of(&node.address.socket.into(), DEFAULT_PORTS));
+        cluster.nodes.extend(Node::all_of(&node.address.socket.into(), DEFAULT_PORTS));
         cluster.pids.extend(node.pid());
     }
     cluster
@@ -192,19 +158,11 @@ fn remote_cluster(
         let [bolt, grpc, http] = match target.port.filter(|it| !DEFAULT_PORTS.contains(it)) {
             None => DEFAULT_PORTS,
             Some(port) if !protocols.has_nacos() => [port; 3],
-            Some(port) => [
-                BOLT_PORT,
-                port.saturating_add(GRPC_PORT - NACOS_HTTP_PORT),
-                port,
-            ],
+            Some(port) => [BOLT_PORT, port.saturating_add(GRPC_PORT - NACOS_HTTP_PORT), port],
         };
         Node::all_of(
             target,
-            [
-                access.bolt_port.unwrap_or(bolt),
-                access.grpc_port.unwrap_or(grpc),
-                http,
-            ],
+            [access.bolt_port.unwrap_or(bolt), access.grpc_port.unwrap_or(grpc), http],
         )
     });
     let identity = access.tls_cert.as_deref().zip(access.tls_key.as_deref());
@@ -216,10 +174,7 @@ fn remote_cluster(
             .as_ref()
             .map(|it| tls::verified_config(it, identity).map(Arc::new))
             .transpose()?,
-        key: key.map(|(name, secret)| Key {
-            name: name.to_owned(),
-            secret: secret.to_owned(),
-        }),
+        key: key.map(|(name, secret)| Key { name: name.to_owned(), secret: secret.to_owned() }),
         pids: access.pids.clone(),
         metrics_port: Some(access.metrics_port).filter(|&it| it != 0),
         ..Cluster::default()
@@ -230,11 +185,7 @@ fn remote_cluster(
 fn check_writable(path: &Path) -> io::Result<()> {
     match File::create_new(path) {
         Ok(_) => fs::remove_file(path),
-        Err(_) => File::options()
-            .append(true)
-            .create(true)
-            .open(path)
-            .map(drop),
+        Err(_) => File::options().append(true).create(true).open(path).map(drop),
     }
 }
 

@@ -85,10 +85,7 @@ struct ServerResults {
 
 impl ServerResults {
     fn new(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            storms: Vec::new(),
-        }
+        Self { name: name.to_owned(), storms: Vec::new() }
     }
 
     /// The median time until all clients were served, in milliseconds.
@@ -106,10 +103,7 @@ impl ServerResults {
 
     fn arrivals(&self) -> TimeSeries {
         let lines = self.storms.iter().map(|(storm, _)| storm.arrivals());
-        TimeSeries {
-            name: self.name.clone(),
-            lines: lines.collect(),
-        }
+        TimeSeries { name: self.name.clone(), lines: lines.collect() }
     }
 }
 
@@ -133,9 +127,7 @@ fn storm(
         }
         clients.poll(Duration::ZERO, &mut deployment)?;
     }
-    clients.poll_until(TIMEOUT, &mut deployment, |deployment| {
-        deployment.served == frames.len()
-    })?;
+    clients.poll_until(TIMEOUT, &mut deployment, |deployment| deployment.served == frames.len())?;
     deployment.total = deployment.start.elapsed();
     deployment.retries = clients.retries.count;
     Ok(deployment)
@@ -259,10 +251,8 @@ impl Deployment {
 
     /// Returns the cumulative number of served clients over time.
     fn arrivals(&self) -> Vec<(Instant, f64)> {
-        let times = self
-            .clients
-            .iter()
-            .filter_map(|client| Some(client.connected_at? + client.served?));
+        let times =
+            self.clients.iter().filter_map(|client| Some(client.connected_at? + client.served?));
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         std::iter::once((self.start, 0.0))
@@ -275,9 +265,7 @@ impl Deployment {
         let is_served =
             client.answered == REGISTRATIONS && client.complete.iter().all(|complete| *complete);
         if is_served && client.served.is_none() {
-            client.served = client
-                .connected_at
-                .map(|connected_at| connected_at.elapsed());
+            client.served = client.connected_at.map(|connected_at| connected_at.elapsed());
             self.served += 1;
         }
     }
@@ -314,9 +302,7 @@ fn write_rows(first: &ServerResults, server: &ServerResults, options: &Storm, re
     let each = |window: &Window| window.server_us_each(options.clients);
     let is_other = !std::ptr::eq(first, server);
     let time_ratio = ms(first_storm.total) / ms(storm.total);
-    let cpu_ratio = each(first_window)
-        .zip(each(window))
-        .map(|(ours, theirs)| ours / theirs);
+    let cpu_ratio = each(first_window).zip(each(window)).map(|(ours, theirs)| ours / theirs);
     report.row(
         TITLE,
         json!({
@@ -355,9 +341,8 @@ fn draw(options: &Storm, servers: &[ServerResults], report: &mut Report) {
             "until {} clients that come at once have every list",
             format_number(options.clients as f64)
         ),
-        comparison.map_or_else(String::new, |server| {
-            format!("{} {}", server.name, seconds(server))
-        }),
+        comparison
+            .map_or_else(String::new, |server| format!("{} {}", server.name, seconds(server))),
     );
     let waits: Vec<_> = servers.iter().map(ServerResults::waits).collect();
     let names = servers.iter().map(|server| server.name.as_str());
@@ -370,8 +355,5 @@ fn draw(options: &Storm, servers: &[ServerResults], report: &mut Report) {
         ),
     );
     let arrivals = servers.iter().map(ServerResults::arrivals).collect();
-    report.plot(
-        TITLE,
-        Plot::over_time("Clients served".to_owned(), "clients", arrivals),
-    );
+    report.plot(TITLE, Plot::over_time("Clients served".to_owned(), "clients", arrivals));
 }

@@ -63,9 +63,7 @@ fn write_churn_row(
     report: &mut Report,
 ) {
     let server_us = |round: &Outcome| {
-        round
-            .window
-            .server_us_each(round.samples.total.times(Timing::Register).len() as usize)
+        round.window.server_us_each(round.samples.total.times(Timing::Register).len() as usize)
     };
     let ratios = |of: fn(&Outcome) -> Option<f64>| {
         let ratios = first
@@ -73,21 +71,11 @@ fn write_churn_row(
             .iter()
             .zip(&it.rounds)
             .map(|(ours, theirs)| Some(rounded(of(ours)? / of(theirs)?)));
-        ratios
-            .collect::<Option<Vec<_>>>()
-            .filter(|_| !std::ptr::eq(first, it))
+        ratios.collect::<Option<Vec<_>>>().filter(|_| !std::ptr::eq(first, it))
     };
-    let p99_ratios = ratios(|round| {
-        Some(quantile_ms(
-            &round.samples.total.times(Timing::Pushed),
-            0.99,
-        ))
-    });
-    let early: u64 = it
-        .rounds
-        .iter()
-        .map(|round| round.setup.count(Counter::LaggingLists))
-        .sum();
+    let p99_ratios =
+        ratios(|round| Some(quantile_ms(&round.samples.total.times(Timing::Pushed), 0.99)));
+    let early: u64 = it.rounds.iter().map(|round| round.setup.count(Counter::LaggingLists)).sum();
     report.row(
         CHURN,
         json!({
@@ -162,12 +150,7 @@ pub(crate) fn mixed(
             }),
         );
     }
-    draw(
-        MIXED,
-        &format!("{} restarts/s", options.deploys),
-        &all,
-        report,
-    );
+    draw(MIXED, &format!("{} restarts/s", options.deploys), &all, report);
     Ok(())
 }
 
@@ -220,11 +203,7 @@ impl Measurement {
 
     fn errors(&self) -> u64 {
         self.total.count(Counter::Errors)
-            + self
-                .rounds
-                .iter()
-                .map(|it| it.setup.count(Counter::Errors))
-                .sum::<u64>()
+            + self.rounds.iter().map(|it| it.setup.count(Counter::Errors)).sum::<u64>()
     }
 
     fn quantile_ms(&self, timing: Timing, quantile: f64) -> f64 {
@@ -232,35 +211,18 @@ impl Measurement {
     }
 
     fn median(&self, of: fn(&Outcome) -> Option<f64>) -> Option<f64> {
-        self.rounds
-            .iter()
-            .map(of)
-            .collect::<Option<Vec<_>>>()
-            .map(|it| rounded(median(it)))
+        self.rounds.iter().map(of).collect::<Option<Vec<_>>>().map(|it| rounded(median(it)))
     }
 
     fn report_problems(&self, report: &mut Report) {
         let name = &self.target.name;
         for round in &self.rounds {
-            round
-                .problems
-                .iter()
-                .for_each(|it| report.problem(format!("{name}: {it}")));
-            round
-                .warnings
-                .iter()
-                .for_each(|it| report.note(format!("{name}: {it}")));
+            round.problems.iter().for_each(|it| report.problem(format!("{name}: {it}")));
+            round.warnings.iter().for_each(|it| report.note(format!("{name}: {it}")));
             let is_expected =
                 self.target.kind.has_weaker_guarantees() && !round.findings.has_uncorrected();
-            let add = if is_expected {
-                Report::note
-            } else {
-                Report::problem
-            };
-            round
-                .findings
-                .summary()
-                .for_each(|it| add(report, format!("{name}: {it}")));
+            let add = if is_expected { Report::note } else { Report::problem };
+            round.findings.summary().for_each(|it| add(report, format!("{name}: {it}")));
             if round.skipped > 0 {
                 report.doubt(format!(
                     "{name}: {} operations were skipped, because too many were in progress",
@@ -268,15 +230,8 @@ impl Measurement {
                 ));
             }
         }
-        if let Some(error) = self
-            .total
-            .most_frequent_error()
-            .filter(|_| self.is_strict())
-        {
-            report.problem(format!(
-                "{name}: {} attempts failed: {error}",
-                self.errors()
-            ));
+        if let Some(error) = self.total.most_frequent_error().filter(|_| self.is_strict()) {
+            report.problem(format!("{name}: {} attempts failed: {error}", self.errors()));
         }
         meter::check_bottleneck(
             "workload",
@@ -295,10 +250,7 @@ impl Measurement {
                 .filter_map(|it| Some((it.ended_at, it.timings.get(&Timing::Pushed)?.max_ms)))
                 .collect()
         };
-        TimeSeries {
-            name: self.target.name.clone(),
-            lines: self.rounds.iter().map(line).collect(),
-        }
+        TimeSeries { name: self.target.name.clone(), lines: self.rounds.iter().map(line).collect() }
     }
 }
 
@@ -315,11 +267,7 @@ fn draw(title: &str, load: &str, all: &[Measurement], report: &mut Report) {
     let named = all.iter().map(|it| it.target.name.as_str()).zip(&times);
     report.plot(
         title,
-        Plot::distribution(
-            format!("Time from a change to its subscribers, {load}"),
-            "ms",
-            named,
-        ),
+        Plot::distribution(format!("Time from a change to its subscribers, {load}"), "ms", named),
     );
     report.plot(
         title,

@@ -82,11 +82,7 @@ pub(super) fn serve(listener: &TcpListener, handler: impl BaselineHandler) -> io
         broadcasts: VecDeque::new(),
         handler,
     };
-    server.push(
-        opcode::AcceptMulti::new(Fd(listener.as_raw_fd()))
-            .build()
-            .user_data(ACCEPT),
-    );
+    server.push(opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).build().user_data(ACCEPT));
     loop {
         server.turn()?;
     }
@@ -189,8 +185,7 @@ impl<A: BaselineHandler> Server<A> {
             let entry = whole_send(connection, &broadcast.frame);
             self.push(entry.user_data(BROADCAST));
         }
-        self.broadcasts
-            .push_back((broadcast.frame, broadcast.to.len()));
+        self.broadcasts.push_back((broadcast.frame, broadcast.to.len()));
     }
 
     /// Releases the oldest frame once as many sends have completed as were submitted for it and all
@@ -281,13 +276,7 @@ fn set_nodelay(fd: i32) {
     // SAFETY: the descriptor was just accepted and the value outlives the call. A failure only
     // makes the baseline slower.
     unsafe {
-        libc::setsockopt(
-            fd,
-            libc::IPPROTO_TCP,
-            libc::TCP_NODELAY,
-            (&raw const on).cast(),
-            size,
-        )
+        libc::setsockopt(fd, libc::IPPROTO_TCP, libc::TCP_NODELAY, (&raw const on).cast(), size)
     };
 }
 
@@ -320,11 +309,7 @@ impl Buffers {
                 0,
             )?;
         }
-        let mut buffers = Self {
-            entries,
-            memory,
-            tail: 0,
-        };
+        let mut buffers = Self { entries, memory, tail: 0 };
         for buffer in 0..limits::RECEIVE_BUFFERS {
             buffers.provide(buffer);
         }
@@ -339,10 +324,7 @@ impl Buffers {
 
     fn start(&self, buffer: u16) -> *mut u8 {
         // SAFETY: callers pass a valid buffer index, and all buffers lie in the leaked memory.
-        unsafe {
-            self.memory
-                .add(usize::from(buffer) * limits::RECEIVE_BUFFER_BYTES as usize)
-        }
+        unsafe { self.memory.add(usize::from(buffer) * limits::RECEIVE_BUFFER_BYTES as usize) }
     }
 
     fn provide(&mut self, buffer: u16) {

@@ -48,11 +48,7 @@ pub(super) fn write_response(frame: &Frame<'_>, out: &mut Vec<u8>) {
 
 fn base<'a>(frame: &Frame<'a>) -> Option<BaseRegister<'a>> {
     if frame.class == publisher_register::CLASS.as_bytes() {
-        return PublisherRegister::decode(frame.content)
-            .ok()
-            .map(|message| message.base);
+        return PublisherRegister::decode(frame.content).ok().map(|message| message.base);
     }
-    SubscriberRegister::decode(frame.content)
-        .ok()
-        .map(|message| message.base)
+    SubscriberRegister::decode(frame.content).ok().map(|message| message.base)
 }

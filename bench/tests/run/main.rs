@@ -45,9 +45,7 @@ impl Folder {
             .current_dir(&self.0)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        command
-            .env("ROLLCALL_BINARY", binary())
-            .env("ROLLCALL_TEST_SLOTS", "64");
+        command.env("ROLLCALL_BINARY", binary()).env("ROLLCALL_TEST_SLOTS", "64");
         command
     }
 
@@ -81,10 +79,7 @@ impl Folder {
             binary(),
             &format!("--bind {ip} --node-name n{ip} --data-dir {ip} --cores 1 {options}"),
         );
-        command.env(
-            "ROLLCALL__CLUSTER__SECRET",
-            "9c1f5e0a7b3d4c8e2f6a0b9d8c7e5f31",
-        );
+        command.env("ROLLCALL__CLUSTER__SECRET", "9c1f5e0a7b3d4c8e2f6a0b9d8c7e5f31");
         Server(
             command
                 .stderr(File::create(self.0.path().join(format!("{ip}.log"))).expect("a file"))
@@ -105,25 +100,16 @@ fn finish(child: Child, code: i32) -> (String, String) {
 
 /// Returns once the measurement is in progress.
 fn measuring(mut child: Child) -> Child {
-    let lines = BufReader::new(child.stderr.as_mut().expect("it is piped"))
-        .lines()
-        .map_while(Result::ok);
-    assert!(
-        lines
-            .inspect(|it| println!("{it}"))
-            .any(|it| it.contains("responses/s"))
-    );
+    let lines =
+        BufReader::new(child.stderr.as_mut().expect("it is piped")).lines().map_while(Result::ok);
+    assert!(lines.inspect(|it| println!("{it}")).any(|it| it.contains("responses/s")));
     child
 }
 
 /// An address of this process's own, because the ports are the usual ones.
 fn ip(last: u8) -> String {
     let id = std::process::id();
-    format!(
-        "127.252.{}.{}",
-        id % 250,
-        id / 250 % 30 * 8 + u32::from(last)
-    )
+    format!("127.252.{}.{}", id % 250, id / 250 % 30 * 8 + u32::from(last))
 }
 
 fn count(result: &Json, operation: &str) -> u64 {
@@ -142,19 +128,12 @@ fn assert_survived(result: &Json, summary: &str) {
         "{summary}"
     );
     let deliveries = count(result, "change to consumer") + count(result, "change to HTTP consumer");
-    assert_eq!(
-        (deliveries, count(result, "change to config listener")),
-        (500, 30),
-        "{summary}"
-    );
+    assert_eq!((deliveries, count(result, "change to config listener")), (500, 30), "{summary}");
     assert!(
         count(result, "reconnect") >= 4 && result["totals"]["server_cpu_seconds"].is_number(),
         "{summary}"
     );
-    assert!(
-        summary.lines().all(|it| it.chars().count() <= 100),
-        "{summary}"
-    );
+    assert!(summary.lines().all(|it| it.chars().count() <= 100), "{summary}");
 }
 
 #[test]
@@ -162,26 +141,18 @@ fn the_same_command_passes_twice_on_three_nodes_with_tls_and_keys_through_a_kill
     let (folder, ips) = (Folder::new(), [1, 2, 3].map(ip));
     let all = ips.join(",");
     folder.rollcall(&format!("tls init --name bench --hosts {all}"));
-    folder.write(
-        "node.toml",
-        &format!("[cluster]\nname = 'bench'\n{SECURED}"),
-    );
+    folder.write("node.toml", &format!("[cluster]\nname = 'bench'\n{SECURED}"));
     let start = |ip: &String| folder.node(ip, &format!("--config node.toml --meta {all}"));
     let admin = |line: &str| {
-        folder.rollcall(&format!(
-            "{line} --config tls/operator.toml --http https://{}:9615",
-            ips[2]
-        ))
+        folder
+            .rollcall(&format!("{line} --config tls/operator.toml --http https://{}:9615", ips[2]))
     };
     let mut nodes = ips.each_ref().map(|it| Some(start(it)));
     admin("status --wait 120");
     let secret = admin(
         "access add-key bench --publish bench-* --subscribe bench-* --read-config bench-* --write-config bench-*",
     );
-    let secret = secret
-        .lines()
-        .find_map(|it| it.strip_prefix("secret key  "))
-        .expect("a secret");
+    let secret = secret.lines().find_map(|it| it.strip_prefix("secret key  ")).expect("a secret");
     let target = format!(
         "run --target {all} --tls-ca tls/nodes-ca.pem --tls-cert tls/client.pem --tls-key tls/client.key --clients 18 --services 6"
     );
@@ -206,16 +177,8 @@ fn the_same_command_passes_twice_on_three_nodes_with_tls_and_keys_through_a_kill
             1,
             "check --key",
         );
-        folder.assert_fails(
-            &format!("{target} --protocols {protocol}"),
-            1,
-            "check --key",
-        );
-        folder.assert_fails(
-            &format!("run --target {all} --protocols {protocol}"),
-            1,
-            "TLS",
-        );
+        folder.assert_fails(&format!("{target} --protocols {protocol}"), 1, "check --key");
+        folder.assert_fails(&format!("run --target {all} --protocols {protocol}"), 1, "TLS");
     }
 }
 
@@ -223,9 +186,7 @@ fn the_same_command_passes_twice_on_three_nodes_with_tls_and_keys_through_a_kill
 fn a_node_that_resumes_after_a_pause_brings_back_no_instance() {
     let (folder, ips) = (Folder::new(), [5, 6, 7].map(ip));
     let all = ips.join(",");
-    let nodes = ips
-        .each_ref()
-        .map(|it| folder.node(it, &format!("--meta {all}")));
+    let nodes = ips.each_ref().map(|it| folder.node(it, &format!("--meta {all}")));
     folder.rollcall(&format!("status --wait 120 --http {}:9615", ips[0]));
     let run = measuring(folder.spawn(&format!(
         "run --target {all} --clients 18 --services 8 --change deregister --change-rate 2 --duration 26 --tolerance 30"
@@ -242,35 +203,17 @@ fn a_node_that_resumes_after_a_pause_brings_back_no_instance() {
 #[test]
 fn each_kind_of_wrong_list_is_reported_with_its_time_and_duration() {
     for (fault, options, kind) in [
-        (
-            Fault::DropsProviders,
-            "--change-rate 0",
-            "living provider missing",
-        ),
-        (
-            Fault::MarksUnhealthy,
-            "--change-rate 0",
-            "living provider missing",
-        ),
-        (
-            Fault::IgnoresDeregistrations,
-            "--change deregister --tolerance 1",
-            "dead provider kept",
-        ),
-        (
-            Fault::IgnoresUpdates,
-            "--change update --tolerance 1",
-            "outdated content",
-        ),
+        (Fault::DropsProviders, "--change-rate 0", "living provider missing"),
+        (Fault::MarksUnhealthy, "--change-rate 0", "living provider missing"),
+        (Fault::IgnoresDeregistrations, "--change deregister --tolerance 1", "dead provider kept"),
+        (Fault::IgnoresUpdates, "--change update --tolerance 1", "outdated content"),
         (Fault::LowersVersion, "", "version went back"),
         (Fault::MixesServices, "", "another service's instance"),
     ] {
         let (folder, (address, _)) = (Folder::new(), mock::start(fault));
 
         let (summary, _) = finish(
-            folder.spawn(&format!(
-                "{MOCK_WORKLOAD} --target {address} --duration 2 {options}"
-            )),
+            folder.spawn(&format!("{MOCK_WORKLOAD} --target {address} --duration 2 {options}")),
             1,
         );
 
@@ -281,12 +224,7 @@ fn each_kind_of_wrong_list_is_reported_with_its_time_and_duration() {
             [Some(kind)].into(),
             "{summary}"
         );
-        assert!(
-            found
-                .iter()
-                .all(|it| it["duration_seconds"].as_f64() > Some(0.0)),
-            "{summary}"
-        );
+        assert!(found.iter().all(|it| it["duration_seconds"].as_f64() > Some(0.0)), "{summary}");
         assert!(
             summary.contains(kind)
                 && summary.contains(found[0]["time_utc"].as_str().expect("a time")),
@@ -299,10 +237,8 @@ fn each_kind_of_wrong_list_is_reported_with_its_time_and_duration() {
 fn an_instance_at_another_address_is_not_the_registered_one() {
     let (folder, (address, _)) = (Folder::new(), mock::start(Fault::ChangesPorts));
 
-    let (summary, _) = finish(
-        folder.spawn(&format!("{MOCK_WORKLOAD} --target {address} --duration 2")),
-        1,
-    );
+    let (summary, _) =
+        finish(folder.spawn(&format!("{MOCK_WORKLOAD} --target {address} --duration 2")), 1);
 
     assert!(
         summary.contains("living provider missing")
@@ -316,28 +252,22 @@ fn a_run_leaves_nothing_behind_at_its_end_or_after_ctrl_c() {
     let (folder, (address, registry)) = (Folder::new(), mock::start(Fault::None));
     let instances = || registry.lock().expect("no panic").instances.len();
     finish(
-        folder.spawn(&format!(
-            "{MOCK_WORKLOAD} --target localhost:{} --duration 1",
-            address.port()
-        )),
+        folder
+            .spawn(&format!("{MOCK_WORKLOAD} --target localhost:{} --duration 1", address.port())),
         0,
     );
     assert_eq!(instances(), 0);
 
-    let run = measuring(folder.spawn(&format!(
-        "{MOCK_WORKLOAD} --target {address} --duration 2m --change-rate 0"
-    )));
+    let run = measuring(
+        folder.spawn(&format!("{MOCK_WORKLOAD} --target {address} --duration 2m --change-rate 0")),
+    );
     assert_eq!(instances(), 6);
     kill_process(Pid::from_child(&run), Signal::INT).expect("it runs");
     let (summary, _) = finish(run, 1);
 
     assert!(summary.contains("stopped by a signal"), "{summary}");
     assert_eq!(instances(), 0);
-    assert_eq!(
-        registry.lock().expect("no panic").lists.len(),
-        4,
-        "each run has its own services"
-    );
+    assert_eq!(registry.lock().expect("no panic").lists.len(), 4, "each run has its own services");
 }
 
 #[test]
@@ -358,10 +288,7 @@ fn local_nodes_are_started_and_two_results_are_compared() {
     }
     let (text, _) = finish(folder.spawn("compare 1.json 3.json --html both.html"), 0);
 
-    assert!(
-        text.contains("reconnect, p99 ms") && text.contains("server CPU seconds"),
-        "{text}"
-    );
+    assert!(text.contains("reconnect, p99 ms") && text.contains("server CPU seconds"), "{text}");
     let page = folder.read("both.html");
     assert!(
         page.contains("<polyline") && page.contains("B: register") && !page.contains("NaN"),
@@ -382,24 +309,15 @@ fn a_ramp_overloads_a_node_in_every_protocol_and_plots_the_result() {
     let last_steps = ramp["steps"].as_array().expect("rows").iter().rev().take(2);
     let percent =
         |step: &Json| Some((100.0 * step["offered_per_second"].as_f64()? / capacity).round());
-    assert_eq!(
-        Vec::from_iter(last_steps.filter_map(percent)),
-        [50.0, 250.0]
-    );
+    assert_eq!(Vec::from_iter(last_steps.filter_map(percent)), [50.0, 250.0]);
     assert!(
         summary.contains("Recovery at half") && summary.contains("every list was right"),
         "{summary}"
     );
-    finish(
-        folder.spawn("compare result.json result.json --svg both.svg"),
-        0,
-    );
+    finish(folder.spawn("compare result.json result.json --svg both.svg"), 0);
     for file in ["result.html", "result.svg", "both.svg"] {
         let text = folder.read(file);
-        assert!(
-            text.contains("against offered") && !text.contains("NaN"),
-            "{text}"
-        );
+        assert!(text.contains("against offered") && !text.contains("NaN"), "{text}");
     }
 }
 
@@ -411,16 +329,8 @@ fn a_mistake_gets_an_error_that_names_it() {
     folder.assert_fails("run --workload bad.toml", 2, "unknown field `provider`");
     folder.assert_fails("compare bad.toml bad.toml", 1, "not a result");
     folder.assert_fails("run --json missing/result.json", 1, "missing/result.json");
-    folder.assert_fails(
-        &format!("run --target {}:1", ip(4)),
-        1,
-        "Connection refused",
-    );
-    folder.assert_fails(
-        &format!("run --target {http} --protocols bolt"),
-        1,
-        "check the port",
-    );
+    folder.assert_fails(&format!("run --target {}:1", ip(4)), 1, "Connection refused");
+    folder.assert_fails(&format!("run --target {http} --protocols bolt"), 1, "check the port");
     for scenario in [
         "idle",
         "dns",
@@ -435,11 +345,7 @@ fn a_mistake_gets_an_error_that_names_it() {
         "goals",
         "cluster",
     ] {
-        folder.assert_fails(
-            &format!("{scenario} --target {http}"),
-            2,
-            "does not take --target",
-        );
+        folder.assert_fails(&format!("{scenario} --target {http}"), 2, "does not take --target");
     }
 }
 
@@ -459,10 +365,7 @@ fn every_scenario_that_takes_a_target_can_be_repeated() {
         "neighbours --subscribers 5 --listed 5 --load-ms 200",
     ] {
         for _ in 0..2 {
-            finish(
-                folder.spawn(&format!("{scenario} --rounds 2 --check --target {ip}")),
-                0,
-            );
+            finish(folder.spawn(&format!("{scenario} --rounds 2 --check --target {ip}")), 0);
         }
     }
 }

@@ -33,14 +33,8 @@ pub(crate) struct Registry {
 
 pub(crate) fn start(fault: Fault) -> (SocketAddr, Arc<Mutex<Registry>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let registry = Arc::new(Mutex::new(Registry {
-        fault,
-        ..Registry::default()
-    }));
-    let started = (
-        listener.local_addr().expect("it is bound"),
-        Arc::clone(&registry),
-    );
+    let registry = Arc::new(Mutex::new(Registry { fault, ..Registry::default() }));
+    let started = (listener.local_addr().expect("it is bound"), Arc::clone(&registry));
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let (registry, mut stream) = (Arc::clone(&registry), BufReader::new(stream));
@@ -51,39 +45,20 @@ pub(crate) fn start(fault: Fault) -> (SocketAddr, Arc<Mutex<Registry>>) {
 }
 
 fn serve(stream: &mut BufReader<TcpStream>, registry: &Mutex<Registry>) -> Option<()> {
-    let head = Vec::from_iter(
-        stream
-            .lines()
-            .map_while(Result::ok)
-            .take_while(|it| !it.is_empty()),
-    );
-    let (route, query) = head
-        .first()?
-        .trim_end_matches(" HTTP/1.1")
-        .split_once('?')?;
-    let len = head
-        .iter()
-        .find_map(|it| it.strip_prefix("Content-Length: ")?.parse().ok())?;
+    let head = Vec::from_iter(stream.lines().map_while(Result::ok).take_while(|it| !it.is_empty()));
+    let (route, query) = head.first()?.trim_end_matches(" HTTP/1.1").split_once('?')?;
+    let len = head.iter().find_map(|it| it.strip_prefix("Content-Length: ")?.parse().ok())?;
     let mut form = format!("{query}&");
     stream.take(len).read_to_string(&mut form).ok()?;
     let pairs = form.split('&').filter_map(|it| it.split_once('='));
     let form = pairs
-        .map(|(key, value)| {
-            (
-                key,
-                percent_decode_str(value).decode_utf8_lossy().into_owned(),
-            )
-        })
+        .map(|(key, value)| (key, percent_decode_str(value).decode_utf8_lossy().into_owned()))
         .collect();
     let body = registry.lock().ok()?.respond(route, &form).to_string();
     stream
         .get_mut()
         .write_all(
-            format!(
-                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            )
-            .as_bytes(),
+            format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes(),
         )
         .ok()
 }
@@ -96,10 +71,8 @@ impl Registry {
             "POST /nacos/v1/ns/instance"
                 if self.fault != Fault::IgnoresUpdates || !self.instances.contains_key(&key()) =>
             {
-                self.instances.insert(
-                    key(),
-                    serde_json::from_str(&form["metadata"]).expect("JSON"),
-                );
+                self.instances
+                    .insert(key(), serde_json::from_str(&form["metadata"]).expect("JSON"));
             }
             "DELETE /nacos/v1/ns/instance" if self.fault != Fault::IgnoresDeregistrations => {
                 drop(self.instances.remove(&key()))
@@ -111,11 +84,7 @@ impl Registry {
 
     /// Only the fourth and fifth list of a service have a fault.
     fn list(&mut self, service: &str) -> Json {
-        let count = *self
-            .lists
-            .entry(service.to_owned())
-            .and_modify(|it| *it += 1)
-            .or_insert(1);
+        let count = *self.lists.entry(service.to_owned()).and_modify(|it| *it += 1).or_insert(1);
         let has = |fault| self.fault == fault && (4..=5).contains(&count);
         let listed = self.instances.iter().filter(|([of, ..], _)| {
             (of == service || has(Fault::MixesServices)) && !has(Fault::DropsProviders)

@@ -32,13 +32,7 @@ impl LateClients {
             return client.started < limits::ADMISSION_FLOOD_REGISTRATIONS;
         }
         if self.0.len() < limits::ADMISSION_LATE_CLIENTS_MAX {
-            self.0.insert(
-                source,
-                LateClient {
-                    late_at: now,
-                    started: 0,
-                },
-            );
+            self.0.insert(source, LateClient { late_at: now, started: 0 });
         }
         true
     }
@@ -50,7 +44,6 @@ impl LateClients {
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        self.0
-            .retain(|_, it| now < it.late_at + limits::ADMISSION_LATE_CLIENT_TTL);
+        self.0.retain(|_, it| now < it.late_at + limits::ADMISSION_LATE_CLIENT_TTL);
     }
 }

@@ -23,12 +23,7 @@ pub enum WorkClass {
 
 impl WorkClass {
     /// All classes.
-    pub const ALL: [Self; 4] = [
-        Self::Read,
-        Self::Registration,
-        Self::StoredWrite,
-        Self::Handshake,
-    ];
+    pub const ALL: [Self; 4] = [Self::Read, Self::Registration, Self::StoredWrite, Self::Handshake];
 
     /// The class of a gRPC call. A health check has none, and never waits.
     #[inline]

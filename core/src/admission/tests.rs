@@ -16,11 +16,7 @@ fn at(ms: u32) -> Instant {
 }
 
 fn traits(client: u32, class: WorkClass) -> RequestTraits {
-    let id = ConnectId {
-        core: CoreId(0),
-        slot: client,
-        generation: 1,
-    };
+    let id = ConnectId { core: CoreId(0), slot: client, generation: 1 };
     RequestTraits {
         source: RequestSource::Connection(id),
         class,
@@ -51,10 +47,7 @@ fn release<T>(
 
 fn unconfirmed(started: u64) -> TurnConditions {
     TurnConditions {
-        registrations: WorkProgress {
-            started,
-            finished: 0,
-        },
+        registrations: WorkProgress { started, finished: 0 },
         ..TurnConditions::default()
     }
 }
@@ -96,26 +89,20 @@ impl SlowCore {
         let sent_at = |number| began_at + Duration::from_secs(1) * number / rate;
         let (mut outcomes, mut number) = (Outcomes::default(), 0);
         while number < rate * seconds {
-            let conditions = TurnConditions {
-                has_slept: self.has_slept,
-                ..TurnConditions::default()
-            };
+            let conditions =
+                TurnConditions { has_slept: self.has_slept, ..TurnConditions::default() };
             self.control.begin_turn(self.now, &conditions);
             let mut decisions = Vec::new();
             let first = number;
             while sent_at(number) <= self.now {
-                let client = if number % rate == 0 {
-                    Self::LIGHT_CLIENT
-                } else {
-                    1 + number % clients
-                };
+                let client =
+                    if number % rate == 0 { Self::LIGHT_CLIENT } else { 1 + number % clients };
                 let request = (client, sent_at(number));
                 if self.control.try_start(WorkClass::Read) {
                     decisions.push(Start(request));
                 } else {
                     let held =
-                        self.control
-                            .hold(self.now, traits(client, WorkClass::Read), request);
+                        self.control.hold(self.now, traits(client, WorkClass::Read), request);
                     decisions.extend(held.err().map(Refuse));
                 }
                 number += 1;
@@ -132,13 +119,8 @@ impl SlowCore {
         decisions: &[AdmissionDecision<(u32, Instant)>],
         outcomes: &mut Outcomes,
     ) {
-        let costs = decisions.iter().map(|it| {
-            if matches!(it, Start(_)) {
-                MS
-            } else {
-                self.refusal_cost
-            }
-        });
+        let costs =
+            decisions.iter().map(|it| if matches!(it, Start(_)) { MS } else { self.refusal_cost });
         self.now = self.now + costs.sum::<Duration>().max(MS);
         self.has_slept = decisions.is_empty();
         for decision in decisions {
@@ -173,11 +155,7 @@ fn overload_keeps_most_of_the_capacity_and_every_response_is_in_time() {
 
 /// With two requests of each connection in a turn, its capacity is 400 a second.
 fn core_with_costly_sockets() -> SlowCore {
-    SlowCore {
-        refusal_cost: MS / 2,
-        connection_cost: 3 * MS,
-        ..SlowCore::new()
-    }
+    SlowCore { refusal_cost: MS / 2, connection_cost: 3 * MS, ..SlowCore::new() }
 }
 
 #[test]
@@ -253,10 +231,7 @@ fn registrations_in_progress_follow_the_speed_of_their_owner() {
 
         let WorkProgress { started, finished } = conditions.registrations;
         assert!(finished > 990 * per_turn, "the owner was idle");
-        assert!(
-            started - finished < 100 * per_turn,
-            "over a second of work waits"
-        );
+        assert!(started - finished < 100 * per_turn, "over a second of work waits");
     }
 }
 
@@ -265,41 +240,24 @@ fn a_busy_owner_holds_up_only_registrations_and_a_silent_one_nothing() {
     let mut control = control::<()>();
 
     control.begin_turn(at(0), &unconfirmed(1_000));
-    assert_eq!(
-        WorkClass::ALL.map(|it| control.try_start(it)),
-        [true, false, true, true]
-    );
+    assert_eq!(WorkClass::ALL.map(|it| control.try_start(it)), [true, false, true, true]);
 
-    control.begin_turn(
-        at(1),
-        &TurnConditions {
-            has_silent_peer: true,
-            ..unconfirmed(1_000)
-        },
-    );
+    control.begin_turn(at(1), &TurnConditions { has_silent_peer: true, ..unconfirmed(1_000) });
     assert!(control.try_start(WorkClass::Registration));
 }
 
 #[test]
 fn a_deregistration_goes_first_but_stays_behind_its_own_registration() {
     let mut control = control();
-    let deregistration = RequestTraits {
-        is_deregistration: true,
-        ..registration(2)
-    };
-    for (traits, name) in [
-        (registration(1), "other"),
-        (registration(2), "put"),
-        (deregistration, "remove"),
-    ] {
+    let deregistration = RequestTraits { is_deregistration: true, ..registration(2) };
+    for (traits, name) in
+        [(registration(1), "other"), (registration(2), "put"), (deregistration, "remove")]
+    {
         assert_eq!(control.hold(at(0), traits, name), Ok(()));
     }
 
     assert!(!control.try_start(WorkClass::Registration));
-    assert_eq!(
-        release(&mut control, at(1), unconfirmed(0)),
-        ["put", "remove", "other"].map(Start)
-    );
+    assert_eq!(release(&mut control, at(1), unconfirmed(0)), ["put", "remove", "other"].map(Start));
 }
 
 #[test]
@@ -307,28 +265,15 @@ fn a_request_whose_client_would_not_retry_outlasts_its_deadline() {
     let mut control = control();
     assert_eq!(control.hold(at(0), registration(1), "java"), Ok(()));
     assert_eq!(
-        control.hold(
-            at(0),
-            RequestTraits {
-                is_refusable: false,
-                ..registration(2)
-            },
-            "go"
-        ),
+        control.hold(at(0), RequestTraits { is_refusable: false, ..registration(2) }, "go"),
         Ok(())
     );
 
     assert_eq!(release(&mut control, at(1_700), unconfirmed(1_000)), []);
     assert_eq!(control.next_timeout(), Some(at(1_800)));
-    assert_eq!(
-        release(&mut control, at(2_100), unconfirmed(1_000)),
-        [Refuse("java")]
-    );
+    assert_eq!(release(&mut control, at(2_100), unconfirmed(1_000)), [Refuse("java")]);
     assert_eq!(control.counts().late_registrations, 2);
-    assert_eq!(
-        release(&mut control, at(9_000), unconfirmed(1_000)),
-        [Start("go")]
-    );
+    assert_eq!(release(&mut control, at(9_000), unconfirmed(1_000)), [Start("go")]);
     assert_eq!(control.next_timeout(), None);
 }
 
@@ -337,10 +282,7 @@ fn late_registrations_count_unless_their_client_floods() {
     let is_counted = |control: &mut AdmissionControl<()>, client, ms| {
         let before = control.counts().late_registrations;
         assert_eq!(control.hold(at(ms), registration(client), ()), Ok(()));
-        assert_eq!(
-            release(control, at(ms + 2_000), unconfirmed(0)),
-            [Refuse(())]
-        );
+        assert_eq!(release(control, at(ms + 2_000), unconfirmed(0)), [Refuse(())]);
         control.counts().late_registrations > before
     };
     let mut control = control();
@@ -366,10 +308,7 @@ fn a_close_leaves_only_the_deregistrations() {
         assert_eq!(
             control.hold(
                 at(0),
-                RequestTraits {
-                    is_deregistration,
-                    ..registration(1)
-                },
+                RequestTraits { is_deregistration, ..registration(1) },
                 is_deregistration
             ),
             Ok(())
@@ -386,12 +325,9 @@ fn one_client_cannot_take_all_memory() {
     let mut control =
         AdmissionControl::new(Seed(1), 100 * limits::ADMISSION_REQUEST_OVERHEAD_BYTES);
 
-    let of_one = (0..200)
-        .filter(|_| control.hold(at(0), registration(0), ()).is_ok())
-        .count();
-    let of_others = (1..200)
-        .filter(|&client| control.hold(at(0), registration(client), ()).is_ok())
-        .count();
+    let of_one = (0..200).filter(|_| control.hold(at(0), registration(0), ()).is_ok()).count();
+    let of_others =
+        (1..200).filter(|&client| control.hold(at(0), registration(client), ()).is_ok()).count();
 
     assert_eq!((of_one, of_others), (75, 25));
     assert_eq!(control.counts().refused, [0, 299, 0, 0]);
@@ -451,16 +387,10 @@ fn a_handshake_waits_until_its_client_leaves_or_a_long_deadline_passes() {
     for (ms, number, refused) in [(100, 1, 0), (3_000, 2, 1), (29_000, 2, 1)] {
         assert_eq!(release(&mut control, at(ms), unconfirmed(0)), []);
         control.withdraw_handshake(handshake(1).source, at(0), &number);
-        assert_eq!(
-            control.counts().refused[WorkClass::Handshake.index()],
-            refused
-        );
+        assert_eq!(control.counts().refused[WorkClass::Handshake.index()], refused);
     }
 
-    assert_eq!(
-        release(&mut control, at(30_100), unconfirmed(0)),
-        [Refuse(0)]
-    );
+    assert_eq!(release(&mut control, at(30_100), unconfirmed(0)), [Refuse(0)]);
 }
 
 #[test]
@@ -508,12 +438,7 @@ fn work_that_bypasses_admission_cannot_keep_the_window_shut() {
 
     control.begin_turn(at(0), &conditions);
 
-    assert_eq!(
-        (0..100)
-            .filter(|_| control.try_start(WorkClass::Registration))
-            .count(),
-        25
-    );
+    assert_eq!((0..100).filter(|_| control.try_start(WorkClass::Registration)).count(), 25);
 }
 
 #[test]
@@ -521,10 +446,7 @@ fn the_first_refusals_come_before_a_request_has_waited_two_seconds() {
     let mut control = control();
     assert_eq!(control.hold(at(0), registration(1), ()), Ok(()));
 
-    assert_eq!(
-        release(&mut control, at(1_800), unconfirmed(1_000)),
-        [Refuse(())]
-    );
+    assert_eq!(release(&mut control, at(1_800), unconfirmed(1_000)), [Refuse(())]);
 }
 
 #[test]
@@ -535,10 +457,7 @@ fn only_a_core_that_sheds_load_counts_its_sends_toward_the_turn() {
 
     assert_eq!(control.hold(at(0), registration(1), ()), Err(()));
 
-    assert_eq!(
-        [700, 750].map(|ms| control.awaits_sends(at(ms))),
-        [true, false]
-    );
+    assert_eq!([700, 750].map(|ms| control.awaits_sends(at(ms))), [true, false]);
     control.begin_turn(at(1_000), &unconfirmed(0));
     assert!(!control.awaits_sends(at(1_100)));
 }
@@ -546,11 +465,8 @@ fn only_a_core_that_sheds_load_counts_its_sends_toward_the_turn() {
 #[test]
 fn a_silent_peer_that_may_be_slow_gets_no_more_registrations() {
     let mut control = control::<()>();
-    let conditions = TurnConditions {
-        has_silent_peer: true,
-        has_slow_node: true,
-        ..unconfirmed(1_000)
-    };
+    let conditions =
+        TurnConditions { has_silent_peer: true, has_slow_node: true, ..unconfirmed(1_000) };
 
     control.begin_turn(at(0), &conditions);
 
@@ -561,10 +477,7 @@ fn a_silent_peer_that_may_be_slow_gets_no_more_registrations() {
 fn a_slow_node_gets_no_more_registrations_before_it_has_confirmed_some() {
     for (has_slow_node, opens_at_ms) in [(false, 2_000), (true, 8_000)] {
         let mut control = control::<()>();
-        let conditions = TurnConditions {
-            has_slow_node,
-            ..unconfirmed(1_000)
-        };
+        let conditions = TurnConditions { has_slow_node, ..unconfirmed(1_000) };
 
         let opened_at_ms = (0..10_000).step_by(100).find(|&ms| {
             control.begin_turn(at(ms), &conditions);

@@ -79,11 +79,8 @@ impl TurnBudget {
             return self.on_slept();
         }
         self.turn_length = length;
-        let target = if is_behind {
-            limits::ADMISSION_TURN_WHEN_BEHIND
-        } else {
-            limits::ADMISSION_TURN
-        };
+        let target =
+            if is_behind { limits::ADMISSION_TURN_WHEN_BEHIND } else { limits::ADMISSION_TURN };
         // A short turn that has not used its budget says nothing about a larger one.
         if spent >= self.limit || spent > 0 && length > target {
             let fitting = |target: Duration| {
@@ -99,9 +96,7 @@ impl TurnBudget {
         if conditions.input_lag > limits::ADMISSION_SOCKET_LAG_MAX && arrivals > 0 {
             self.limit = self.limit.min(arrivals / ARRIVALS_PER_START);
         }
-        self.limit = self
-            .limit
-            .max(arrivals / ARRIVALS_PER_START_MAX)
-            .max(limits::ADMISSION_STARTS_MIN);
+        self.limit =
+            self.limit.max(arrivals / ARRIVALS_PER_START_MAX).max(limits::ADMISSION_STARTS_MIN);
     }
 }

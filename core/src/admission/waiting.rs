@@ -89,11 +89,7 @@ pub(super) struct WaitingRequests<T> {
 
 impl<T> WaitingRequests<T> {
     pub(super) fn new(seed: Seed) -> Self {
-        Self {
-            sources: seed.map(),
-            lines: Lines::default(),
-            totals: WaitingTotals::default(),
-        }
+        Self { sources: seed.map(), lines: Lines::default(), totals: WaitingTotals::default() }
     }
 
     #[inline]
@@ -116,10 +112,7 @@ impl<T> WaitingRequests<T> {
 
     /// Marks a source as paused if this many of its requests wait. Returns whether it did.
     pub(super) fn pause_at(&mut self, source: RequestSource, len: usize) -> bool {
-        let Some(queue) = self
-            .sources
-            .get_mut(&source)
-            .filter(|it| it.requests.len() >= len)
+        let Some(queue) = self.sources.get_mut(&source).filter(|it| it.requests.len() >= len)
         else {
             return false;
         };
@@ -128,16 +121,13 @@ impl<T> WaitingRequests<T> {
     }
 
     pub(super) fn push(&mut self, now: Instant, traits: RequestTraits, request: T) {
-        let queue = self
-            .sources
-            .entry(traits.source)
-            .or_insert_with(|| SourceQueue {
-                requests: VecDeque::new(),
-                deregistrations: 0,
-                was_paused: false,
-                line: Line::Single,
-                ticket: 0,
-            });
+        let queue = self.sources.entry(traits.source).or_insert_with(|| SourceQueue {
+            requests: VecDeque::new(),
+            deregistrations: 0,
+            was_paused: false,
+            line: Line::Single,
+            ticket: 0,
+        });
         if traits.is_deregistration && queue.line != Line::Urgent {
             self.lines.join(Line::Urgent, traits.source, queue);
         } else if queue.requests.is_empty() || queue.line == Line::Stale {
@@ -163,11 +153,7 @@ impl<T> WaitingRequests<T> {
         out: &mut Vec<AdmissionDecision<T>>,
     ) -> SourceVisit {
         while let Some((source, ticket)) = self.lines.pop() {
-            let Some(queue) = self
-                .sources
-                .get_mut(&source)
-                .filter(|it| it.ticket == ticket)
-            else {
+            let Some(queue) = self.sources.get_mut(&source).filter(|it| it.ticket == ticket) else {
                 self.lines.repeat();
                 continue;
             };
@@ -197,10 +183,7 @@ impl<T> WaitingRequests<T> {
             } else {
                 self.lines.join(Line::Backlog, source, queue);
             }
-            return SourceVisit {
-                source: Some(source),
-                ..visit
-            };
+            return SourceVisit { source: Some(source), ..visit };
         }
         SourceVisit::default()
     }
@@ -216,11 +199,7 @@ impl<T> WaitingRequests<T> {
     ) -> u64 {
         let (mut started, mut decodes_left) = (0, room * limits::ADMISSION_DECODES_PER_START);
         for (source, ticket) in self.lines.entries.iter().flatten() {
-            let Some(queue) = self
-                .sources
-                .get_mut(source)
-                .filter(|it| it.ticket == *ticket)
-            else {
+            let Some(queue) = self.sources.get_mut(source).filter(|it| it.ticket == *ticket) else {
                 continue;
             };
             let mut index = 0;
@@ -236,9 +215,7 @@ impl<T> WaitingRequests<T> {
                     Some(true) => {
                         started += 1;
                         out.extend(
-                            queue
-                                .take(index, &mut self.totals)
-                                .map(AdmissionDecision::Start),
+                            queue.take(index, &mut self.totals).map(AdmissionDecision::Start),
                         );
                     }
                     Some(false) => index += 1,
@@ -262,22 +239,11 @@ impl<T> WaitingRequests<T> {
         mut on_late: impl FnMut(RequestSource),
     ) -> u64 {
         let mut refused = 0;
-        for (source, ticket) in std::mem::take(&mut self.lines.entries)
-            .into_iter()
-            .flatten()
-        {
-            let Some(queue) = self
-                .sources
-                .get_mut(&source)
-                .filter(|it| it.ticket == ticket)
-            else {
+        for (source, ticket) in std::mem::take(&mut self.lines.entries).into_iter().flatten() {
+            let Some(queue) = self.sources.get_mut(&source).filter(|it| it.ticket == ticket) else {
                 continue;
             };
-            if queue
-                .requests
-                .front()
-                .is_some_and(|it| it.arrived_at < cutoff)
-            {
+            if queue.requests.front().is_some_and(|it| it.arrived_at < cutoff) {
                 on_late(source);
             }
             let mut line = queue.line;
@@ -289,11 +255,7 @@ impl<T> WaitingRequests<T> {
                     break;
                 }
                 refused += 1;
-                out.extend(
-                    queue
-                        .take(0, &mut self.totals)
-                        .map(AdmissionDecision::Refuse),
-                );
+                out.extend(queue.take(0, &mut self.totals).map(AdmissionDecision::Refuse));
             }
             if queue.requests.is_empty() {
                 self.sources.remove(&source);
@@ -312,13 +274,9 @@ impl<T> WaitingRequests<T> {
         let Some(queue) = self.sources.get_mut(&source) else {
             return false;
         };
-        let first = queue
-            .requests
-            .partition_point(|it| it.arrived_at < arrived_at);
-        let mut of_turn = queue
-            .requests
-            .range(first..)
-            .take_while(|it| it.arrived_at == arrived_at);
+        let first = queue.requests.partition_point(|it| it.arrived_at < arrived_at);
+        let mut of_turn =
+            queue.requests.range(first..).take_while(|it| it.arrived_at == arrived_at);
         let Some(offset) = of_turn.position(|it| it.request == *request) else {
             return false;
         };
@@ -359,23 +317,15 @@ impl<T> SourceQueue<T> {
         while visit.started < room
             && let Some(oldest) = self.requests.front()
         {
-            let RequestTraits {
-                source,
-                class,
-                is_refusable,
-                is_deregistration,
-                ..
-            } = oldest.traits;
+            let RequestTraits { source, class, is_refusable, is_deregistration, .. } =
+                oldest.traits;
             let is_stale = oldest.arrived_at < cutoff
                 && is_refusable
                 && !is_deregistration
                 && !self.was_paused;
             let is_unordered = matches!(
                 (source, class),
-                (
-                    RequestSource::Address(_),
-                    WorkClass::Read | WorkClass::Handshake
-                )
+                (RequestSource::Address(_), WorkClass::Read | WorkClass::Handshake)
             );
             if is_stale && !is_unordered {
                 visit.refused += 1;
@@ -391,9 +341,7 @@ impl<T> SourceQueue<T> {
     }
 
     fn take(&mut self, index: usize, totals: &mut WaitingTotals) -> Option<T> {
-        let WaitingRequest {
-            request, traits, ..
-        } = self.requests.remove(index)?;
+        let WaitingRequest { request, traits, .. } = self.requests.remove(index)?;
         self.deregistrations -= usize::from(traits.is_deregistration);
         totals.requests -= 1;
         totals.bytes -= traits.bytes + limits::ADMISSION_REQUEST_OVERHEAD_BYTES;

@@ -72,9 +72,8 @@ impl ProgressWindow {
             recent = (recent as f64 * self.time.div_duration_f64(self.latency)) as u64;
         }
         let size = self.size_min + recent;
-        let in_progress = progress
-            .started
-            .saturating_sub(progress.finished.max(self.stuck_through));
+        let in_progress =
+            progress.started.saturating_sub(progress.finished.max(self.stuck_through));
         let room_min = progress.finished.saturating_sub(self.shared) / COMPLETIONS_PER_START_MAX;
         self.shared += room_min * COMPLETIONS_PER_START_MAX;
         size.saturating_sub(in_progress).max(room_min)
@@ -103,9 +102,7 @@ impl ProgressWindow {
         // At a steady rate, this keeps the completions of `time`, however often it runs.
         let kept = recent as f64 * self.time.div_duration_f64(self.time + elapsed);
         // A disregarded request may have been invalid, and then never counts as started.
-        self.forgotten = progress
-            .started
-            .min(self.forgotten + recent.saturating_sub(kept as u64));
+        self.forgotten = progress.started.min(self.forgotten + recent.saturating_sub(kept as u64));
         self.shared = progress.started.min(self.shared);
         // Work that ends within its turn is never timed.
         if progress.started == progress.finished && self.timed.is_none() {

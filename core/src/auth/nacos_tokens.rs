@@ -71,18 +71,12 @@ impl NacosTokens {
 
     /// The setting as a stored value.
     pub fn value(&self) -> Arc<str> {
-        serde_json::to_string(self)
-            .expect("numbers always serialize to JSON")
-            .into()
+        serde_json::to_string(self).expect("numbers always serialize to JSON").into()
     }
 
     /// The keys with which a token may be signed at this time.
     pub fn keys(&self, now_ms: u64) -> &[Vec<u8>] {
-        if now_ms < self.until_ms {
-            &self.keys
-        } else {
-            &[]
-        }
+        if now_ms < self.until_ms { &self.keys } else { &[] }
     }
 }
 
@@ -103,9 +97,7 @@ fn decode_leniently(text: &str) -> Option<Vec<u8>> {
     let text = text.trim_matches(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it));
     let padding = (text.len() - text.trim_end_matches('=').len()).min(2);
     let filler = "A".repeat(text.len().next_multiple_of(4) - text.len());
-    let mut bytes = STANDARD
-        .decode(text.replace('=', "A") + filler.as_str())
-        .ok()?;
+    let mut bytes = STANDARD.decode(text.replace('=', "A") + filler.as_str()).ok()?;
     bytes.truncate((text.len() * 3 / 4).checked_sub(padding)?);
     Some(bytes)
 }
@@ -120,41 +112,23 @@ mod tests {
         let (padded, whole) = (STANDARD.encode([7; 32]), STANDARD.encode([7; 48]));
         let plain = "a key that is not Base64 and is long enough";
 
-        for text in [
-            &padded,
-            padded.trim_end_matches('='),
-            &format!("\"{padded}\"\n"),
-        ] {
+        for text in [&padded, padded.trim_end_matches('='), &format!("\"{padded}\"\n")] {
             assert_eq!(first(text), [7; 32]);
         }
         assert_eq!(first(&format!("{whole}9")), [7; 48]);
         assert_eq!(first(plain), plain.as_bytes());
-        assert!(
-            NacosTokens::new(plain, 2)
-                .expect("valid")
-                .keys(2)
-                .is_empty()
-        );
+        assert!(NacosTokens::new(plain, 2).expect("valid").keys(2).is_empty());
         assert_eq!(NacosTokens::new("=", 2), Err(SigningKeyError::Malformed));
     }
 
     #[test]
     fn a_published_signing_key_is_refused_in_each_spelling() {
-        let spellings = |key: &str| {
-            [
-                key.to_owned(),
-                STANDARD.encode(key),
-                STANDARD.encode(format!("{key}\n")),
-            ]
-        };
+        let spellings =
+            |key: &str| [key.to_owned(), STANDARD.encode(key), STANDARD.encode(format!("{key}\n"))];
         // The last character of the first key has no effect.
         let equivalent = format!("{}x", &PUBLISHED_KEYS[0][..68]);
 
-        for text in PUBLISHED_KEYS
-            .into_iter()
-            .flat_map(spellings)
-            .chain([equivalent])
-        {
+        for text in PUBLISHED_KEYS.into_iter().flat_map(spellings).chain([equivalent]) {
             assert_eq!(NacosTokens::new(&text, 2), Err(SigningKeyError::Published));
         }
     }

@@ -39,9 +39,7 @@ impl PasswordHash {
         };
         let is_digit = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'.' | b'/');
         (cost.len(), rest.len()) == (2, 53)
-            && cost
-                .parse()
-                .is_ok_and(|it: u32| limits::PASSWORD_COSTS.contains(&it))
+            && cost.parse().is_ok_and(|it: u32| limits::PASSWORD_COSTS.contains(&it))
             && rest.bytes().all(is_digit)
     }
 
@@ -97,10 +95,7 @@ impl PasswordClaim {
     }
 
     pub(super) fn provisional(name: &str, password: &str, salt: [u8; 16]) -> Self {
-        Self {
-            salt: Some(salt),
-            ..Self::new(name, 0, password, Vec::new())
-        }
+        Self { salt: Some(salt), ..Self::new(name, 0, password, Vec::new()) }
     }
 
     fn provisional_digest(&self) -> [u8; 32] {
@@ -167,8 +162,7 @@ impl PasswordCache {
         if self.provisional.len() >= limits::PASSWORD_RESULTS_MAX {
             self.provisional.pop_first();
         }
-        self.provisional
-            .insert(claim.provisional_digest(), (hash, Instant::default()));
+        self.provisional.insert(claim.provisional_digest(), (hash, Instant::default()));
     }
 
     /// Looks a claim up. The throttle decides whether its sender may learn the result.

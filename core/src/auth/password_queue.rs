@@ -46,10 +46,7 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
             return Some(job.signal.clone());
         }
         let network = AddressKey::grouped(address);
-        let neighbors = self
-            .jobs
-            .iter()
-            .filter(|job| AddressKey::grouped(job.address) == network);
+        let neighbors = self.jobs.iter().filter(|job| AddressKey::grouped(job.address) == network);
         let rank = neighbors.clone().count();
         let guesses =
             neighbors.filter(|job| job.address == address && job.claim.name == claim.name);

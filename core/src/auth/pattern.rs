@@ -45,9 +45,7 @@ impl Pattern {
     /// Returns whether the pattern matches a dataId, a namespace and a group, in this order.
     pub fn covers_names(&self, names: [&str; 3]) -> bool {
         let mut parts = self.0.split(SEPARATOR);
-        let all = names
-            .iter()
-            .all(|name| parts.next().is_none_or(|part| matches(part, name)));
+        let all = names.iter().all(|name| parts.next().is_none_or(|part| matches(part, name)));
         all && parts.next().is_none()
     }
 
@@ -65,11 +63,7 @@ impl Pattern {
     #[must_use]
     pub fn in_namespace(&self, namespace: &str) -> Self {
         let parts = self.0.split(SEPARATOR);
-        let parts = parts
-            .clone()
-            .take(1)
-            .chain([namespace])
-            .chain(parts.skip(2));
+        let parts = parts.clone().take(1).chain([namespace]).chain(parts.skip(2));
         Self(Vec::from_iter(parts).join(SEPARATOR).into())
     }
 }

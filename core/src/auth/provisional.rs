@@ -60,12 +60,7 @@ impl AccessKeys {
     /// SDKs fail all their calls after a refused login.
     pub fn is_provisional(&self, name: &str) -> bool {
         let is_public = self.find(ANONYMOUS).is_some_and(|key| {
-            let all = [
-                &key.publish,
-                &key.subscribe,
-                &key.read_config,
-                &key.write_config,
-            ];
+            let all = [&key.publish, &key.subscribe, &key.read_config, &key.write_config];
             all.iter().any(|patterns| !patterns.is_empty())
         });
         self.is_disabled() || is_public && self.find(name).is_none()

@@ -67,11 +67,7 @@ impl AccessKey {
     fn accept_tokens(&mut self, born_ms: u64, now_ms: u64, until_ms: u64) {
         if !self.has_secret(born_ms, now_ms) {
             self.previous.retain(|it| now_ms < it.until_ms);
-            let secret = KeySecret {
-                born_ms,
-                until_ms,
-                password_hash: None,
-            };
+            let secret = KeySecret { born_ms, until_ms, password_hash: None };
             self.previous.insert(0, secret);
         }
     }
@@ -176,11 +172,7 @@ impl AccessKey {
         // Compare MACs keyed with each secret, so that the comparison takes constant time.
         let proof = keyed_mac(given).finalize().into_bytes();
         let mut times = self.secrets(now_ms).map(|it| it.born_ms);
-        times.find(|&it| {
-            keyed_mac(&derive_secret(root, name, it))
-                .verify_slice(&proof)
-                .is_ok()
-        })
+        times.find(|&it| keyed_mac(&derive_secret(root, name, it)).verify_slice(&proof).is_ok())
     }
 
     /// Returns a claim if the key has a valid password, and `given` is none of its derived secrets.
@@ -191,9 +183,7 @@ impl AccessKey {
         given: &str,
         now_ms: u64,
     ) -> Option<PasswordClaim> {
-        let hashes = self
-            .secrets(now_ms)
-            .filter_map(|it| Some((it.born_ms, it.password_hash?)));
+        let hashes = self.secrets(now_ms).filter_map(|it| Some((it.born_ms, it.password_hash?)));
         let hashes: Vec<_> = hashes.collect();
         (!hashes.is_empty() && self.match_secret(root, name, given, now_ms).is_none())
             .then(|| PasswordClaim::new(name, self.generation(), given, hashes))
@@ -206,10 +196,8 @@ impl AccessKey {
         now_ms: u64,
         until_ms: u64,
     ) -> Result<(), TooManySecrets> {
-        let previous = self.secrets(now_ms).map(|it| KeySecret {
-            until_ms: it.until_ms.min(until_ms),
-            ..it
-        });
+        let previous =
+            self.secrets(now_ms).map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it });
         let previous: Vec<_> = previous.filter(|it| now_ms < it.until_ms).collect();
         if previous.len() > limits::PREVIOUS_SECRETS_MAX {
             return Err(TooManySecrets);
@@ -236,17 +224,13 @@ impl AccessKey {
     }
 
     fn hashes_mut(&mut self) -> impl Iterator<Item = (u64, &mut PasswordHash)> {
-        let previous = self
-            .previous
-            .iter_mut()
-            .map(|it| (it.born_ms, &mut it.password_hash));
+        let previous = self.previous.iter_mut().map(|it| (it.born_ms, &mut it.password_hash));
         let all = previous.chain([(self.born_ms, &mut self.password_hash)]);
         all.filter_map(|(born_ms, hash)| Some((born_ms, hash.as_mut()?)))
     }
 
     pub(super) fn hide_hashes(&mut self) {
-        self.hashes_mut()
-            .for_each(|(_, hash)| *hash = PasswordHash::hidden());
+        self.hashes_mut().for_each(|(_, hash)| *hash = PasswordHash::hidden());
     }
 
     /// Whether it had a password whose hash is missing, as in a backup by a reader.

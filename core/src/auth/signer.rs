@@ -20,10 +20,7 @@ pub struct Signer {
 impl Signer {
     /// Creates a signer for the key with this name and secret.
     pub fn new(name: &str, secret: &str) -> Self {
-        Self {
-            name: name.into(),
-            mac: keyed_mac(secret),
-        }
+        Self { name: name.into(), mac: keyed_mac(secret) }
     }
 
     /// Returns credentials for registrations with this instance id. They are valid for a few

@@ -20,11 +20,8 @@ fn key(publish: &[&str], subscribe: &[&str], born_ms: u64) -> AccessKey {
 fn keys(all: &[(&str, &AccessKey)]) -> AccessKeys {
     let mut settings = MetaState::default();
     for (name, key) in all {
-        let put = MetaCommand::Put {
-            data_info_id: AccessKey::id(name),
-            version: 1,
-            value: key.value(),
-        };
+        let put =
+            MetaCommand::Put { data_info_id: AccessKey::id(name), version: 1, value: key.value() };
         settings.apply(put).expect("there is room");
         assert_eq!(AccessKey::find(&settings, name).as_ref(), Some(*key));
     }
@@ -98,10 +95,7 @@ fn a_legacy_operator_key_has_the_highest_role() {
     let old = r#"{"publish":[],"subscribe":[],"operates":true,"born_ms":1}"#;
 
     assert_eq!(read(old).power(), AdminRole::Administer);
-    assert_eq!(
-        read(&old.replace("true", "false")).power(),
-        AdminRole::Nothing
-    );
+    assert_eq!(read(&old.replace("true", "false")).power(), AdminRole::Nothing);
     for power in AdminRole::ALL {
         let key = AccessKey::new(Vec::new(), Vec::new(), power, 1);
         assert_eq!(read(&key.value()).power(), power);
@@ -132,15 +126,9 @@ fn a_signature_is_valid_only_for_its_key_and_time() {
     };
     assert_eq!(changed(|it| it.access_key = "other".into()), None);
     assert_eq!(changed(|it| it.instance_id = "another".into()), None);
-    assert_eq!(
-        changed(|it| it.timestamp = (NOW + 1).to_string().into()),
-        None
-    );
+    assert_eq!(changed(|it| it.timestamp = (NOW + 1).to_string().into()), None);
     assert_eq!(changed(|it| it.signature = Cow::Borrowed("")), None);
-    assert_eq!(
-        changed(|it| it.signature = Cow::Borrowed("no base64!")),
-        None
-    );
+    assert_eq!(changed(|it| it.signature = Cow::Borrowed("no base64!")), None);
     // A recreated key has a different secret.
     let stale = other.secret(&root(), "one");
     assert_eq!(keys.authenticate(&signed("one", &stale, NOW), NOW), None);
@@ -175,18 +163,12 @@ fn secrets_and_tokens_are_as_specified() {
     let shop = key(&["*"], &[], 7);
     let token = "shop:1800000001000:7kCzBzvqBrU_tlMz6JbuoobRWq3rtEYf7A7mdY2_js8";
 
-    assert_eq!(
-        shop.secret(&root(), "shop"),
-        "HrVqTeEfaCj8rhnPDTb_ZyJ0y-R8_IDt-hkHGQlVpiQ"
-    );
+    assert_eq!(shop.secret(&root(), "shop"), "HrVqTeEfaCj8rhnPDTb_ZyJ0y-R8_IDt-hkHGQlVpiQ");
     assert_eq!(
         shop.secret(&root().hardened("prod"), "shop"),
         "FRLLDWTDQTIQ602zWiRI9p_BA4cZkhCEXheY5AtkviQ"
     );
-    assert_eq!(
-        keys(&[("shop", &shop)]).verify_token(token, NOW),
-        Some("shop")
-    );
+    assert_eq!(keys(&[("shop", &shop)]).verify_token(token, NOW), Some("shop"));
 }
 
 fn hash(digit: &str) -> PasswordHash {
@@ -202,18 +184,14 @@ fn with_password() -> AccessKey {
 }
 
 fn claim(password: &str) -> PasswordClaim {
-    with_password()
-        .password_claim(&root(), "one", password, NOW)
-        .expect("it has a password")
+    with_password().password_claim(&root(), "one", password, NOW).expect("it has a password")
 }
 
 #[test]
 fn a_replaced_secret_and_its_tokens_end_with_the_overlap() {
     let mut one = with_password();
     let old = one.secret(&root(), "one");
-    let before = keys(&[("one", &one)])
-        .log_in("one", &old, NOW)
-        .expect("right");
+    let before = keys(&[("one", &one)]).log_in("one", &old, NOW).expect("right");
     one.rotate(None, NOW, NOW + 10).expect("room");
     // A later rotation neither ends nor extends it.
     one.rotate(None, NOW, NOW + 99).expect("room");
@@ -230,10 +208,7 @@ fn a_replaced_secret_and_its_tokens_end_with_the_overlap() {
             one.has_imported_secret(now),
         ];
         assert_eq!(accepted, [is_valid; 6]);
-        assert!(
-            keys.log_in("one", &one.secret(&root(), "one"), now)
-                .is_some()
-        );
+        assert!(keys.log_in("one", &one.secret(&root(), "one"), now).is_some());
     }
     assert_eq!(one.generation(), 1);
     assert!(AccessKeys::is_plausible(&before, NOW + 10));
@@ -264,38 +239,27 @@ fn a_known_password_decides_all_claims_on_its_hash() {
     cache.insert(&claim("wrong"), hash("a"), false);
     assert_eq!(cache.find(&claim("wrong")), PasswordMatch::Wrong);
     assert_eq!(cache.find(&claim("r\0r")), PasswordMatch::Wrong);
-    assert_eq!(
-        cache.find(&claim(&right)),
-        PasswordMatch::Unknown(hash("a"))
-    );
+    assert_eq!(cache.find(&claim(&right)), PasswordMatch::Unknown(hash("a")));
 
     cache.insert(&claim(&format!("{right}ignored")), hash("a"), true);
 
     assert_eq!(cache.find(&claim(&right)), PasswordMatch::Right(1));
     assert_eq!(cache.find(&claim("other")), PasswordMatch::Wrong);
-    assert_eq!(
-        PasswordHash::parse(&hash("a").reveal().replace("10", "31")),
-        None
-    );
+    assert_eq!(PasswordHash::parse(&hash("a").reveal().replace("10", "31")), None);
 }
 
 #[test]
 fn a_fleet_shares_one_password_job_which_overtakes_a_guesser() {
     let mut queue = PasswordQueue::<()>::default();
     let mut join = |password: &str, host, bytes| {
-        queue
-            .join(claim(password), [10_u8, 0, 0, host].into(), bytes)
-            .is_some()
+        queue.join(claim(password), [10_u8, 0, 0, host].into(), bytes).is_some()
     };
     assert_eq!((0..100).filter(|it| join(&it.to_string(), 0, 0)).count(), 6);
     assert!((1..=255).all(|host| join("right", host, 1)));
     assert!(!join("right", 1, limits::PASSWORD_WAITING_BYTES_MAX));
 
     for password in ["0", "right", "1", "2", "3", "4", "5"] {
-        assert_eq!(
-            queue.start_next().map(|job| job.claim),
-            Some(claim(password))
-        );
+        assert_eq!(queue.start_next().map(|job| job.claim), Some(claim(password)));
         queue.remove(&claim(password));
     }
     assert!(queue.start_next().is_none());
@@ -306,11 +270,7 @@ fn a_password_job_goes_to_one_thread_and_can_be_joined_while_it_runs() {
     let mut queue = PasswordQueue::<()>::default();
 
     for (password, started) in [("a", Some("a")), ("b", Some("b")), ("a", None)] {
-        assert!(
-            queue
-                .join(claim(password), [10_u8, 0, 0, 1].into(), 0)
-                .is_some()
-        );
+        assert!(queue.join(claim(password), [10_u8, 0, 0, 1].into(), 0).is_some());
         assert_eq!(queue.start_next().map(|job| job.claim), started.map(claim));
     }
 }

@@ -104,9 +104,9 @@ fn greatest_common_divisor(one: u64, other: u64) -> u64 {
 /// A hash that must be the same on every platform and in every version: FNV-1a with a final mix.
 fn hash(text: &str, seed: u64) -> u64 {
     let begin = 0xcbf2_9ce4_8422_2325 ^ seed;
-    let hash = text.bytes().fold(begin, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = text
+        .bytes()
+        .fold(begin, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     let mixed = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
     mixed ^ mixed >> 33
 }

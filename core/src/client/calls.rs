@@ -102,11 +102,7 @@ impl CallTable {
             self.by_registration.insert((registration.clone(), id));
         }
         self.by_deadline.extend(deadline.map(|at| (at, id)));
-        let call = OpenCall {
-            awaited,
-            deadline,
-            in_flight: None,
-        };
+        let call = OpenCall { awaited, deadline, in_flight: None };
         self.open.insert(id, call);
         id
     }
@@ -136,10 +132,7 @@ impl CallTable {
     /// The calls that wait for a registration.
     pub(super) fn waiting_for(&self, registration: &RegistrationKey) -> Vec<CallId> {
         let range = (registration.clone(), CallId::FIRST)..=(registration.clone(), CallId::LAST);
-        self.by_registration
-            .range(range)
-            .map(|(_, id)| *id)
-            .collect()
+        self.by_registration.range(range).map(|(_, id)| *id).collect()
     }
 
     /// Ends all calls that wait for a registration.
@@ -159,8 +152,7 @@ impl CallTable {
         }
         self.by_request.insert((request, id));
         let (member, request_id) = request;
-        self.events
-            .push((id, CallEvent::Sent { member, request_id }));
+        self.events.push((id, CallEvent::Sent { member, request_id }));
         if delivery == Delivery::Oneway {
             self.finish(id, Ok(Response::default()));
         }
@@ -170,20 +162,11 @@ impl CallTable {
     /// becomes a call.
     pub(super) fn on_step(&mut self, member: usize, step: RequestStep, is_traced: bool) {
         match step {
-            RequestStep::Sent {
-                request_id,
-                registration,
-                is_removal,
-                delivery,
-            } => {
+            RequestStep::Sent { request_id, registration, is_removal, delivery } => {
                 let mut calls = self.waiting_for(&registration);
                 if calls.is_empty() && is_traced {
                     let id = self.open(Awaited::Request, None);
-                    let started = CallEvent::Started {
-                        registration,
-                        is_removal,
-                        delivery,
-                    };
+                    let started = CallEvent::Started { registration, is_removal, delivery };
                     self.events.push((id, started));
                     calls.push(id);
                 }
@@ -191,11 +174,7 @@ impl CallTable {
                     self.on_sent(id, (member, request_id), delivery);
                 }
             }
-            RequestStep::Answered {
-                request_id,
-                status,
-                outcome,
-            } => {
+            RequestStep::Answered { request_id, status, outcome } => {
                 let request = (member, request_id);
                 self.end_requests(request, request, Some(status), || match &outcome {
                     RegistrationOutcome::Accepted => Ok(Response::default()),
@@ -215,10 +194,7 @@ impl CallTable {
         let request = (member, frame.request_id);
         self.end_requests(request, request, Some(status), || match status {
             Status::Success => Ok(Response::of(frame)),
-            _ => Err(CallFailure::Status(
-                status,
-                server_exception::message(frame.content),
-            )),
+            _ => Err(CallFailure::Status(status, server_exception::message(frame.content))),
         });
     }
 
@@ -243,8 +219,7 @@ impl CallTable {
                 continue;
             };
             call.in_flight = None;
-            self.events
-                .extend(status.map(|it| (id, CallEvent::Received(it))));
+            self.events.extend(status.map(|it| (id, CallEvent::Received(it))));
             if matches!(call.awaited, Awaited::Request) {
                 self.finish(id, outcome());
             }

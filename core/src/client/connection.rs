@@ -85,10 +85,7 @@ impl ServerConnection {
     /// The request that times out first, and when.
     fn first_deadline(&self) -> Option<(Instant, u32)> {
         let firsts = [
-            (
-                self.unanswered.keys().next(),
-                limits::CLIENT_RESPONSE_TIMEOUT,
-            ),
+            (self.unanswered.keys().next(), limits::CLIENT_RESPONSE_TIMEOUT),
             (self.superseded.first(), SUPERSEDED_TIMEOUT),
         ];
         let deadlines = firsts.into_iter().filter_map(|(request, timeout)| {
@@ -235,10 +232,7 @@ impl ServerConnection {
         registration: RegistrationKey,
         state: &mut RegistrationState,
     ) {
-        let is_pending = matches!(
-            state.phase,
-            RegistrationPhase::Due | RegistrationPhase::Sent
-        );
+        let is_pending = matches!(state.phase, RegistrationPhase::Due | RegistrationPhase::Sent);
         let is_scheduled = if state.connection == self.number {
             if state.phase == RegistrationPhase::Sent && !registration.is_subscription() {
                 self.superseded.insert(state.request);

@@ -34,12 +34,7 @@ impl Provider {
 
     fn of(text: &str, zone: Name, data_center: Name) -> Self {
         let weight = parameter(text, "weight").and_then(|weight| weight.parse().ok());
-        Self {
-            text: text.into(),
-            zone,
-            data_center,
-            weight: weight.unwrap_or(DEFAULT_WEIGHT),
-        }
+        Self { text: text.into(), zone, data_center, weight: weight.unwrap_or(DEFAULT_WEIGHT) }
     }
 
     /// Returns the provider's zone.
@@ -218,11 +213,7 @@ impl ProviderLists {
             (first, _) => first.into_iter().chain(lists).flatten().cloned().collect(),
         };
         // Some servers send the same providers in a different order each time.
-        if self
-            .all
-            .as_ref()
-            .is_some_and(|current| are_same(current, &all))
-        {
+        if self.all.as_ref().is_some_and(|current| are_same(current, &all)) {
             return None;
         }
         self.all = Some(all);
@@ -276,10 +267,7 @@ mod tests {
         let mut lists = ProviderLists::default();
         lists.apply("here", DatumVersion::new(7), &zones(&["a"]));
 
-        assert_eq!(
-            lists.apply("here", DatumVersion::new(7), &zones(&["b"])),
-            None
-        );
+        assert_eq!(lists.apply("here", DatumVersion::new(7), &zones(&["b"])), None);
         assert_eq!(lists.apply("here", DatumVersion::UNKNOWN, &[]), None);
 
         assert_eq!(lists.all().map(|list| texts(list)), Some(vec!["a"]));
@@ -290,15 +278,8 @@ mod tests {
         let mut lists = ProviderLists::default();
         lists.apply("here", DatumVersion::new(7), &zones(&["a", "b"]));
 
-        assert_eq!(
-            lists.apply("here", DatumVersion::new(8), &zones(&["b", "a"])),
-            None
-        );
-        assert!(
-            lists
-                .apply("here", DatumVersion::new(9), &zones(&["b", "b"]))
-                .is_some()
-        );
+        assert_eq!(lists.apply("here", DatumVersion::new(8), &zones(&["b", "a"])), None);
+        assert!(lists.apply("here", DatumVersion::new(9), &zones(&["b", "b"])).is_some());
     }
 
     #[test]

@@ -61,9 +61,7 @@ impl Placement {
         }
         self.servers = servers;
         for member in 0..self.targets.len() {
-            let Target {
-                server, is_tried, ..
-            } = &self.targets[member];
+            let Target { server, is_tried, .. } = &self.targets[member];
             let address = server.as_ref().map(Provider::address);
             match self.servers.iter().find(|it| Some(it.address()) == address) {
                 Some(listed) => self.targets[member].server = Some(listed.clone()),
@@ -98,9 +96,7 @@ impl Placement {
             }
             prefer(&mut servers, |it| it.weight() > 0);
             let fewest = servers.iter().map(|it| self.members_on(it).count()).min();
-            prefer(&mut servers, |it| {
-                Some(self.members_on(it).count()) == fewest
-            });
+            prefer(&mut servers, |it| Some(self.members_on(it).count()) == fewest);
             balance::random(&servers, random)
         };
         self.targets[member].server = choice.cloned();
@@ -111,10 +107,7 @@ impl Placement {
         (0..self.targets.len()).filter(move |&member| {
             let target = &self.targets[member];
             !target.is_down
-                && target
-                    .server
-                    .as_ref()
-                    .is_some_and(|it| it.address() == server.address())
+                && target.server.as_ref().is_some_and(|it| it.address() == server.address())
         })
     }
 
@@ -213,9 +206,7 @@ mod tests {
         let mut counts = BTreeMap::<_, usize>::new();
         for key in 0..4_000 {
             let member = placement.pick(&key.to_string()).expect("a member");
-            *counts
-                .entry(server_of(placement, member).to_owned())
-                .or_default() += 1;
+            *counts.entry(server_of(placement, member).to_owned()).or_default() += 1;
         }
         counts.into_values().collect()
     }
@@ -245,10 +236,7 @@ mod tests {
             placement.on_disconnected(0, attempt % 2 == 0);
         }
         placement.replace_servers(["a:1"].into_iter());
-        assert_eq!(
-            [0, 1].map(|_| placement.next_server(0) == Some("a:1")),
-            [true; 2]
-        );
+        assert_eq!([0, 1].map(|_| placement.next_server(0) == Some("a:1")), [true; 2]);
     }
 
     #[test]
@@ -277,10 +265,7 @@ mod tests {
             of(3, Balancer::LocalFirst("elsewhere".into())),
             of(4, Balancer::ConsistentHash),
         ] {
-            assert!(
-                shares.len() == 2 && (850..1_150).contains(&shares[0]),
-                "{shares:?}"
-            );
+            assert!(shares.len() == 2 && (850..1_150).contains(&shares[0]), "{shares:?}");
         }
     }
 
@@ -288,9 +273,7 @@ mod tests {
     fn a_member_that_is_down_gets_nothing_and_only_its_keys_move() {
         let mut placement = placement(4, Balancer::ConsistentHash, "a:1;b:1");
         let picks = |placement: &mut Placement| -> Vec<_> {
-            (0..200)
-                .map(|key| placement.pick(&key.to_string()))
-                .collect()
+            (0..200).map(|key| placement.pick(&key.to_string())).collect()
         };
         let before = picks(&mut placement);
 

@@ -59,10 +59,7 @@ impl ConnectionPool {
         let member = |member: usize| {
             // Registration ids use all but the lowest 16 bits.
             let id = identity.id.wrapping_add((member as u64) << 16);
-            let identity = ClientIdentity {
-                id,
-                ..identity.clone()
-            };
+            let identity = ClientIdentity { id, ..identity.clone() };
             let mut machine = ClientMachine::new(identity, limits::CLIENT_HEARTBEAT_INTERVAL);
             machine.compression = options.compression;
             Member::new(machine)
@@ -106,9 +103,7 @@ impl ConnectionPool {
     ) -> bool {
         let service = registration.service();
         let owner = self.owner(service);
-        let member = owner
-            .or_else(|| self.placement.pick(service.data_id()))
-            .unwrap_or(0);
+        let member = owner.or_else(|| self.placement.pick(service.data_id())).unwrap_or(0);
         // The change replaces an earlier one, whose call still needs a response.
         let is_awaited = || !self.calls.waiting_for(registration).is_empty();
         let delivery = match delivery {
@@ -129,8 +124,7 @@ impl ConnectionPool {
         let count = machine.registration_count();
         machine.unregister_as(now, registration, delivery);
         if machine.registration_count() < count {
-            self.calls
-                .settle(registration, Some(CallFailure::Cancelled));
+            self.calls.settle(registration, Some(CallFailure::Cancelled));
             self.wake(member);
         }
     }
@@ -154,8 +148,7 @@ impl ConnectionPool {
         registration: RegistrationKey,
         deadline: Option<Instant>,
     ) -> CallId {
-        self.calls
-            .open(Awaited::Registration(registration), deadline)
+        self.calls.open(Awaited::Registration(registration), deadline)
     }
 
     /// Queues a general request, and opens its call. `timeout` is what the frame tells the server.
@@ -166,11 +159,7 @@ impl ConnectionPool {
         timeout: Duration,
         deadline: Option<Instant>,
     ) -> Result<CallId, RequestRefusal> {
-        let queued = QueuedRequest {
-            request,
-            delivery,
-            timeout,
-        };
+        let queued = QueuedRequest { request, delivery, timeout };
         self.requests.admit(&queued)?;
         let call = self.calls.open(Awaited::Request, deadline);
         self.enqueue(call, queued);
@@ -298,8 +287,7 @@ impl ConnectionPool {
             && let Some((call, queued)) = self.requests.pop(member)
         {
             let request_id = state.write_request(&queued, out);
-            self.calls
-                .on_sent(call, (member, request_id), queued.delivery);
+            self.calls.on_sent(call, (member, request_id), queued.delivery);
         }
         if self.is_closed {
             state.confirm_oneway(out);
@@ -334,11 +322,7 @@ impl ConnectionPool {
         }
         match &event {
             Some(ServerEvent::Accepted(registration)) => self.calls.settle(registration, None),
-            Some(ServerEvent::Refused {
-                registration,
-                reason,
-                is_permanent: true,
-            }) => {
+            Some(ServerEvent::Refused { registration, reason, is_permanent: true }) => {
                 let failure = CallFailure::Refused(reason.clone());
                 self.calls.settle(registration, Some(failure));
             }

@@ -179,11 +179,10 @@ impl RegistrationState {
         let head = self.delivery.head(request, timeout, registration.class());
         head.write(out, |out| {
             match registration {
-                RegistrationKey::Publisher(..) => PublisherRegister {
-                    base,
-                    boxes: self.boxes.clone().unwrap_or_default(),
+                RegistrationKey::Publisher(..) => {
+                    PublisherRegister { base, boxes: self.boxes.clone().unwrap_or_default() }
+                        .encode(out)
                 }
-                .encode(out),
                 RegistrationKey::Subscriber(_, scope) => SubscriberRegister {
                     base,
                     scope: *scope,

@@ -25,10 +25,7 @@ impl Delivery {
         let head = Head::request(Protocol::V1, request_id, timeout_ms, class);
         match self {
             Self::Acknowledged => head,
-            Self::Oneway => Head {
-                kind: Kind::OneWay { timeout_ms: -1 },
-                ..head
-            },
+            Self::Oneway => Head { kind: Kind::OneWay { timeout_ms: -1 }, ..head },
         }
     }
 }
@@ -45,12 +42,7 @@ pub struct Request {
 impl Request {
     /// Creates a request. The class name selects the server's handler.
     pub fn new(class: impl Into<String>, body: impl Into<Vec<u8>>) -> Self {
-        Self {
-            class: class.into(),
-            body: body.into(),
-            codec: CODEC_HESSIAN,
-            key: None,
-        }
+        Self { class: class.into(), body: body.into(), codec: CODEC_HESSIAN, key: None }
     }
 
     /// Sets the Bolt codec of the body. The default is 1, Hessian.
@@ -123,13 +115,8 @@ pub(super) struct QueuedRequest {
 
 impl QueuedRequest {
     pub(super) fn write(&self, request_id: u32, out: &mut Vec<u8>) {
-        let Request {
-            class, body, codec, ..
-        } = &self.request;
-        let head = Head {
-            codec: *codec,
-            ..self.delivery.head(request_id, self.timeout, class)
-        };
+        let Request { class, body, codec, .. } = &self.request;
+        let head = Head { codec: *codec, ..self.delivery.head(request_id, self.timeout, class) };
         head.write(out, |out| out.extend_from_slice(body));
     }
 
@@ -149,10 +136,7 @@ pub(super) struct RequestQueues<K> {
 impl<K: Ord> RequestQueues<K> {
     pub(super) fn new(members: usize) -> Self {
         let by_member = (0..members).map(|_| BTreeMap::new()).collect();
-        Self {
-            by_member,
-            bytes: 0,
-        }
+        Self { by_member, bytes: 0 }
     }
 
     /// Checks that a request is valid and that there is room for it.

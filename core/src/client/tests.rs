@@ -74,10 +74,7 @@ impl TestClient {
             zone: "zone".into(),
             key: Some(Signer::new("orders", "secret")),
         };
-        let now = Now {
-            monotonic: Instant(1_000_000_000),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
         let client = ClientMachine::new(identity, HEARTBEAT_INTERVAL);
         Self { client, now }
     }
@@ -90,8 +87,7 @@ impl TestClient {
 
     fn register(&mut self, registration: RegistrationKey, text: Option<&str>) {
         let boxes = text.map(boxes).unwrap_or_default();
-        self.client
-            .register(self.now.monotonic, registration, boxes);
+        self.client.register(self.now.monotonic, registration, boxes);
     }
 
     fn after(&mut self, time: Duration) -> &mut Self {
@@ -123,9 +119,7 @@ impl TestClient {
             panic!("no frame");
         };
         let mut answer = Vec::new();
-        let event = self
-            .client
-            .on_frame(self.now.monotonic, &frame, &mut answer);
+        let event = self.client.on_frame(self.now.monotonic, &frame, &mut answer);
         (event.expect("sense"), answer)
     }
 
@@ -136,9 +130,7 @@ impl TestClient {
         refused: bool,
     ) -> Option<ServerEvent> {
         let head = Head {
-            kind: Kind::Response {
-                status: Status::Success,
-            },
+            kind: Kind::Response { status: Status::Success },
             ..Head::request(Protocol::V1, sent.request, 0, register_response::CLASS)
         };
         let response = RegisterResponse {
@@ -173,10 +165,7 @@ fn push(service: &DataInfoId, version: i64, text: &str) -> Vec<u8> {
     let mut out = Vec::new();
     Head::request(Protocol::V1, 7, 100, received_data::CLASS).write(&mut out, |out| {
         write_prefix(out, &prefix, [register_id].iter());
-        out.extend(encode_body(std::iter::once((
-            "zone",
-            std::iter::once(&boxes(text)),
-        ))));
+        out.extend(encode_body(std::iter::once(("zone", std::iter::once(&boxes(text))))));
     });
     out
 }
@@ -203,11 +192,7 @@ fn each_server_gets_all_registrations_with_the_same_ids_publishers_first() {
     let what: Vec<_> = again.iter().map(|it| &*it.summary).collect();
     assert_eq!(what, ["+b", "+a"]);
     assert_eq!(ids(&first), ids(&again));
-    assert!(
-        again
-            .iter()
-            .all(|it| RegisterId::new(&it.register_id).is_uuid())
-    );
+    assert!(again.iter().all(|it| RegisterId::new(&it.register_id).is_uuid()));
 }
 
 #[test]
@@ -363,20 +348,12 @@ fn a_silent_server_is_given_up_after_three_heartbeats() {
     assert_eq!(one.sent(), []);
     let mut heartbeats = Vec::new();
     for _ in 0..limits::CLIENT_MISSED_HEARTBEATS_MAX {
-        assert_eq!(
-            one.client.next_timeout(),
-            Some(one.now.monotonic + HEARTBEAT_INTERVAL)
-        );
+        assert_eq!(one.client.next_timeout(), Some(one.now.monotonic + HEARTBEAT_INTERVAL));
         one.after(HEARTBEAT_INTERVAL);
-        one.client
-            .poll_transmit(one.now, &mut heartbeats)
-            .expect("patience");
+        one.client.poll_transmit(one.now, &mut heartbeats).expect("patience");
     }
     one.after(HEARTBEAT_INTERVAL);
-    assert_eq!(
-        one.client.poll_transmit(one.now, &mut heartbeats),
-        Err(HeartbeatTimeout)
-    );
+    assert_eq!(one.client.poll_transmit(one.now, &mut heartbeats), Err(HeartbeatTimeout));
 
     let Ok(Decoded::Frame { frame, .. }) = decode(&heartbeats) else {
         panic!("no heartbeat");
@@ -414,27 +391,19 @@ fn every_push_is_acknowledged_but_only_subscribed_ones_are_delivered() {
 #[test]
 fn a_registration_carries_the_clients_credentials() {
     let mut one = TestClient::connected();
-    let registrations = [
-        publisher("a"),
-        subscriber("a"),
-        RegistrationKey::Configurator(service("a")),
-    ];
+    let registrations =
+        [publisher("a"), subscriber("a"), RegistrationKey::Configurator(service("a"))];
     for registration in registrations {
         one.register(registration, Some("1"));
         let mut bytes = Vec::new();
-        one.client
-            .poll_transmit(one.now, &mut bytes)
-            .expect("it lives");
+        one.client.poll_transmit(one.now, &mut bytes).expect("it lives");
 
         let Ok(Decoded::Frame { frame, .. }) = decode(&bytes) else {
             panic!("no frame");
         };
         let credentials = Credentials::of(&frame).expect("credentials");
         let signer = Signer::new("orders", "secret");
-        assert_eq!(
-            credentials,
-            signer.sign("DEFAULT_INSTANCE_ID", one.now.wall_ms)
-        );
+        assert_eq!(credentials, signer.sign("DEFAULT_INSTANCE_ID", one.now.wall_ms));
         assert_eq!(SentRegistration::read(&frame).summary, "+a");
     }
 }

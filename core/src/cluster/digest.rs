@@ -49,11 +49,7 @@ pub(crate) enum DigestForm {
 impl DigestForm {
     /// The form that an owner understands.
     pub(crate) fn for_owner(protocols: &PeerProtocols, owner: NodeId) -> Self {
-        if protocols.supports(owner, 6) {
-            Self::Specified
-        } else {
-            Self::Legacy
-        }
+        if protocols.supports(owner, 6) { Self::Specified } else { Self::Legacy }
     }
 }
 
@@ -136,11 +132,7 @@ mod tests {
             let claim = Publisher {
                 register_id: RegisterId::new("10.0.0.7#80#DEFAULT"),
                 holder: Holder::UNKNOWN,
-                precedence: Precedence {
-                    version: 1,
-                    timestamp: 2,
-                    stamp: 3,
-                },
+                precedence: Precedence { version: 1, timestamp: 2, stamp: 3 },
                 address: std::net::SocketAddr::from(([10, 0, 0, 7], 80)).into(),
                 registered_ms: 0,
                 boxes: Boxes::new(1, &Vec::from_iter(0..length)),

@@ -163,11 +163,7 @@ impl Fence<'_> {
         if row.awaits_sessions() && message.epoch == row.epoch {
             return self.check_from_replica(row, from, message);
         }
-        self.accept_if(
-            self.is_from_previous_owner(row, from, message),
-            row,
-            message,
-        )
+        self.accept_if(self.is_from_previous_owner(row, from, message), row, message)
     }
 
     fn check_at_previous_replica(
@@ -177,11 +173,7 @@ impl Fence<'_> {
         message: &PeerMessage,
     ) -> FenceVerdict {
         let is_from_owner = message.epoch == row.epoch && from == row.owner;
-        self.accept_if(
-            is_from_owner && row.has_previous_replica_on(self.me),
-            row,
-            message,
-        )
+        self.accept_if(is_from_owner && row.has_previous_replica_on(self.me), row, message)
     }
 
     /// Accepts a valid message. An invalid one is held if a newer table could make it valid.
@@ -236,10 +228,7 @@ mod tests {
     const EARLIER: TableVersion = table_version(9);
 
     const fn table_version(number: u64) -> TableVersion {
-        TableVersion {
-            generation: 0,
-            number,
-        }
+        TableVersion { generation: 0, number }
     }
 
     fn incarnation(node: NodeId) -> Incarnation {
@@ -250,29 +239,16 @@ mod tests {
         let nodes = [ME, OWNER, OTHER].map(|id| SlotTableNode {
             id,
             incarnation: incarnation(id),
-            roles: Roles {
-                session: true,
-                data: true,
-                meta: true,
-            },
+            roles: Roles { session: true, data: true, meta: true },
             weight: 1,
             state: NodeState::Working,
             has_previous_data: true,
         });
-        let sessions = [ME, OWNER].map(|node| SessionNode {
-            node,
-            incarnation: incarnation(node),
-        });
-        let mut rows = [ME, OWNER, OWNER, ME].map(|owner| SlotRow {
-            epoch: EPOCH,
-            ..SlotRow::owned_by(owner)
-        });
+        let sessions = [ME, OWNER].map(|node| SessionNode { node, incarnation: incarnation(node) });
+        let mut rows = [ME, OWNER, OWNER, ME]
+            .map(|owner| SlotRow { epoch: EPOCH, ..SlotRow::owned_by(owner) });
         rows[0].first_replica = Some(OWNER);
-        rows[1].followers.push(SlotFollower {
-            node: ME,
-            since: PRESENT,
-            is_learner: true,
-        });
+        rows[1].followers.push(SlotFollower { node: ME, since: PRESENT, is_learner: true });
         rows[3].handoff_from = Some(OTHER);
         SlotTable::new(PRESENT, nodes.into(), sessions.into(), rows.into())
     }
@@ -295,11 +271,7 @@ mod tests {
         version: TableVersion,
         content: PeerPayload,
     ) -> FenceVerdict {
-        let fence = Fence {
-            table: &table(),
-            me: ME,
-            incarnation: incarnation(ME),
-        };
+        let fence = Fence { table: &table(), me: ME, incarnation: incarnation(ME) };
         let message = PeerMessage {
             slot,
             epoch: slot_epoch,
@@ -315,10 +287,7 @@ mod tests {
     }
 
     fn done() -> PeerPayload {
-        PeerPayload::ToSession(ToSession::Done {
-            token: Token(1),
-            refused: None,
-        })
+        PeerPayload::ToSession(ToSession::Done { token: Token(1), refused: None })
     }
 
     fn entries() -> PeerPayload {
@@ -331,54 +300,34 @@ mod tests {
     }
 
     fn ack() -> PeerPayload {
-        PeerPayload::ReplicaAck {
-            attempt: 0,
-            position: Position(2),
-        }
+        PeerPayload::ReplicaAck { attempt: 0, position: Position(2) }
     }
 
     fn sealed() -> PeerPayload {
-        PeerPayload::Sealed {
-            position: Position(2),
-        }
+        PeerPayload::Sealed { position: Position(2) }
     }
 
     #[test]
     fn an_owner_accepts_a_live_session_whatever_its_table_version() {
         for version in [EARLIER, PRESENT, LATER] {
-            assert_eq!(
-                verdict_for(OWNER, MINE, EPOCH, version, resync()),
-                FenceVerdict::Accepted
-            );
+            assert_eq!(verdict_for(OWNER, MINE, EPOCH, version, resync()), FenceVerdict::Accepted);
         }
     }
 
     #[test]
     fn a_session_that_is_behind_is_refused() {
-        assert_eq!(
-            verdict_for(OWNER, MINE, OLDER, EARLIER, resync()),
-            FenceVerdict::Refused
-        );
-        assert_eq!(
-            verdict_for(OWNER, UNRELATED, EPOCH, PRESENT, resync()),
-            FenceVerdict::Refused
-        );
+        assert_eq!(verdict_for(OWNER, MINE, OLDER, EARLIER, resync()), FenceVerdict::Refused);
+        assert_eq!(verdict_for(OWNER, UNRELATED, EPOCH, PRESENT, resync()), FenceVerdict::Refused);
     }
 
     #[test]
     fn a_dead_session_is_refused_and_one_that_is_not_known_yet_waits() {
         let dead = Incarnation(5);
-        for (version, verdict) in [
-            (PRESENT, FenceVerdict::Refused),
-            (LATER, FenceVerdict::Held),
-        ] {
+        for (version, verdict) in [(PRESENT, FenceVerdict::Refused), (LATER, FenceVerdict::Held)] {
             let actual = verdict_for_incarnation(OWNER, dead, MINE, EPOCH, version, resync());
             assert_eq!(actual, verdict, "{version:?}");
         }
-        assert_eq!(
-            verdict_for(OTHER, MINE, EPOCH, EARLIER, resync()),
-            FenceVerdict::Refused
-        );
+        assert_eq!(verdict_for(OTHER, MINE, EPOCH, EARLIER, resync()), FenceVerdict::Refused);
     }
 
     #[test]
@@ -427,10 +376,7 @@ mod tests {
             assert_eq!(check(OWNER, OLDER), FenceVerdict::Dropped);
             assert_eq!(check(OTHER, EPOCH), FenceVerdict::Dropped);
         }
-        assert_eq!(
-            verdict_for(OWNER, MINE, OLDER, PRESENT, sealed()),
-            FenceVerdict::Dropped
-        );
+        assert_eq!(verdict_for(OWNER, MINE, OLDER, PRESENT, sealed()), FenceVerdict::Dropped);
     }
 
     #[test]
@@ -440,14 +386,8 @@ mod tests {
             let check = |sender, slot_epoch, version| {
                 verdict_for_incarnation(OWNER, sender, MINE, slot_epoch, version, content.clone())
             };
-            assert_eq!(
-                check(incarnation(OWNER), EPOCH, PRESENT),
-                FenceVerdict::Accepted
-            );
-            assert_eq!(
-                check(incarnation(OWNER), OLDER, PRESENT),
-                FenceVerdict::Dropped
-            );
+            assert_eq!(check(incarnation(OWNER), EPOCH, PRESENT), FenceVerdict::Accepted);
+            assert_eq!(check(incarnation(OWNER), OLDER, PRESENT), FenceVerdict::Dropped);
             assert_eq!(check(Incarnation(5), EPOCH, PRESENT), FenceVerdict::Dropped);
             assert_eq!(check(Incarnation(5), EPOCH, LATER), FenceVerdict::Held);
         }
@@ -457,10 +397,7 @@ mod tests {
     fn a_message_about_a_slot_outside_the_table_is_dropped() {
         for slot in [Slot(4), Slot(64), Slot(u16::MAX)] {
             for content in [resync(), done(), entries()] {
-                assert_eq!(
-                    verdict_for(OWNER, slot, EPOCH, LATER, content),
-                    FenceVerdict::Dropped
-                );
+                assert_eq!(verdict_for(OWNER, slot, EPOCH, LATER, content), FenceVerdict::Dropped);
             }
         }
     }

@@ -40,11 +40,7 @@ pub enum Vacancy<T> {
 
 impl<T> Default for PendingHandshakes<T> {
     fn default() -> Self {
-        Self {
-            last_number: 0,
-            by_number: BTreeMap::new(),
-            flooded_until: Instant::default(),
-        }
+        Self { last_number: 0, by_number: BTreeMap::new(), flooded_until: Instant::default() }
     }
 }
 
@@ -68,11 +64,7 @@ impl<T> PendingHandshakes<T> {
 
     /// Adds a handshake after [`Self::make_room`] has found a place, and returns its number.
     pub fn insert(&mut self, now: Instant, from: IpAddr, connection: T) -> u64 {
-        let pending = Pending {
-            from,
-            started_at: now,
-            connection,
-        };
+        let pending = Pending { from, started_at: now, connection };
         self.last_number += 1;
         self.by_number.insert(self.last_number, pending);
         self.last_number

@@ -37,11 +37,7 @@ impl<'a> LaggingPeer<'a> {
             lag = lag.max(age);
         }
         let is_lagging = !suspects.is_empty() && lag >= limits::ADMISSION_PEER_LAG_MIN;
-        is_lagging.then_some(Self {
-            table,
-            suspects,
-            lag,
-        })
+        is_lagging.then_some(Self { table, suspects, lag })
     }
 }
 

@@ -45,20 +45,12 @@ impl LoadSigns {
 
     /// How much longer a node, a core or a link may be silent.
     pub fn timeout_extension(self) -> Duration {
-        if self.is_slow {
-            limits::LOAD_TIMEOUT_EXTENSION
-        } else {
-            Duration::ZERO
-        }
+        if self.is_slow { limits::LOAD_TIMEOUT_EXTENSION } else { Duration::ZERO }
     }
 
     /// How much longer grace periods last.
     pub fn grace_extension(self) -> Duration {
-        if self.delays_registrations {
-            limits::LOAD_GRACE_EXTENSION
-        } else {
-            Duration::ZERO
-        }
+        if self.delays_registrations { limits::LOAD_GRACE_EXTENSION } else { Duration::ZERO }
     }
 }
 
@@ -103,10 +95,7 @@ impl LoadWatch {
         for (is_seen, until) in [
             (signs.is_slow, &mut self.slow_until),
             (signs.is_shedding, &mut self.shedding_until),
-            (
-                signs.delays_registrations,
-                &mut self.delays_registrations_until,
-            ),
+            (signs.delays_registrations, &mut self.delays_registrations_until),
             (signs.delays_heartbeats, &mut self.delays_heartbeats_until),
         ] {
             if is_seen {
@@ -150,10 +139,7 @@ mod tests {
     #[test]
     fn late_registrations_are_a_sign_without_any_refusal() {
         let mut meter = CoreLoadMeter::default();
-        let counts = AdmissionCounts {
-            late_registrations: 1,
-            ..AdmissionCounts::default()
-        };
+        let counts = AdmissionCounts { late_registrations: 1, ..AdmissionCounts::default() };
 
         assert!(meter.sample(counts, Duration::ZERO).delays_registrations);
         assert!(!meter.sample(counts, Duration::ZERO).is_any());

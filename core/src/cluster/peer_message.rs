@@ -176,9 +176,6 @@ impl PeerPayload {
 
     /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
-        matches!(
-            self,
-            Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_)
-        )
+        matches!(self, Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_))
     }
 }

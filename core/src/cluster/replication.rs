@@ -122,11 +122,7 @@ impl ReplicatedRegistration {
         Self {
             register_id: publisher.register_id.clone(),
             tombstone: None,
-            claims: vec![ReplicatedClaim {
-                publisher,
-                is_superseded: false,
-                is_held: false,
-            }],
+            claims: vec![ReplicatedClaim { publisher, is_superseded: false, is_held: false }],
         }
     }
 

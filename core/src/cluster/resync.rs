@@ -51,11 +51,7 @@ pub(crate) fn departure_of(claim: Precedence) -> Precedence {
         return claim;
     }
     let hash = mix(claim.timestamp.cast_unsigned() ^ mix(claim.stamp));
-    Precedence {
-        version: claim.version,
-        timestamp: DEPARTURE_TIMESTAMP,
-        stamp: (hash >> 16) | 1,
-    }
+    Precedence { version: claim.version, timestamp: DEPARTURE_TIMESTAMP, stamp: (hash >> 16) | 1 }
 }
 
 /// Returns whether a removal is a departure.
@@ -73,22 +69,15 @@ pub(crate) fn version_floor(publisher: &Publisher) -> Option<Precedence> {
 
 /// Returns the departure that supersedes all versions below this one.
 pub(crate) fn floor_at(version: i64) -> Precedence {
-    Precedence {
-        version,
-        timestamp: DEPARTURE_TIMESTAMP,
-        stamp: 0,
-    }
+    Precedence { version, timestamp: DEPARTURE_TIMESTAMP, stamp: 0 }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const CLAIM: Precedence = Precedence {
-        version: 3,
-        timestamp: 1_800_000_000_000,
-        stamp: 1_800_000_000_000 << 16,
-    };
+    const CLAIM: Precedence =
+        Precedence { version: 3, timestamp: 1_800_000_000_000, stamp: 1_800_000_000_000 << 16 };
 
     #[test]
     fn the_hash_of_a_departure_never_changes() {
@@ -97,11 +86,7 @@ mod tests {
 
     #[test]
     fn as_a_tombstone_a_departure_supersedes_only_lower_versions() {
-        let earliest = |version| Precedence {
-            version,
-            timestamp: i64::MIN,
-            stamp: 0,
-        };
+        let earliest = |version| Precedence { version, timestamp: i64::MIN, stamp: 0 };
 
         assert!(!departure_of(CLAIM).supersedes_late(earliest(3)));
         assert!(departure_of(CLAIM).supersedes_late(earliest(2)));

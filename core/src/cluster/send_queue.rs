@@ -154,9 +154,7 @@ impl SendQueue {
 
     /// Messages are measured only once they wait, which spares a fast link the work.
     fn size(&self) -> Size {
-        self.merging
-            .as_ref()
-            .map_or_else(Size::default, |it| it.size)
+        self.merging.as_ref().map_or_else(Size::default, |it| it.size)
     }
 
     fn start_merging_if_behind(&mut self, now: Instant) {
@@ -184,10 +182,8 @@ impl SendQueue {
                     return;
                 }
             }
-            if matches!(
-                waiting.message().content,
-                PeerPayload::Resync(_) | PeerPayload::Digests(_)
-            ) {
+            if matches!(waiting.message().content, PeerPayload::Resync(_) | PeerPayload::Digests(_))
+            {
                 merging.barrier = number;
             }
             merging.last.extend(subject.map(|it| (it, number)));

@@ -77,9 +77,7 @@ impl SlotCount {
     /// If `count` is not a power of two of 2 or more, since a slot is the top bits of a hash.
     pub const fn new(count: u16) -> Self {
         assert!(count.is_power_of_two() && count > 1);
-        Self {
-            shift: (u64::BITS - count.ilog2()) as u8,
-        }
+        Self { shift: (u64::BITS - count.ilog2()) as u8 }
     }
 
     /// Returns the number of slots.
@@ -156,10 +154,7 @@ mod tests {
 
     #[test]
     fn slots_go_around_the_cores() {
-        let cores: Vec<_> = SlotCount::new(8)
-            .slots()
-            .map(|slot| slot.core(3).0)
-            .collect();
+        let cores: Vec<_> = SlotCount::new(8).slots().map(|slot| slot.core(3).0).collect();
 
         assert_eq!(cores, [0, 1, 2, 0, 1, 2, 0, 1]);
     }

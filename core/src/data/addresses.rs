@@ -26,9 +26,7 @@ impl AddressIndexes {
             return;
         }
         let mut index = AddressIndex::default();
-        publishers
-            .iter()
-            .for_each(|it| index.replace(None, Some(it)));
+        publishers.iter().for_each(|it| index.replace(None, Some(it)));
         if self.0.len() >= limits::ADDRESS_INDEXES_MAX {
             self.0.pop_front();
         }
@@ -96,22 +94,13 @@ mod tests {
             ..Publisher::sample(&[text, text])
         };
         let (service, mut indexes) = (DataInfoId::new("s", "", ""), AddressIndexes::default());
-        indexes.add(
-            &service,
-            &(1..=100)
-                .map(|id| Arc::new(at(id, &format!("a:{id}"))))
-                .collect(),
-        );
+        indexes.add(&service, &(1..=100).map(|id| Arc::new(at(id, &format!("a:{id}")))).collect());
 
         indexes.on_change(&service, Some(&at(1, "a:1")), Some(&at(1, "A:2")));
         indexes.on_change(&service, Some(&at(3, "a:3")), None);
 
-        let count = |address: &str| {
-            indexes
-                .find(&service, &address.parse().unwrap())
-                .unwrap()
-                .len()
-        };
+        let count =
+            |address: &str| indexes.find(&service, &address.parse().unwrap()).unwrap().len();
         assert_eq!(["a:1", "a:2", "a:3", "a:4"].map(count), [0, 2, 0, 1]);
     }
 }

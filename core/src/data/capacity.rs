@@ -61,8 +61,7 @@ impl ShardCapacity {
         if self.reserved_in_lists.is_empty() {
             return self.list_bytes_max;
         }
-        self.list_bytes_max
-            .saturating_sub(self.reserved_in_list(service))
+        self.list_bytes_max.saturating_sub(self.reserved_in_list(service))
     }
 
     #[inline(never)]
@@ -82,8 +81,7 @@ impl ShardCapacity {
         self.awaited_bytes -= bytes;
         self.memory.remove_restored(bytes);
         if self.awaited_bytes == 0 {
-            self.memory
-                .end_restore(std::mem::take(&mut self.replayed_bytes));
+            self.memory.end_restore(std::mem::take(&mut self.replayed_bytes));
         }
     }
 

@@ -19,15 +19,9 @@ pub(super) enum ListChange {
     /// The list is unchanged.
     Unchanged,
     /// The publisher was replaced by one that looks the same, so no notice is needed.
-    HolderMoved {
-        old: Arc<Publisher>,
-        new: Arc<Publisher>,
-    },
+    HolderMoved { old: Arc<Publisher>, new: Arc<Publisher> },
     /// A publisher was added or changed.
-    Put {
-        old: Option<Arc<Publisher>>,
-        new: Arc<Publisher>,
-    },
+    Put { old: Option<Arc<Publisher>>, new: Arc<Publisher> },
     /// A publisher was removed.
     Removed { old: Arc<Publisher> },
 }
@@ -44,11 +38,7 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) fn new(publisher: Arc<Publisher>, is_held: bool) -> Self {
-        Self {
-            publisher,
-            is_forbidden: false,
-            is_held,
-        }
+        Self { publisher, is_forbidden: false, is_held }
     }
 
     fn is_of(&self, holder: Holder) -> bool {
@@ -161,22 +151,14 @@ impl Claims {
                 claim.is_held && holder.connect_id.is_gateway() && !is_repeat && !is_forbidden;
             !has_returned && !holder.is_same_node(publisher.holder)
         });
-        self.0.push(Claim {
-            publisher,
-            is_forbidden,
-            is_held: false,
-        });
+        self.0.push(Claim { publisher, is_forbidden, is_held: false });
         // A claim stays hidden after its tombstone has expired.
         is_forbidden.then(|| tombstone.unwrap_or(precedence))
     }
 
     /// Whether an earlier incarnation of a node has an active claim, and the client has no versions.
     fn continues_active(&self, claim: &Publisher) -> bool {
-        let mut active = self
-            .0
-            .iter()
-            .filter(|it| it.is_active())
-            .map(|it| &it.publisher);
+        let mut active = self.0.iter().filter(|it| it.is_active()).map(|it| &it.publisher);
         claim.holder.connect_id.is_gateway()
             && active.any(|it| it.holder.is_same_node(claim.holder))
     }
@@ -194,15 +176,12 @@ impl Claims {
         self.apply_tombstone(tombstone);
         // No session will remove an awaited publisher, so an unregistration from any session
         // applies to it too.
-        let version = tombstone
-            .version
-            .saturating_add(i64::from(!removal.may_return));
+        let version = tombstone.version.saturating_add(i64::from(!removal.may_return));
         self.0.retain(|claim| {
             !claim.awaits_client() || claim.publisher.precedence.version >= version
         });
         let Some(successor) = &removal.successor else {
-            self.0
-                .extend(own.filter(|_| is_held).map(|own| Claim { is_held, ..own }));
+            self.0.extend(own.filter(|_| is_held).map(|own| Claim { is_held, ..own }));
             return None;
         };
         // A session that was declared dead and took a new incarnation may have resynced the
@@ -213,11 +192,7 @@ impl Claims {
         } else {
             tombstone.supersedes_late(successor.precedence)
         };
-        self.0.push(Claim {
-            publisher: Arc::clone(successor),
-            is_forbidden,
-            is_held: false,
-        });
+        self.0.push(Claim { publisher: Arc::clone(successor), is_forbidden, is_held: false });
         Some(tombstone).filter(|_| is_forbidden)
     }
 
@@ -250,16 +225,14 @@ impl Claims {
         let is_contested = self.0.len() > 1;
         let claims = self.0.iter().enumerate();
         let (index, _) =
-            claims
-                .filter(|(_, claim)| !claim.is_forbidden)
-                .max_by_key(|(_, claim)| {
-                    (
-                        !claim.is_held,
-                        !(is_contested && claim.is_overdue_lease()),
-                        claim.publisher.precedence,
-                        claim.publisher.holder,
-                    )
-                })?;
+            claims.filter(|(_, claim)| !claim.is_forbidden).max_by_key(|(_, claim)| {
+                (
+                    !claim.is_held,
+                    !(is_contested && claim.is_overdue_lease()),
+                    claim.publisher.precedence,
+                    claim.publisher.holder,
+                )
+            })?;
         Some(self.0.swap_remove(index))
     }
 

@@ -196,9 +196,8 @@ impl Datum {
         if tombstone.is_some() || self.is_contested(&publisher.register_id) {
             let mut refused = None;
             let register_id = publisher.register_id.clone();
-            let list_change = self.update_claims(&register_id, |claims| {
-                refused = claims.put(publisher, tombstone)
-            });
+            let list_change = self
+                .update_claims(&register_id, |claims| refused = claims.put(publisher, tombstone));
             return (list_change, refused);
         }
         let takes_precedence = |existing: &Publisher| {
@@ -207,9 +206,7 @@ impl Datum {
             is_other
                 && (existing.precedence, existing.holder) > (publisher.precedence, publisher.holder)
         };
-        let list_change = match self
-            .publishers
-            .put_unless(Arc::clone(&publisher), takes_precedence)
+        let list_change = match self.publishers.put_unless(Arc::clone(&publisher), takes_precedence)
         {
             Ok(old) => {
                 if let Some(old) = &old
@@ -270,9 +267,7 @@ impl Datum {
     /// All claims, listed or hidden.
     pub(super) fn claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         let hidden = self.extras.iter().flat_map(|extras| extras.hidden.values());
-        self.publishers
-            .iter()
-            .chain(hidden.flat_map(Claims::publishers))
+        self.publishers.iter().chain(hidden.flat_map(Claims::publishers))
     }
 
     /// The claims that sessions still hold, listed or hidden: all but those held after their
@@ -295,14 +290,11 @@ impl Datum {
     pub(super) fn export_claims(&self, register_id: &RegisterId) -> Vec<ReplicatedClaim> {
         let extras = self.extras.as_ref();
         let hidden = extras.and_then(|extras| extras.hidden.get(register_id));
-        let listed = self
-            .publishers
-            .find(register_id)
-            .map(|listed| ReplicatedClaim {
-                publisher: Arc::clone(listed),
-                is_superseded: false,
-                is_held: extras.is_some_and(|extras| extras.held.contains(register_id)),
-            });
+        let listed = self.publishers.find(register_id).map(|listed| ReplicatedClaim {
+            publisher: Arc::clone(listed),
+            is_superseded: false,
+            is_held: extras.is_some_and(|extras| extras.held.contains(register_id)),
+        });
         let hidden = hidden.into_iter().flat_map(Claims::export);
         listed.into_iter().chain(hidden).collect()
     }
@@ -371,9 +363,7 @@ impl Datum {
     /// The ids with hidden or held claims. The end of a hold can change only these.
     pub(super) fn contested_ids(&self) -> Vec<RegisterId> {
         let extras = self.extras.iter();
-        extras
-            .flat_map(|extras| extras.hidden.keys().chain(&extras.held).cloned())
-            .collect()
+        extras.flat_map(|extras| extras.hidden.keys().chain(&extras.held).cloned()).collect()
     }
 
     /// Whether any claim is held, listed or hidden.
@@ -387,10 +377,7 @@ impl Datum {
     /// Whether removing this session's claim would remove the id from the list.
     pub(super) fn would_lose(&self, register_id: &RegisterId, holder: Holder) -> bool {
         let listed = self.find(register_id);
-        let hidden = self
-            .extras
-            .as_ref()
-            .and_then(|extras| extras.hidden.get(register_id));
+        let hidden = self.extras.as_ref().and_then(|extras| extras.hidden.get(register_id));
         listed.is_some_and(|listed| listed.holder.is_same_session(holder))
             && hidden.is_none_or(|hidden| !hidden.has_other_than(holder))
     }
@@ -417,9 +404,7 @@ impl Datum {
         }
         extras.hidden.retain(|_, claims| !claims.is_empty());
         let held = extras.held.clone();
-        let list_changes = held
-            .iter()
-            .map(|id| self.update_claims(id, Claims::end_holds));
+        let list_changes = held.iter().map(|id| self.update_claims(id, Claims::end_holds));
         let list_changes = list_changes.collect();
         self.drop_extras_if_empty();
         list_changes
@@ -429,9 +414,7 @@ impl Datum {
     /// another id.
     pub(super) fn remove_predecessor(&mut self, publisher: &Publisher) -> ListChange {
         let previous = self.find_predecessor(publisher);
-        previous.map_or(ListChange::Unchanged, |previous| {
-            self.remove_awaited(&previous)
-        })
+        previous.map_or(ListChange::Unchanged, |previous| self.remove_awaited(&previous))
     }
 
     fn find_predecessor(&mut self, publisher: &Publisher) -> Option<RegisterId> {
@@ -468,9 +451,7 @@ impl Datum {
 
     /// Whether any claim is hidden.
     fn has_hidden(&self) -> bool {
-        self.extras
-            .as_ref()
-            .is_some_and(|extras| !extras.hidden.is_empty())
+        self.extras.as_ref().is_some_and(|extras| !extras.hidden.is_empty())
     }
 
     fn extras(&mut self) -> &mut DatumExtras {
@@ -656,10 +637,7 @@ impl Datum {
     ) -> ToSession {
         let version = self.version;
         if have == version && version != DatumVersion::UNKNOWN {
-            return ToSession::Unchanged {
-                data_info_id,
-                version,
-            };
+            return ToSession::Unchanged { data_info_id, version };
         }
         ToSession::Snapshot {
             data_info_id,

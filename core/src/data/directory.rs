@@ -45,8 +45,7 @@ impl Directory {
     }
 
     pub(super) fn mark(&mut self, index: usize) {
-        self.is_changed
-            .resize(self.is_changed.len().max(index + 1), false);
+        self.is_changed.resize(self.is_changed.len().max(index + 1), false);
         if !std::mem::replace(&mut self.is_changed[index], true) {
             self.changed.push(index);
         }
@@ -101,11 +100,7 @@ impl Directory {
         }
         let selects = |slot: Option<Slot>, content| {
             content >= query.content
-                && query
-                    .slots
-                    .as_ref()
-                    .zip(slot)
-                    .is_none_or(|(slots, slot)| slots.contains(&slot))
+                && query.slots.as_ref().zip(slot).is_none_or(|(slots, slot)| slots.contains(&slot))
         };
         let counts = self
             .counts
@@ -117,24 +112,16 @@ impl Directory {
             .map(|(_, count)| count)
             .sum();
         let is_counted = |id: &&DataInfoId| {
-            self.names
-                .get(&ByName((*id).clone()))
-                .is_some_and(|&it| selects(self.slot_of(id), it))
+            self.names.get(&ByName((*id).clone())).is_some_and(|&it| selects(self.slot_of(id), it))
         };
         let mut page = NamePage {
             count: count.saturating_sub(query.uncounted.iter().filter(is_counted).count()),
             ..NamePage::default()
         };
         // An empty group would stand for the default one.
-        let first = ByName(DataInfoId::new(
-            "",
-            &query.instance_id,
-            query.group.as_deref().unwrap_or("\0"),
-        ));
-        let start = query
-            .after
-            .as_ref()
-            .map_or(Bound::Included(&first), Bound::Excluded);
+        let first =
+            ByName(DataInfoId::new("", &query.instance_id, query.group.as_deref().unwrap_or("\0")));
+        let start = query.after.as_ref().map_or(Bound::Included(&first), Bound::Excluded);
         let names = self
             .names
             .range((start, Bound::Unbounded))
@@ -157,10 +144,7 @@ impl Directory {
 }
 
 fn content_of(datum: &Datum) -> Option<ServiceContent> {
-    let isolated = Visibility {
-        is_isolated: true,
-        ..Visibility::default()
-    };
+    let isolated = Visibility { is_isolated: true, ..Visibility::default() };
     let mut found = (!datum.publishers().is_empty()).then_some(ServiceContent::Publisher)?;
     for publisher in datum.publishers().iter() {
         let content = if isolated.is_visible(&publisher.register_id, true) {
@@ -195,28 +179,19 @@ mod tests {
                 ["a", "b", "c"][namespace % 3],
                 ["", "A", "z"][group % 3],
             );
-            let content = [
-                None,
-                Some(ServiceContent::Publisher),
-                Some(ServiceContent::NacosInstance),
-            ][content % 3];
+            let content =
+                [None, Some(ServiceContent::Publisher), Some(ServiceContent::NacosInstance)]
+                    [content % 3];
             directory.set(&id, content);
             all.insert(ByName(id), content);
         }
 
-        for (group, content) in [
-            (None, ServiceContent::Instance),
-            (Some("z"), ServiceContent::Publisher),
-        ] {
-            let mut query = NameQuery {
-                content,
-                names_max: 3,
-                ..NameQuery::new("b", group)
-            };
+        for (group, content) in
+            [(None, ServiceContent::Instance), (Some("z"), ServiceContent::Publisher)]
+        {
+            let mut query = NameQuery { content, names_max: 3, ..NameQuery::new("b", group) };
             let expected = Vec::from_iter(
-                all.keys()
-                    .filter(|it| query.covers(&it.0) && all[it] >= Some(content))
-                    .cloned(),
+                all.keys().filter(|it| query.covers(&it.0) && all[it] >= Some(content)).cloned(),
             );
             query.uncounted = vec![expected[0].0.clone(), DataInfoId::new("absent", "b", "z")];
             let mut found = Vec::new();

@@ -94,13 +94,8 @@ impl ShardHistory {
             return;
         };
         // A Bolt client repeats an update until the cluster has it, so that need not pay for the wait.
-        let may_be_lost = old
-            .and(new)
-            .is_none_or(|it| it.holder.connect_id.is_gateway());
-        match may_be_lost
-            .then(|| topology.unreplicated_point(event.service))
-            .flatten()
-        {
+        let may_be_lost = old.and(new).is_none_or(|it| it.holder.connect_id.is_gateway());
+        match may_be_lost.then(|| topology.unreplicated_point(event.service)).flatten() {
             Some(point) if self.waiting.has_room() => {
                 self.waiting.push(now, point, event, publishers)
             }
@@ -119,10 +114,7 @@ impl ShardHistory {
     pub(super) fn take_for_replicas(&mut self, entries: &[ReplicationEntry]) -> Vec<CauseHint> {
         let kind = HintKind::Replicated;
         let hints = entries.iter().filter_map(|entry| {
-            let (service, id) = (
-                &entry.data_info_id,
-                &entry.registration.as_ref()?.register_id,
-            );
+            let (service, id) = (&entry.data_info_id, &entry.registration.as_ref()?.register_id);
             // These hints are from the same turn, so none has to expire first.
             let cause = self.hints.take(Instant::default(), kind, service, id)?;
             Some(CauseHint::new(kind, service, id, cause))

@@ -61,10 +61,7 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         for interest in std::mem::take(&mut self.writer.state.outbox.interests) {
             let state = &mut *self.writer.state;
             if state.datums.get(&interest.data_info_id).is_some() {
-                state
-                    .outbox
-                    .gated
-                    .extend(interest.answer(&mut state.datums));
+                state.outbox.gated.extend(interest.answer(&mut state.datums));
             } else {
                 // The request waited for a takeover that did not bring its service. The session
                 // does not ask again.
@@ -83,14 +80,8 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
     ) {
         let datum = self.writer.state.datums.get(&data_info_id);
         let version = datum.map_or(DatumVersion::UNKNOWN, |it| it.version());
-        let message = ToSession::Version {
-            data_info_id,
-            token,
-            version,
-        };
-        self.writer
-            .topology
-            .route(Effect::ToSession { session, message }, out);
+        let message = ToSession::Version { data_info_id, token, version };
+        self.writer.topology.route(Effect::ToSession { session, message }, out);
     }
 
     pub(super) fn on_no_interest(

@@ -104,11 +104,7 @@ impl Journal {
     /// Continues the log of earlier incarnations. `floor` is above all versions that they issued.
     pub fn new(options: JournalOptions, existing: ExistingLog, floor: DatumVersion) -> Self {
         let is_off = options.durability == Durability::Off;
-        let health = if is_off {
-            JournalHealth::Off
-        } else {
-            JournalHealth::Healthy
-        };
+        let health = if is_off { JournalHealth::Off } else { JournalHealth::Healthy };
         let first = JournalSnapshot::of_first_segment(existing.needs_snapshot);
         Self {
             complete_in_boot: if existing.has_gap {
@@ -122,11 +118,7 @@ impl Journal {
             version_limit: VersionLimit::new(floor),
             active: None,
             write_by: None,
-            gap_marker: if existing.has_gap {
-                GapMarker::Set
-            } else {
-                GapMarker::None
-            },
+            gap_marker: if existing.has_gap { GapMarker::Set } else { GapMarker::None },
             usage: JournalUsage::new(existing.records),
             segments: SegmentSet::new(existing),
             task: None,
@@ -258,10 +250,7 @@ impl Journal {
             return;
         }
         self.usage.put(data_info_id, publisher, replaced);
-        self.append(
-            &JournalEntry::put(data_info_id, publisher, version),
-            version,
-        );
+        self.append(&JournalEntry::put(data_info_id, publisher, version), version);
     }
 
     /// Counts a publisher without writing a record: it was replayed, or only its holder or
@@ -302,10 +291,7 @@ impl Journal {
         register_id: &RegisterId,
         version: DatumVersion,
     ) {
-        self.append(
-            &JournalEntry::removed(data_info_id, register_id, version),
-            version,
-        );
+        self.append(&JournalEntry::removed(data_info_id, register_id, version), version);
     }
 
     /// Voids all earlier records of a service. This does not mean that it is empty: other nodes
@@ -380,15 +366,10 @@ impl Journal {
             Some(_) => None,
             None => self.write_due_at(),
         };
-        [
-            self.gate.next_timeout(),
-            self.speed.next_timeout(),
-            write,
-            self.next_task_at(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [self.gate.next_timeout(), self.speed.next_timeout(), write, self.next_task_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// When to write pending records that nothing waits for: after a short delay, or at once if
@@ -466,10 +447,7 @@ impl Journal {
         if self.options.durability == Durability::Always && !write.is_syncing {
             let file = JournalFile::Segment(write.segment);
             out.push(foreground(DiskOperation::Sync { file }));
-            self.gate.begin(InFlightWrite {
-                is_syncing: true,
-                ..write
-            });
+            self.gate.begin(InFlightWrite { is_syncing: true, ..write });
             return;
         }
         self.reports.extend(self.speed.end(now));

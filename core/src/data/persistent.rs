@@ -48,8 +48,7 @@ impl PersistentInstances {
 
     /// Whether a copy of a service has all its registered instances.
     pub(super) fn are_all_in(&self, service: &DataInfoId, copy: Option<&Datum>) -> bool {
-        self.of(service)
-            .all(|(id, _)| copy.is_some_and(|it| it.find(id).is_some()))
+        self.of(service).all(|(id, _)| copy.is_some_and(|it| it.find(id).is_some()))
     }
 
     fn get(&self, service: &DataInfoId, id: &RegisterId) -> Option<&RegisteredInstance> {
@@ -141,10 +140,7 @@ impl Data {
                 .state
                 .persistent
                 .of(&service)
-                .map(|(id, _)| InstanceKey {
-                    service: service.clone(),
-                    register_id: id.clone(),
-                });
+                .map(|(id, _)| InstanceKey { service: service.clone(), register_id: id.clone() });
             for key in Vec::from_iter(keys) {
                 self.edit_if_owner(now, &key, ListEdit::List(None, Cause::Registered));
                 if self.state.persistent.overfull.contains(&service) {
@@ -180,11 +176,7 @@ impl Data {
 
     /// The health that this node's probes have last shown.
     pub(crate) fn probed_health(&self, key: &InstanceKey) -> Option<bool> {
-        let instances = self
-            .state
-            .persistent
-            .services
-            .get(&ring_key(&key.service))?;
+        let instances = self.state.persistent.services.get(&ring_key(&key.service))?;
         instances.get(&key.register_id)?.probed_health
     }
 
@@ -227,11 +219,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
     ) {
         for service in inherited {
             let state = &*self.0.state;
-            let claims = state
-                .datums
-                .get(&service)
-                .into_iter()
-                .flat_map(Datum::claims);
+            let claims = state.datums.get(&service).into_iter().flat_map(Datum::claims);
             let unregistered = claims
                 .filter(|it| it.holder == Holder::OWNER || it.awaits_client())
                 .filter(|it| it.address == Author::ADDRESS.into())
@@ -242,12 +230,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
             }
         }
         for service in Vec::from_iter(self.0.state.persistent.services_within(hashes).cloned()) {
-            let ids = self
-                .0
-                .state
-                .persistent
-                .of(&service)
-                .map(|(id, _)| id.clone());
+            let ids = self.0.state.persistent.of(&service).map(|(id, _)| id.clone());
             for id in Vec::from_iter(ids) {
                 self.list(now, &service, &id, None, Cause::Registered);
             }
@@ -307,8 +290,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
                 may_return: false,
                 successor: None,
             };
-            self.0
-                .remove(now, service.clone(), id.clone(), &removal, cause);
+            self.0.remove(now, service.clone(), id.clone(), &removal, cause);
         }
         !holders.is_empty()
     }

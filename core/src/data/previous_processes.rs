@@ -22,9 +22,7 @@ impl PredecessorIndex {
     pub(super) fn new<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
         let mut index = BTreeMap::<_, Vec<_>>::new();
         for publisher in awaited {
-            let ids = index
-                .entry(key(publisher.register_id.owner_tag(), publisher))
-                .or_default();
+            let ids = index.entry(key(publisher.register_id.owner_tag(), publisher)).or_default();
             ids.push(publisher.register_id.clone());
         }
         Self(index)
@@ -63,10 +61,5 @@ impl PredecessorIndex {
 
 fn key(owner: Option<OwnerTag>, publisher: &Publisher) -> PredecessorKey {
     let ip = publisher.address.ip().to_canonical();
-    (
-        owner,
-        ip,
-        Name::clone(&publisher.zone),
-        publisher.boxes.fingerprint(),
-    )
+    (owner, ip, Name::clone(&publisher.zone), publisher.boxes.fingerprint())
 }

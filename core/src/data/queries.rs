@@ -24,11 +24,9 @@ impl Data {
     pub fn index_for(&mut self, query: &Query) {
         match query {
             Query::Names(_) => self.state.datums.update_directory(),
-            Query::Listed {
-                data_info_id,
-                address: Some(_),
-                ..
-            } => self.state.datums.index_addresses(data_info_id),
+            Query::Listed { data_info_id, address: Some(_), .. } => {
+                self.state.datums.index_addresses(data_info_id)
+            }
             _ => {}
         }
     }
@@ -53,15 +51,11 @@ impl Data {
                     }
                 })
             }
-            Query::Listed {
-                data_info_id,
-                address,
-                metadata_bytes,
-            } => QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes)),
+            Query::Listed { data_info_id, address, metadata_bytes } => {
+                QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes))
+            }
             Query::Names(query) => QueryResult::Names(
-                datums
-                    .lookups()
-                    .and_then(|it| it.directory.as_ref()?.page(query)),
+                datums.lookups().and_then(|it| it.directory.as_ref()?.page(query)),
             ),
             Query::LackingSlots => {
                 QueryResult::LackingSlots(self.cluster.as_ref().map(|it| it.lacking_slots()))
@@ -89,16 +83,10 @@ impl Data {
             listed.has_room = datum.has_room(service, metadata_bytes, available);
             return listed;
         }
-        let indexed = self
-            .state
-            .datums
-            .lookups()
-            .and_then(|it| it.addresses.find(service, address?));
-        let candidates: Option<Publishers> = indexed.map(|ids| {
-            ids.iter()
-                .filter_map(|id| datum.publishers().find(id).cloned())
-                .collect()
-        });
+        let indexed =
+            self.state.datums.lookups().and_then(|it| it.addresses.find(service, address?));
+        let candidates: Option<Publishers> = indexed
+            .map(|ids| ids.iter().filter_map(|id| datum.publishers().find(id).cloned()).collect());
         let mut values = 0;
         for publisher in candidates.as_ref().unwrap_or(datum.publishers()).iter() {
             let count = address.map(|address| address.count_in(publisher));
@@ -114,17 +102,12 @@ impl Data {
 
     /// The services with the most recent changes, among those whose dataId contains the given text.
     pub fn busiest(&self, now: Instant, name_part: &str) -> Vec<BusyRow> {
-        let busy = self
-            .state
-            .recent_changes
-            .busiest(now, &self.state.datums)
-            .into_iter();
+        let busy = self.state.recent_changes.busiest(now, &self.state.datums).into_iter();
         let matching = busy
             .filter(|it| it.datum.is_service && contains_ignoring_case(it.id.data_id(), name_part));
-        let rows = matching.take(limits::BUSIEST_MAX).map(|it| BusyRow {
-            datum: datum_row(it.id, it.datum),
-            changes_per_second: it.rate,
-        });
+        let rows = matching
+            .take(limits::BUSIEST_MAX)
+            .map(|it| BusyRow { datum: datum_row(it.id, it.datum), changes_per_second: it.rate });
         rows.collect()
     }
 
@@ -204,10 +187,9 @@ fn publishers_of(
     });
     match stopped {
         None | Some(Ok(())) => page.finish(None),
-        Some(Err(last_returned)) => page.finish(Some(PageCursor::Datum {
-            position: 0,
-            after: last_returned,
-        })),
+        Some(Err(last_returned)) => {
+            page.finish(Some(PageCursor::Datum { position: 0, after: last_returned }))
+        }
     }
 }
 
@@ -232,10 +214,7 @@ fn stored_publishers(
         let matches = |publisher: &Publisher| of.includes_peer(publisher.address.into());
         if let Err(last_returned) = collect_publishers(id, datum, resume_after, matches, &mut page)
         {
-            return page.finish(Some(PageCursor::Datum {
-                position: index,
-                after: last_returned,
-            }));
+            return page.finish(Some(PageCursor::Datum { position: index, after: last_returned }));
         }
     }
     page.finish(None)
@@ -252,10 +231,7 @@ fn datum_row(data_info_id: &DataInfoId, datum: &Datum) -> DatumRow {
 /// The last publisher returned of the datum at which the previous page ended.
 fn resume_point(after: &PageCursor) -> Option<&(Name, RegisterId)> {
     match after {
-        PageCursor::Datum {
-            after: last_returned,
-            ..
-        } => last_returned.as_ref(),
+        PageCursor::Datum { after: last_returned, .. } => last_returned.as_ref(),
         _ => None,
     }
 }

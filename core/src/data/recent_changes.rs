@@ -41,11 +41,7 @@ impl RecentChanges {
     pub(super) fn record(&mut self, at: Instant, index: usize, id: &DataInfoId) {
         let index = u32::try_from(index).expect("a core's service limit fits in u32");
         let fingerprint = fingerprint_of(id);
-        let change = ChangeSample {
-            at,
-            index,
-            fingerprint,
-        };
+        let change = ChangeSample { at, index, fingerprint };
         if self.changes.len() < limits::RECENT_CHANGES_MAX {
             self.changes.push(change);
         } else {
@@ -60,21 +56,18 @@ impl RecentChanges {
         let window_secs = self.window_secs(now);
         let mut found = BTreeMap::new();
         for change in &self.changes {
-            let (count, last) = found
-                .entry((change.index, change.fingerprint))
-                .or_insert((0_u32, change.at));
+            let (count, last) =
+                found.entry((change.index, change.fingerprint)).or_insert((0_u32, change.at));
             *count += u32::from(now.since(change.at).as_secs_f64() <= window_secs);
             *last = change.at.max(*last);
         }
         let mut found: Vec<_> = found.into_iter().collect();
         found.sort_by_key(|(_, often)| std::cmp::Reverse(*often));
-        let busy = found
-            .into_iter()
-            .filter_map(|((index, fingerprint), (count, _))| {
-                let (id, datum) = datums.get_by_index(index as usize)?;
-                let rate = f64::from(count) / window_secs;
-                (fingerprint_of(id) == fingerprint).then_some(BusyDatum { id, datum, rate })
-            });
+        let busy = found.into_iter().filter_map(|((index, fingerprint), (count, _))| {
+            let (id, datum) = datums.get_by_index(index as usize)?;
+            let rate = f64::from(count) / window_secs;
+            (fingerprint_of(id) == fingerprint).then_some(BusyDatum { id, datum, rate })
+        });
         busy.collect()
     }
 
@@ -124,8 +117,7 @@ mod tests {
 
     fn rates(recent: &RecentChanges, datums: &DatumStore, ms: u64) -> Vec<(String, f64)> {
         let busy = recent.busiest(at(ms), datums).into_iter();
-        busy.map(|it| (it.id.data_id().to_owned(), it.rate))
-            .collect()
+        busy.map(|it| (it.id.data_id().to_owned(), it.rate)).collect()
     }
 
     #[test]
@@ -136,12 +128,7 @@ mod tests {
 
         let actual = rates(&recent, &datums, 31_000);
 
-        let expected = [
-            ("often", 2.0),
-            ("once", 0.1),
-            ("before", 0.0),
-            ("long ago", 0.0),
-        ];
+        let expected = [("often", 2.0), ("once", 0.1), ("before", 0.0), ("long ago", 0.0)];
         assert_eq!(actual, expected.map(|(name, rate)| (name.to_owned(), rate)));
     }
 

@@ -111,16 +111,10 @@ impl<'a> Replicator<'a> {
         match event {
             Event::FromSession { session, message } => {
                 let slot = self.cluster.table.slot_of(message.data_info_id());
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Request(message), out);
+                self.takeover().on_input(now, slot, session, SessionInput::Request(message), out);
             }
-            Event::Resync {
-                session,
-                slot,
-                resync,
-            } => {
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Resync(*resync), out);
+            Event::Resync { session, slot, resync } => {
+                self.takeover().on_input(now, slot, session, SessionInput::Resync(*resync), out);
             }
             Event::FromNode { node, message } => self.on_peer_message(now, node, *message, out),
             Event::Table(table) => self.on_table(now, table, out),
@@ -146,12 +140,7 @@ impl<'a> Replicator<'a> {
         self.end_grace_periods(now, out);
         self.takeover().on_timeout(now, out);
         self.repairs().on_timeout(now.monotonic, out);
-        let held = self
-            .state
-            .protection
-            .started
-            .iter()
-            .map(|it| self.cluster.table.slot_of(it));
+        let held = self.state.protection.started.iter().map(|it| self.cluster.table.slot_of(it));
         self.cluster.unsent_deadlines.extend(held);
         protection::end_holds(&mut self.writer(), now);
         self.writer().restart().renew_uncertain(now);
@@ -204,8 +193,7 @@ impl<'a> Replicator<'a> {
         match message.content {
             PeerPayload::ToData(request) => self.on_request(now, slot, session, request, out),
             PeerPayload::Resync(resync) => {
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Resync(resync), out);
+                self.takeover().on_input(now, slot, session, SessionInput::Resync(resync), out);
             }
             PeerPayload::Digests(digests) if digests.is_only_for(slot) => {
                 let digest = SessionInput::Digest(digests.get(slot));
@@ -248,10 +236,7 @@ impl<'a> Replicator<'a> {
             PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest
             | PeerPayload::CopyResponse(_) => {
-                debug_assert!(
-                    false,
-                    "{slot:?}: a message for a session reached the data role"
-                );
+                debug_assert!(false, "{slot:?}: a message for a session reached the data role");
             }
         }
     }
@@ -259,10 +244,7 @@ impl<'a> Replicator<'a> {
     /// Stores the deadlines of a slot, unless this node has taken it over already.
     fn on_deadlines(&mut self, now: Now, slot: Slot, deadlines: SlotDeadlines) {
         if !self.cluster.is_complete_owner(slot) {
-            self.state
-                .retention
-                .cluster_graces
-                .import(now.monotonic, slot, deadlines);
+            self.state.retention.cluster_graces.import(now.monotonic, slot, deadlines);
         }
     }
 
@@ -274,10 +256,7 @@ impl<'a> Replicator<'a> {
                 copies::usable_copy(self.state, self.cluster, now.monotonic, service)
         {
             let content = PeerPayload::CopyResponse(Box::new(list));
-            out.push(
-                self.cluster
-                    .to_node(node, incarnation, slot, table.row(slot).epoch, content),
-            );
+            out.push(self.cluster.to_node(node, incarnation, slot, table.row(slot).epoch, content));
         }
     }
 
@@ -291,8 +270,7 @@ impl<'a> Replicator<'a> {
         out: &mut Vec<Effect>,
     ) {
         let retained = RetainedPut::of(session.node, &request);
-        self.takeover()
-            .on_input(now, slot, session, SessionInput::Request(request), out);
+        self.takeover().on_input(now, slot, session, SessionInput::Request(request), out);
         if let Some(put) = retained
             && let Some(owned) = self.cluster.owned_mut(slot)
         {
@@ -308,19 +286,12 @@ impl<'a> Replicator<'a> {
         receive: impl FnOnce(&mut ReplicaProgress) -> ReplicaUpdate,
         out: &mut Vec<Effect>,
     ) {
-        let StreamSource {
-            owner,
-            slot,
-            epoch,
-            table_version,
-        } = source;
+        let StreamSource { owner, slot, epoch, table_version } = source;
         let roles = self.cluster.roles_mut(slot);
         if roles.owned.as_ref().is_some_and(|it| !it.is_following()) {
             return;
         }
-        let replica = roles
-            .replica
-            .take_if(|replica| replica.follows(owner, epoch));
+        let replica = roles.replica.take_if(|replica| replica.follows(owner, epoch));
         let replica = replica.unwrap_or_else(|| {
             let earlier = roles.replica.as_ref().and_then(ReplicaProgress::point);
             ReplicaProgress::new(owner, epoch, earlier)
@@ -372,19 +343,14 @@ impl<'a> Replicator<'a> {
             OwnCopy::Damaged => DatumVersion::UNKNOWN.successor(),
             OwnCopy::AsRecorded | OwnCopy::Unsynced => DatumVersion::MAX,
         };
-        let lists = datums
-            .ids_in_slot(slot)
-            .into_iter()
-            .filter_map(|data_info_id| {
-                let datum = datums
-                    .get(&data_info_id)
-                    .filter(|it| it.version() > above)?;
-                Some(VisibleList {
-                    data_info_id,
-                    version: datum.version().min(version_max),
-                    publishers: datum.publishers().iter().cloned().collect(),
-                })
-            });
+        let lists = datums.ids_in_slot(slot).into_iter().filter_map(|data_info_id| {
+            let datum = datums.get(&data_info_id).filter(|it| it.version() > above)?;
+            Some(VisibleList {
+                data_info_id,
+                version: datum.version().min(version_max),
+                publishers: datum.publishers().iter().cloned().collect(),
+            })
+        });
         let epoch = self.cluster.table.row(slot).epoch;
         let content = PeerPayload::RecoveryResponse(lists.collect());
         out.push(self.cluster.to_peer(owner, slot, epoch, content));
@@ -400,9 +366,7 @@ impl<'a> Replicator<'a> {
         let previous = std::mem::replace(&mut cluster.table, table);
         cluster.mismatched.clear();
         cluster.memory.on_table(cluster.identity, &cluster.table);
-        state
-            .retention
-            .on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
+        state.retention.on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
         self.apply_table(now, Some(&previous), out);
         self.end_deregistered_claims(now);
         for (node, message) in std::mem::take(&mut self.cluster.deferred) {
@@ -413,16 +377,8 @@ impl<'a> Replicator<'a> {
     /// Gives no grace period to what was deregistered between the loss of a session and its removal.
     fn end_deregistered_claims(&mut self, now: Now) {
         let table = Arc::clone(&self.cluster.table);
-        for claim in self
-            .state
-            .retention
-            .deregistered
-            .take_lost(now.monotonic, &table)
-        {
-            if self
-                .cluster
-                .is_complete_owner(table.slot_of(&claim.service))
-            {
+        for claim in self.state.retention.deregistered.take_lost(now.monotonic, &table) {
+            if self.cluster.is_complete_owner(table.slot_of(&claim.service)) {
                 claim.end(&mut self.writer(), now);
             }
         }
@@ -462,10 +418,7 @@ impl<'a> Replicator<'a> {
     /// Removes the claims of sessions whose grace period has ended.
     fn end_grace_periods(&mut self, now: Now, out: &mut Vec<Effect>) {
         let retention = &mut self.state.retention;
-        if retention
-            .cluster_timeout()
-            .is_none_or(|at| now.monotonic < at)
-        {
+        if retention.cluster_timeout().is_none_or(|at| now.monotonic < at) {
             return;
         }
         let ended_through = retention.ended_through(now);

@@ -121,9 +121,7 @@ impl Retention {
     /// Stops counting the awaited publishers of a datum that leaves this shard.
     pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut ShardCapacity) {
         self.awaited_count -= datum.awaited_count as usize;
-        datum
-            .awaited()
-            .for_each(|it| capacity.release_awaited(it.weight()));
+        datum.awaited().for_each(|it| capacity.release_awaited(it.weight()));
     }
 
     pub(super) fn start_restart_grace(&mut self, now: Instant) {
@@ -148,9 +146,7 @@ impl Retention {
     pub(super) fn degraded_reason(&self) -> Option<String> {
         let grace = self.restart_grace.as_ref().filter(|it| it.is_extended())?;
         let (left, replayed) = (self.awaited_count, grace.replayed());
-        Some(format!(
-            "{left} of {replayed} publishers have not registered again since the restart"
-        ))
+        Some(format!("{left} of {replayed} publishers have not registered again since the restart"))
     }
 
     /// Whether the scan that renews uncertain lists can make progress.
@@ -208,10 +204,7 @@ impl Retention {
         table: &SlotTable,
         datums: &DatumStore,
     ) {
-        let lengths = GraceLengths {
-            session: self.session_grace,
-            restart: self.return_grace,
-        };
+        let lengths = GraceLengths { session: self.session_grace, restart: self.return_grace };
         let graces = &mut self.cluster_graces;
         graces.on_takeover(now, slot, lengths, table, datums);
     }
@@ -219,7 +212,6 @@ impl Retention {
     /// When the next grace period of a cluster node ends.
     pub(super) fn cluster_timeout(&self) -> Option<Instant> {
         let next = self.cluster_graces.next_timeout();
-        next.filter(|_| !self.is_paused)
-            .map(|at| at + self.grace_extension)
+        next.filter(|_| !self.is_paused).map(|at| at + self.grace_extension)
     }
 }

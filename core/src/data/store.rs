@@ -56,11 +56,7 @@ impl DatumStore {
 
     /// Builds the index by slot, and maintains it from then on.
     pub(super) fn index_by_slot(&mut self, count: SlotCount) {
-        let mut by_slot = DatumSlotIndex {
-            count,
-            ids: BTreeMap::new(),
-            name_bytes: 0,
-        };
+        let mut by_slot = DatumSlotIndex { count, ids: BTreeMap::new(), name_bytes: 0 };
         self.datums.iter().for_each(|(_, (id, _))| by_slot.add(id));
         self.by_slot = Some(Box::new(by_slot));
         self.drop_lookups();
@@ -164,9 +160,7 @@ impl DatumStore {
 
     /// Applies a function to every datum, in no particular order.
     pub(super) fn for_each_mut(&mut self, mut change: impl FnMut(&mut Datum)) {
-        self.datums
-            .iter_mut()
-            .for_each(|(_, (_, datum))| change(datum));
+        self.datums.iter_mut().for_each(|(_, (_, datum))| change(datum));
     }
 
     pub(super) fn get(&self, id: &DataInfoId) -> Option<&Datum> {
@@ -335,10 +329,7 @@ mod tests {
         }
 
         for number in 50..100 {
-            let visited = visited
-                .iter()
-                .filter(|visited| **visited == id(number))
-                .count();
+            let visited = visited.iter().filter(|visited| **visited == id(number)).count();
             assert_eq!(visited, 1, "service {number}");
         }
     }
@@ -352,9 +343,6 @@ mod tests {
 
         datums.get_or_insert(&id(2));
 
-        assert_eq!(
-            (datums.len(), datums.next_from(0).map(|(at, ..)| at)),
-            (1, Some(0))
-        );
+        assert_eq!((datums.len(), datums.next_from(0).map(|(at, ..)| at)), (1, Some(0)));
     }
 }

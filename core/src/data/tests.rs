@@ -15,14 +15,8 @@ use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
 use crate::support::tables::Seed;
 
-const SESSION: NodeCore = NodeCore {
-    node: NodeId(1),
-    core: CoreId(0),
-};
-const OTHER: NodeCore = NodeCore {
-    node: NodeId(2),
-    core: CoreId(0),
-};
+const SESSION: NodeCore = NodeCore { node: NodeId(1), core: CoreId(0) };
+const OTHER: NodeCore = NodeCore { node: NodeId(2), core: CoreId(0) };
 
 mod claims;
 mod cluster;
@@ -46,10 +40,7 @@ impl TestShard {
     fn above(floor: DatumVersion) -> Self {
         Self {
             data: Data::new(Seed(1), floor, Journal::off()),
-            now: Now {
-                monotonic: Instant(1),
-                wall_ms: 1_800_000_000_000,
-            },
+            now: Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 },
             out: Vec::new(),
         }
     }
@@ -112,19 +103,13 @@ impl TestShard {
     }
 
     fn version(&self) -> DatumVersion {
-        self.data
-            .datum(&id("s"))
-            .map_or(DatumVersion::UNKNOWN, super::Datum::version)
+        self.data.datum(&id("s")).map_or(DatumVersion::UNKNOWN, super::Datum::version)
     }
 
     fn stored(&self) -> Vec<String> {
         let datum = self.data.datum(&id("s"));
-        let publishers = datum
-            .into_iter()
-            .flat_map(|datum| datum.publishers().iter());
-        publishers
-            .map(|publisher| publisher.register_id.to_string())
-            .collect()
+        let publishers = datum.into_iter().flat_map(|datum| datum.publishers().iter());
+        publishers.map(|publisher| publisher.register_id.to_string()).collect()
     }
 
     fn advance(&mut self, time: Duration) {
@@ -137,27 +122,15 @@ fn id(name: &str) -> DataInfoId {
 }
 
 fn connect_id(slot: u32) -> ConnectId {
-    ConnectId {
-        core: CoreId(0),
-        slot,
-        generation: 0,
-    }
+    ConnectId { core: CoreId(0), slot, generation: 0 }
 }
 
 fn holder(slot: u32) -> Holder {
-    Holder {
-        node: NodeId(1),
-        incarnation: 7,
-        connect_id: connect_id(slot),
-    }
+    Holder { node: NodeId(1), incarnation: 7, connect_id: connect_id(slot) }
 }
 
 fn order(version: i64, slot: u32) -> Precedence {
-    Precedence {
-        version,
-        stamp: u64::from(slot),
-        timestamp: 0,
-    }
+    Precedence { version, stamp: u64::from(slot), timestamp: 0 }
 }
 
 /// A publisher on the connection in `slot`, whose stamp is the same number.
@@ -185,10 +158,7 @@ fn closed(version: i64, slot: u32) -> Removal {
 }
 
 fn unregistered(version: i64, slot: u32) -> Removal {
-    Removal {
-        may_return: false,
-        ..closed(version, slot)
-    }
+    Removal { may_return: false, ..closed(version, slot) }
 }
 
 #[test]
@@ -205,24 +175,15 @@ fn every_change_is_confirmed_and_sent_once_to_each_interested_session() {
     let sent = shard.turn();
 
     let done = sent.iter().filter(|(_, message)| {
-        matches!(
-            message,
-            ToSession::Done {
-                token: Token(1),
-                refused: None
-            }
-        )
+        matches!(message, ToSession::Done { token: Token(1), refused: None })
     });
     assert_eq!(done.count(), 400);
     let notices: Vec<_> = sent
         .iter()
         .filter_map(|(to, message)| match message {
-            ToSession::Notice {
-                from,
-                to: version,
-                changes,
-                ..
-            } => Some((*to, *from, *version, changes.len())),
+            ToSession::Notice { from, to: version, changes, .. } => {
+                Some((*to, *from, *version, changes.len()))
+            }
             _ => None,
         })
         .collect();
@@ -308,10 +269,8 @@ fn a_close_takes_what_an_older_connection_of_its_session_left() {
 fn a_successor_replaces_the_closed_publisher() {
     let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 2, "two"));
-    let successor = Removal {
-        successor: Some(Arc::new(publisher("a", 1, 1, "one"))),
-        ..closed(1, 2)
-    };
+    let successor =
+        Removal { successor: Some(Arc::new(publisher("a", 1, 1, "one"))), ..closed(1, 2) };
 
     shard.remove("a", successor);
 
@@ -328,10 +287,8 @@ fn an_equal_successor_causes_no_notice() {
     shard.put(publisher("a", 1, 2, "same"));
     shard.turn();
     let version = shard.version();
-    let successor = Removal {
-        successor: Some(Arc::new(publisher("a", 1, 1, "same"))),
-        ..closed(1, 2)
-    };
+    let successor =
+        Removal { successor: Some(Arc::new(publisher("a", 1, 1, "same"))), ..closed(1, 2) };
 
     shard.remove("a", successor);
 
@@ -356,10 +313,7 @@ fn an_interest_is_always_answered() {
 
     let sent = shard.turn();
     let data_info_id = id("s");
-    let unchanged = ToSession::Unchanged {
-        data_info_id: data_info_id.clone(),
-        version,
-    };
+    let unchanged = ToSession::Unchanged { data_info_id: data_info_id.clone(), version };
     let snapshot = ToSession::Snapshot {
         data_info_id,
         version,

@@ -46,11 +46,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     pub(super) fn on_event(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
         match event {
             Event::FromSession { session, message } => self.on_request(now, session, message, out),
-            Event::Disk {
-                queue,
-                result,
-                buffer,
-            } => {
+            Event::Disk { queue, result, buffer } => {
                 self.state.journal.on_done(now, queue, result, buffer, out);
                 self.release_written(out);
             }
@@ -90,44 +86,24 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let slot = self.topology.slot_of(request.data_info_id());
         let (token, refused) = match request {
             // The check of a listed lease costs no replication and no journal record.
-            ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            } if publisher.holder.connect_id.is_gateway()
-                && self.state.is_listed(&data_info_id, &publisher) =>
+            ToData::Put { data_info_id, publisher, token }
+                if publisher.holder.connect_id.is_gateway()
+                    && self.state.is_listed(&data_info_id, &publisher) =>
             {
                 (token, None)
             }
-            ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            } => (token, self.put(now, data_info_id, publisher, true)),
-            ToData::Remove {
-                data_info_id,
-                register_id,
-                mut removal,
-                token,
-            } => (
-                token,
-                self.on_remove(now, session, data_info_id, register_id, &mut removal, out),
-            ),
+            ToData::Put { data_info_id, publisher, token } => {
+                (token, self.put(now, data_info_id, publisher, true))
+            }
+            ToData::Remove { data_info_id, register_id, mut removal, token } => {
+                (token, self.on_remove(now, session, data_info_id, register_id, &mut removal, out))
+            }
             ToData::Interest { data_info_id, have } => {
-                let interest = PendingInterest {
-                    session,
-                    data_info_id,
-                    have,
-                };
+                let interest = PendingInterest { session, data_info_id, have };
                 return self.interests().on_interest(now, interest, out);
             }
-            ToData::Version {
-                data_info_id,
-                token,
-            } => {
-                return self
-                    .interests()
-                    .on_version_request(session, data_info_id, token, out);
+            ToData::Version { data_info_id, token } => {
+                return self.interests().on_version_request(session, data_info_id, token, out);
             }
             ToData::NoInterest { data_info_id } => {
                 let now = now.monotonic;
@@ -240,9 +216,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     ) -> Option<Denial> {
         let successor = removal.successor.as_ref()?;
         let datum = self.state.datums.get_mut(data_info_id)?;
-        let bound = datum
-            .check_capacity(data_info_id, successor, &self.state.capacity)
-            .err()?;
+        let bound = datum.check_capacity(data_info_id, successor, &self.state.capacity).err()?;
         removal.successor = None;
         Some(Denial::NoRoom(bound))
     }
@@ -258,19 +232,13 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         cause: Cause,
     ) -> Option<Precedence> {
         let (at, id, state) = (now.monotonic, &data_info_id, &mut *self.state);
-        let hinted = state
-            .history
-            .take_cause(now, HintKind::Removal, id, &register_id);
+        let hinted = state.history.take_cause(now, HintKind::Removal, id, &register_id);
         let cause = hinted.unwrap_or(cause);
         self.topology.mark_dirty(id, Some(&register_id));
         // The end of a lost connection says nothing about the claims that its client has elsewhere.
         let is_lost = removal.holder.connect_id.is_gateway()
             && matches!(cause, Cause::Resync | Cause::GraceExpired);
-        let precedence = if is_lost {
-            Precedence::UNCLAIMED
-        } else {
-            removal.precedence
-        };
+        let precedence = if is_lost { Precedence::UNCLAIMED } else { removal.precedence };
         let tombstone = state.tombstones.insert(at, id, &register_id, precedence);
         let datum = state.datums.get_mut(id)?;
         let (protection, stats) = (&mut state.protection, &mut state.stats);

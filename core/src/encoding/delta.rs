@@ -40,11 +40,7 @@ impl DeltaBase {
         } else {
             base[from..end].copy_from_slice(between);
         }
-        ByteDelta {
-            head,
-            tail,
-            between,
-        }
+        ByteDelta { head, tail, between }
     }
 
     /// Applies a delta and returns the result, which becomes the new base. Returns `None` if the
@@ -134,19 +130,12 @@ mod tests {
     fn unchanged_bytes_are_omitted() {
         let mut base = DeltaBase::default();
         let mut delta = |bytes| {
-            let ByteDelta {
-                head,
-                tail,
-                between,
-            } = base.delta_to(bytes);
+            let ByteDelta { head, tail, between } = base.delta_to(bytes);
             (head, tail, between)
         };
         let long = [7; 600];
 
-        assert_eq!(
-            delta(b"10.0.0.1:12200?app=a"),
-            (0, 0, &b"10.0.0.1:12200?app=a"[..])
-        );
+        assert_eq!(delta(b"10.0.0.1:12200?app=a"), (0, 0, &b"10.0.0.1:12200?app=a"[..]));
         assert_eq!(delta(b"10.0.0.1:12200?app=a"), (20, 0, &b""[..]));
         assert_eq!(delta(b"10.0.0.7:12200?app=a"), (7, 12, &b"7"[..]));
         assert_eq!(delta(b"10.0.0.77:12200?app=a"), (8, 12, &b"7"[..]));
@@ -172,10 +161,7 @@ mod tests {
             }
             for _ in 0..random.below(3) {
                 let at = random.below(bytes.len());
-                bytes.splice(
-                    at..(at + random.below(4)).min(bytes.len()),
-                    [random.next() as u8],
-                );
+                bytes.splice(at..(at + random.below(4)).min(bytes.len()), [random.next() as u8]);
             }
 
             let delta = encoder.delta_to(&bytes);
@@ -187,11 +173,7 @@ mod tests {
     #[test]
     fn a_delta_longer_than_its_base_is_refused() {
         let made = |head, tail| {
-            let delta = ByteDelta {
-                head,
-                tail,
-                between: b"-",
-            };
+            let delta = ByteDelta { head, tail, between: b"-" };
             let mut decoder = DeltaBase(b"abc".to_vec());
             decoder.apply(delta).map(<[u8]>::to_vec)
         };

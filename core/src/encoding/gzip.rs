@@ -33,10 +33,7 @@ impl SharedBlocks {
         checksum.combine(&self.checksum);
         let total = u64::from(len) + self.source_bytes;
         let head = [&START[..], &len.to_le_bytes(), &(!len).to_le_bytes(), own].concat();
-        Some((
-            head,
-            (total << 32 | u64::from(checksum.finalize())).to_le_bytes(),
-        ))
+        Some((head, (total << 32 | u64::from(checksum.finalize())).to_le_bytes()))
     }
 }
 
@@ -60,16 +57,8 @@ impl BlockWriter {
     /// Returns `None` if the blocks exceed their limit.
     pub(crate) fn finish(self) -> Option<SharedBlocks> {
         let source_bytes = self.encoder.total_in();
-        let bytes = self
-            .encoder
-            .finish()
-            .ok()
-            .filter(|it| it.len() <= self.bytes_max)?;
-        Some(SharedBlocks {
-            bytes: bytes.into(),
-            checksum: self.checksum,
-            source_bytes,
-        })
+        let bytes = self.encoder.finish().ok().filter(|it| it.len() <= self.bytes_max)?;
+        Some(SharedBlocks { bytes: bytes.into(), checksum: self.checksum, source_bytes })
     }
 }
 

@@ -11,10 +11,7 @@ pub fn normalize(bytes: &[u8]) -> Result<String, &'static str> {
     let text = saved_text::decode(bytes.to_vec());
     let text = text.unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
     // Concatenated files have a mark in the middle, and may lack the line break between them.
-    let text = text
-        .replace(BYTE_ORDER_MARK, "")
-        .replace("\r\n", "\n")
-        .replace('\r', "\n");
+    let text = text.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n").replace('\r', "\n");
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
     if text.trim().is_empty() {
         return Err("is empty");
@@ -24,11 +21,7 @@ pub fn normalize(bytes: &[u8]) -> Result<String, &'static str> {
     }
     // A file that was copied out of YAML is indented as a whole. A single indented section is disabled.
     let is_indented = !text.lines().any(|line| line.starts_with(BEGIN));
-    let trim = if is_indented {
-        str::trim
-    } else {
-        str::trim_end
-    };
+    let trim = if is_indented { str::trim } else { str::trim_end };
     Ok(text.lines().flat_map(|line| [trim(line), "\n"]).collect())
 }
 
@@ -76,16 +69,9 @@ mod tests {
             ("0\u{82}", "not in PEM format"),
             (ONE, "contains no private key"),
             ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "is encrypted"),
-            (
-                "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED",
-                "is encrypted",
-            ),
+            ("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED", "is encrypted"),
         ] {
-            assert!(
-                normalize_key(text.as_bytes())
-                    .expect_err(text)
-                    .contains(cause)
-            );
+            assert!(normalize_key(text.as_bytes()).expect_err(text).contains(cause));
         }
     }
 }

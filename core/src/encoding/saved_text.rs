@@ -57,11 +57,7 @@ mod tests {
         let marked = "\u{feff}a: 服务 🙂\r\n";
         let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
 
-        for bytes in [
-            marked.into(),
-            utf16(u16::to_le_bytes),
-            utf16(u16::to_be_bytes),
-        ] {
+        for bytes in [marked.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(decode(bytes).as_deref(), Ok("a: 服务 🙂\r\n"));
         }
     }

@@ -18,10 +18,7 @@ pub(crate) fn write_number(mut number: u64, out: &mut Vec<u8>) {
 pub(crate) fn write_difference(number: u64, previous: &mut u64, out: &mut Vec<u8>) {
     let difference = number.wrapping_sub(*previous).cast_signed();
     *previous = number;
-    write_number(
-        ((difference << 1) ^ (difference >> 63)).cast_unsigned(),
-        out,
-    );
+    write_number(((difference << 1) ^ (difference >> 63)).cast_unsigned(), out);
 }
 
 /// Appends a byte string with its length.

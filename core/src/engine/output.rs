@@ -104,19 +104,12 @@ impl Output {
         reply_to: ReplyTo,
         response: ClientResponse,
     ) {
-        self.clients.push(ClientEffect::Response {
-            connect_id,
-            reply_to,
-            response,
-        });
+        self.clients.push(ClientEffect::Response { connect_id, reply_to, response });
     }
 
     #[inline]
     pub(super) fn push(&mut self, connect_id: ConnectId, request_id: u32) {
-        self.clients.push(ClientEffect::Push {
-            connect_id,
-            request_id,
-        });
+        self.clients.push(ClientEffect::Push { connect_id, request_id });
     }
 
     /// The number of session effects that the driver carries out on this node.

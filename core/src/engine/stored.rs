@@ -41,8 +41,7 @@ impl<O: Observer> Engine<O> {
         let id = command.value_id().cloned();
         self.enqueue(session::Event::Meta(command));
         if let Some(id) = id {
-            self.stored()
-                .update(|listing, core| listing.on_changed(&id, core));
+            self.stored().update(|listing, core| listing.on_changed(&id, core));
             if id == absent_nodes_id() {
                 self.update_silent_sessions();
             }
@@ -51,8 +50,7 @@ impl<O: Observer> Engine<O> {
 
     /// Replaces all settings.
     pub fn replace_settings(&mut self, state: Box<MetaState>) {
-        self.stored()
-            .update(|listing, core| listing.on_replaced(core.meta(), &state));
+        self.stored().update(|listing, core| listing.on_replaced(core.meta(), &state));
         self.enqueue(session::Event::MetaState(state));
         self.update_silent_sessions();
     }
@@ -115,11 +113,7 @@ impl<O: Observer> StoredHandler<'_, O> {
     pub fn run_round(&mut self, policy: Option<&ProbePolicy>) {
         self.update(|listing, core| listing.run_round(core.now, policy));
         let overfull = self.0.data.retry_persistent(self.0.now).cloned();
-        self.0
-            .stored
-            .listing
-            .effects
-            .extend(overfull.map(ListingEffect::NoRoom));
+        self.0.stored.listing.effects.extend(overfull.map(ListingEffect::NoRoom));
     }
 
     /// Records the result of a probe.
@@ -188,9 +182,7 @@ impl<O: Observer> StoredHandler<'_, O> {
 
     /// Returns whether the shard has written the change as the owner.
     fn apply(&mut self, key: &InstanceKey, change: InstanceChange) -> bool {
-        let Engine {
-            now, session, data, ..
-        } = &mut *self.0;
+        let Engine { now, session, data, .. } = &mut *self.0;
         let deregistered = match change {
             InstanceChange::Removed(Cause::Deregistered) => data.persistent_claim(key).cloned(),
             _ => None,

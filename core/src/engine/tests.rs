@@ -12,11 +12,7 @@ use crate::session::{Event, SessionIdentity, SessionOptions};
 
 use super::*;
 
-const CONNECTION: ConnectId = ConnectId {
-    core: CoreId(0),
-    slot: 0,
-    generation: 1,
-};
+const CONNECTION: ConnectId = ConnectId { core: CoreId(0), slot: 0, generation: 1 };
 
 fn engine() -> Engine {
     let node = NodeId(1);
@@ -26,26 +22,14 @@ fn engine() -> Engine {
     let session = Session::with_options(identity, Seed(7), SessionOptions::default());
     let floor = DatumVersion::UNKNOWN;
     let data = Data::new(Seed(7), floor, Journal::off());
-    let options = EngineOptions {
-        me,
-        cores: 1,
-        seed: Seed(7),
-    };
-    let now = Now {
-        monotonic: Instant(1_000_000_000),
-        wall_ms: 1_800_000_000_000,
-    };
+    let options = EngineOptions { me, cores: 1, seed: Seed(7) };
+    let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
     Engine::new(options, now, session, data, NoObserver)
 }
 
 fn opened() -> Event {
     let end = "127.0.0.1:5000".parse().expect("an address");
-    Event::Opened {
-        connect_id: CONNECTION,
-        stamp: 1,
-        peer: end,
-        local: end,
-    }
+    Event::Opened { connect_id: CONNECTION, stamp: 1, peer: end, local: end }
 }
 
 fn registration(number: usize) -> RegistrationInfo {
@@ -125,36 +109,22 @@ fn a_turn_full_of_responses_still_pushes() {
     engine.enqueue(subscribe());
     engine.settle();
     while engine.handle_due() {}
-    let first = engine
-        .output
-        .clients
-        .drain(..)
-        .find_map(|effect| match effect {
-            ClientEffect::Push { request_id, .. } => Some(request_id),
-            _ => None,
-        });
+    let first = engine.output.clients.drain(..).find_map(|effect| match effect {
+        ClientEffect::Push { request_id, .. } => Some(request_id),
+        _ => None,
+    });
     let request_id = first.expect("a first push");
     let session = engine.session();
     let written = session.write_push(CONNECTION, request_id, &mut Vec::new());
     assert!(written.is_some());
-    engine.enqueue(Event::Sent {
-        connect_id: CONNECTION,
-        request_id,
-    });
-    engine.enqueue(Event::Acknowledged {
-        connect_id: CONNECTION,
-        request_id,
-        is_delivered: true,
-    });
+    engine.enqueue(Event::Sent { connect_id: CONNECTION, request_id });
+    engine.enqueue(Event::Acknowledged { connect_id: CONNECTION, request_id, is_delivered: true });
 
     for number in 1..=2 * limits::FANOUT_SLICE {
         engine.enqueue(publish(number));
     }
     engine.settle();
-    assert!(
-        engine.output.clients.len() >= limits::FANOUT_SLICE,
-        "answers"
-    );
+    assert!(engine.output.clients.len() >= limits::FANOUT_SLICE, "answers");
 
     engine.handle_due();
 
@@ -178,10 +148,7 @@ fn overload_extends_the_grace_period_of_a_closed_connection() {
     engine.set_time(later);
 
     for (delays_registrations, publishers) in [(true, 1), (false, 0)] {
-        engine.set_cluster_load(LoadSigns {
-            delays_registrations,
-            ..LoadSigns::default()
-        });
+        engine.set_cluster_load(LoadSigns { delays_registrations, ..LoadSigns::default() });
         while engine.handle_due() {}
 
         assert_eq!(engine.data().stored_amount().publishers, publishers);

@@ -41,15 +41,8 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
         // Only this makes Go and Rust retry. Go would take a typed failure for an empty list.
         _ => true,
     };
-    let form = if is_error_response {
-        FailureForm::ErrorResponse
-    } else {
-        typed_form(sdk)
-    };
-    Failure {
-        form,
-        code: error_code(call, kind),
-    }
+    let form = if is_error_response { FailureForm::ErrorResponse } else { typed_form(sdk) };
+    Failure { form, code: error_code(call, kind) }
 }
 
 /// Whether an overloaded node may refuse a call. If not, the call waits until it can be served, and takes
@@ -78,10 +71,7 @@ pub fn query_confirms_notification(sdk: Sdk) -> bool {
 
 /// The answer to a call that cannot be decoded. No retry can cure that.
 pub fn undecodable(sdk: Sdk, error: &NacosRequestError) -> Failure {
-    Failure {
-        form: typed_form(sdk),
-        code: error.code(),
-    }
+    Failure { form: typed_form(sdk), code: error.code() }
 }
 
 /// The answer to a call on a connection without a stream, which must make the SDK reconnect. A gRPC
@@ -89,15 +79,8 @@ pub fn undecodable(sdk: Sdk, error: &NacosRequestError) -> Failure {
 pub fn without_stream(call: CallType) -> Failure {
     // In a health check, Go and Python take the codes 300 to 399 for healthy, and Rust any typed
     // response. In other calls, only 301 makes an SDK reconnect at once.
-    let code = if call == CallType::Check {
-        SERVER_ERROR
-    } else {
-        UNREGISTERED
-    };
-    Failure {
-        form: FailureForm::ErrorResponse,
-        code,
-    }
+    let code = if call == CallType::Check { SERVER_ERROR } else { UNREGISTERED };
+    Failure { form: FailureForm::ErrorResponse, code }
 }
 
 /// Go can cache the absent list of a failure as a service without a name, and would then query that
@@ -201,21 +184,10 @@ mod tests {
 
     #[test]
     fn a_refusal_that_no_retry_can_cure_affects_only_its_call() {
-        let calls = [
-            CallType::Instance,
-            CallType::Subscribe,
-            CallType::Query,
-            CallType::ServiceList,
-        ];
-        for (sdk, call) in SDKS
-            .into_iter()
-            .flat_map(|sdk| calls.map(|call| (sdk, call)))
-        {
-            for kind in [
-                RefusalKind::Malformed,
-                RefusalKind::Denied,
-                RefusalKind::TooLarge,
-            ] {
+        let calls =
+            [CallType::Instance, CallType::Subscribe, CallType::Query, CallType::ServiceList];
+        for (sdk, call) in SDKS.into_iter().flat_map(|sdk| calls.map(|call| (sdk, call))) {
+            for kind in [RefusalKind::Malformed, RefusalKind::Denied, RefusalKind::TooLarge] {
                 assert!(!suspends(sdk, call, kind), "{sdk:?} {call:?} {kind:?}");
             }
         }
@@ -232,18 +204,10 @@ mod tests {
 
     #[test]
     fn balancing_moves_only_java_and_only_an_operator_names_a_node_to_go() {
-        let moved = SDKS
-            .into_iter()
-            .filter(|&it| move_method(it, MoveCause::Balancing).is_some());
+        let moved = SDKS.into_iter().filter(|&it| move_method(it, MoveCause::Balancing).is_some());
 
         assert_eq!(Vec::from_iter(moved), [JAVA]);
-        assert_eq!(
-            move_method(GO, MoveCause::EvenLoad),
-            Some(MoveMethod::Close)
-        );
-        assert_eq!(
-            move_method(GO, MoveCause::Operator),
-            Some(MoveMethod::Redirect)
-        );
+        assert_eq!(move_method(GO, MoveCause::EvenLoad), Some(MoveMethod::Close));
+        assert_eq!(move_method(GO, MoveCause::Operator), Some(MoveMethod::Redirect));
     }
 }

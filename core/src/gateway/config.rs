@@ -22,16 +22,7 @@ pub use listeners::{ConfigListeners, ListenerId, Notification};
 pub use search::{ConfigFilter, ConfigSearch};
 
 /// The formats that Nacos knows. It stores any other as the first.
-const KINDS: [&str; 8] = [
-    "text",
-    "properties",
-    "xml",
-    "json",
-    "html",
-    "yaml",
-    "toml",
-    "unset",
-];
+const KINDS: [&str; 8] = ["text", "properties", "xml", "json", "html", "yaml", "toml", "unset"];
 /// The names that Nacos takes for the default namespace, in upper or lower case.
 const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
 
@@ -57,20 +48,14 @@ pub fn key_of(name: &ConfigName) -> Result<ConfigKey, Refusal> {
 
 /// The entry that a client means by a name.
 pub fn key_in(store: &ConfigStore, name: &ConfigName) -> Result<ConfigKey, Refusal> {
-    Ok(ConfigKey::new(
-        namespace_in(store, &name.tenant),
-        &name.group,
-        &name.data_id,
-    )?)
+    Ok(ConfigKey::new(namespace_in(store, &name.tenant), &name.group, &name.data_id)?)
 }
 
 /// The namespace that a client means. One such as `Public` that has entries of its own stays reachable.
 pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
     let given = given.trim();
     let is_alias = given != DEFAULT_NAMESPACE
-        && DEFAULT_ALIASES
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(given));
+        && DEFAULT_ALIASES.iter().any(|it| it.eq_ignore_ascii_case(given));
     if given.is_empty() || is_alias && store.count_in(given) == 0 {
         DEFAULT_NAMESPACE
     } else {
@@ -80,11 +65,7 @@ pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
 
 /// What a request leaves as it is. Nacos resets the other attributes if they are omitted.
 pub fn kept_by(publish: &ConfigPublish) -> KeptAttributes {
-    KeptAttributes {
-        app: publish.omits_app,
-        tags: publish.omits_tags,
-        ..KeptAttributes::default()
-    }
+    KeptAttributes { app: publish.omits_app, tags: publish.omits_tags, ..KeptAttributes::default() }
 }
 
 /// The format that clients see for an entry.
@@ -113,9 +94,7 @@ pub fn put_command(
         description: publish.description.into(),
     };
     let entry = ConfigEntry::new(key, publish.content.into(), attributes, now_ms)?;
-    let entry = entry
-        .with_tags(publish.tags.trim())?
-        .with_data_key(&publish.data_key)?;
+    let entry = entry.with_tags(publish.tags.trim())?.with_data_key(&publish.data_key)?;
     Ok(ConfigCommand::Put {
         entry: Arc::new(entry),
         expected: ConfigCondition::from_cas_md5(&publish.cas_md5),

@@ -139,19 +139,11 @@ impl<R> DnsServer<R> {
         } else {
             ResponseRoom::Throttled
         };
-        let arrival = Arrival {
-            at: now,
-            client,
-            room,
-        };
+        let arrival = Arrival { at: now, client, room };
         match self.respond(now, access, arrival, bytes, out) {
             Ok(()) => {}
             Err(cause) if self.waiting.has_room_for(client.peer) => {
-                let query = WaitingQuery {
-                    arrival,
-                    bytes: bytes.into(),
-                    reply_to: reply_to(),
-                };
+                let query = WaitingQuery { arrival, bytes: bytes.into(), reply_to: reply_to() };
                 self.waiting.push(cause, query);
             }
             Err(_) => {
@@ -223,10 +215,7 @@ impl<R> DnsServer<R> {
     /// The next batch of names to search the cluster for.
     pub fn next_searches(&self) -> Vec<NameSearch> {
         let mut seen = BTreeSet::new();
-        let searches = self
-            .waiting
-            .searches()
-            .chain(&self.resolver.background_searches);
+        let searches = self.waiting.searches().chain(&self.resolver.background_searches);
         let batch = searches.filter(|search| seen.insert(*search));
         batch.take(limits::DNS_SEARCH_NAMES_MAX).cloned().collect()
     }
@@ -254,9 +243,7 @@ impl<R> DnsServer<R> {
         self.swept_at = now;
         self.resolver.lists.remove_old(now);
         self.resolver.matches.remove_old(now);
-        let overdue = self
-            .waiting
-            .take_if(|it| now.since(it.at) >= limits::DNS_WAIT_TIMEOUT);
+        let overdue = self.waiting.take_if(|it| now.since(it.at) >= limits::DNS_WAIT_TIMEOUT);
         let reason = "the cluster did not resolve the name in time";
         self.fail_waiting(overdue, &Refusal::new(RefusalKind::Unavailable, reason));
     }
@@ -340,32 +327,20 @@ impl<R> DnsServer<R> {
         let (readings, is_always_present) = match DnsTarget::parse(&labels) {
             DnsTarget::Domain => return Ok(Ok(NameRecords::Apex)),
             DnsTarget::Address(address) => return Ok(Ok(NameRecords::Address(address))),
-            DnsTarget::Services {
-                readings,
-                is_always_present,
-            } => (readings, is_always_present),
+            DnsTarget::Services { readings, is_always_present } => (readings, is_always_present),
         };
         let client = client.peer.ip();
-        Ok(
-            match self.resolver.resolve(
-                Lookup {
-                    now,
-                    client,
-                    access,
-                },
-                &readings,
-            ) {
-                Resolution::Waiting(cause) => return Err(cause),
-                Resolution::Service(service) => Ok(NameRecords::Service(service)),
-                Resolution::TooLarge => {
-                    let reason = "the list of this service exceeds [session] list_bytes_max";
-                    Err(Refusal::new(RefusalKind::TooLarge, reason))
-                }
-                Resolution::NoName if !is_always_present => Ok(NameRecords::NoName),
-                Resolution::Denied(refusal) if !is_always_present => Err(refusal),
-                _ => Ok(NameRecords::NoRecords),
-            },
-        )
+        Ok(match self.resolver.resolve(Lookup { now, client, access }, &readings) {
+            Resolution::Waiting(cause) => return Err(cause),
+            Resolution::Service(service) => Ok(NameRecords::Service(service)),
+            Resolution::TooLarge => {
+                let reason = "the list of this service exceeds [session] list_bytes_max";
+                Err(Refusal::new(RefusalKind::TooLarge, reason))
+            }
+            Resolution::NoName if !is_always_present => Ok(NameRecords::NoName),
+            Resolution::Denied(refusal) if !is_always_present => Err(refusal),
+            _ => Ok(NameRecords::NoRecords),
+        })
     }
 
     fn answer(
@@ -386,8 +361,7 @@ impl<R> DnsServer<R> {
             NameRecords::NoRecords | NameRecords::NoName => false,
         };
         if !has_records {
-            self.authority
-                .put_soa(Section::Authority, client.server, &mut response);
+            self.authority.put_soa(Section::Authority, client.server, &mut response);
         }
         let is_complete = response.finish(match records {
             NameRecords::NoName => ResponseCode::NXDomain,
@@ -409,11 +383,7 @@ impl<R> DnsServer<R> {
             return true;
         }
         let zone = ClientZone {
-            name: self
-                .options
-                .zones
-                .zone_of(client.peer.ip())
-                .map(|zone| &**zone),
+            name: self.options.zones.zone_of(client.peer.ip()).map(|zone| &**zone),
             is_exclusive: self.options.own_zone_only,
         };
         let lists = &mut self.resolver.lists;

@@ -18,11 +18,7 @@ pub struct FairQueue<T> {
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        Self {
-            by_address: BTreeMap::new(),
-            turns: VecDeque::new(),
-            len: 0,
-        }
+        Self { by_address: BTreeMap::new(), turns: VecDeque::new(), len: 0 }
     }
 }
 

@@ -37,20 +37,12 @@ pub struct HeldRegistration {
 impl HeldRegistration {
     /// The publisher that the grant's caller names `id`.
     pub fn publisher(grant: &Grant, id: &RegisterId) -> Self {
-        Self {
-            grant: grant.clone(),
-            session_id: grant.scope(id),
-            format: None,
-        }
+        Self { grant: grant.clone(), session_id: grant.scope(id), format: None }
     }
 
     /// A subscription. Its id is private to the connection, so it needs no scope.
     pub fn subscription(grant: &Grant, id: &RegisterId, format: ListFormat) -> Self {
-        Self {
-            grant: grant.clone(),
-            session_id: id.clone(),
-            format: Some(format),
-        }
+        Self { grant: grant.clone(), session_id: id.clone(), format: Some(format) }
     }
 }
 
@@ -59,9 +51,7 @@ type GrantKey = (DataInfoId, Permission, Option<OwnerTag>, RegisterId);
 
 fn key_of(grant: &Grant, id: &RegisterId) -> GrantKey {
     let permission = grant.permission();
-    let owner = grant
-        .owner_tag()
-        .filter(|_| permission == Permission::Publish);
+    let owner = grant.owner_tag().filter(|_| permission == Permission::Publish);
     (grant.service().clone(), permission, owner, id.clone())
 }
 
@@ -110,15 +100,9 @@ impl GrantTable {
         let is_same = |it: &GrantEntry| {
             it.held.session_id == held.session_id && it.held.format == held.format
         };
-        let is_stored = previous
-            .as_ref()
-            .is_some_and(|it| is_same(it) && it.is_stored);
+        let is_stored = previous.as_ref().is_some_and(|it| is_same(it) && it.is_stored);
         let replaced = previous.filter(|it| !is_same(it));
-        let entry = GrantEntry {
-            held,
-            number,
-            is_stored,
-        };
+        let entry = GrantEntry { held, number, is_stored };
         self.entries.insert(key, entry);
         replaced.map(|it| it.held)
     }
@@ -218,8 +202,7 @@ impl GrantTable {
     pub fn on_denied(&mut self, caller: &Caller, permission: Permission, service: &DataInfoId) {
         let key = (service.clone(), permission);
         if self.lost.len() < limits::DENIALS_PER_CONNECTION_MAX {
-            self.lost
-                .insert(key, Grant::new(caller, permission, service, false));
+            self.lost.insert(key, Grant::new(caller, permission, service, false));
         } else {
             self.has_lost_more |= !self.lost.contains_key(&key);
         }
@@ -301,10 +284,7 @@ mod tests {
         let revoked = table.revoke(&narrow);
 
         let ids: Vec<_> = revoked.into_iter().map(|it| it.session_id).collect();
-        assert_eq!(
-            ids,
-            [grant(&wide, "a", "shop").scope(&RegisterId::new("p"))]
-        );
+        assert_eq!(ids, [grant(&wide, "a", "shop").scope(&RegisterId::new("p"))]);
         assert_eq!(table.entries.len(), 2);
         assert!(!table.has_regained(&narrow) && table.has_regained(&wide));
     }

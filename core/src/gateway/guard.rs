@@ -94,20 +94,10 @@ impl Grant {
     /// This grant with the permissions of `login` too, if no other key stands behind it.
     pub(super) fn with_login(&self, guard: &Guard, login: &Arc<Principal>) -> Option<Self> {
         let caller = self.caller();
-        guard
-            .may_adopt(login, [caller.principal.as_ref(), caller.login.as_deref()])
-            .then(|| {
-                let caller = Caller {
-                    login: Some(Arc::clone(login)),
-                    ..caller.clone()
-                };
-                Self::new(
-                    &caller,
-                    self.permission(),
-                    self.service(),
-                    self.is_unowned(),
-                )
-            })
+        guard.may_adopt(login, [caller.principal.as_ref(), caller.login.as_deref()]).then(|| {
+            let caller = Caller { login: Some(Arc::clone(login)), ..caller.clone() };
+            Self::new(&caller, self.permission(), self.service(), self.is_unowned())
+        })
     }
 
     /// Who was authorized.
@@ -150,14 +140,9 @@ impl ConfigGrant {
     /// Like [`Grant::with_login`].
     pub(super) fn with_login(&self, guard: &Guard, login: &Arc<Principal>) -> Option<Self> {
         let holder = &*self.0;
-        guard
-            .may_adopt(login, [holder.principal.as_ref(), holder.login.as_deref()])
-            .then(|| {
-                Self(Arc::new(ConfigHolder {
-                    login: Some(Arc::clone(login)),
-                    ..holder.clone()
-                }))
-            })
+        guard.may_adopt(login, [holder.principal.as_ref(), holder.login.as_deref()]).then(|| {
+            Self(Arc::new(ConfigHolder { login: Some(Arc::clone(login)), ..holder.clone() }))
+        })
     }
 }
 
@@ -178,9 +163,7 @@ pub struct Guard {
 impl Guard {
     /// Creates a guard for these keys.
     pub fn new(keys: AccessKeys) -> Self {
-        Self {
-            keys: Arc::new(keys),
-        }
+        Self { keys: Arc::new(keys) }
     }
 
     /// Returns a guard for the keys in `settings`, or `None` if they are the same as this one's.
@@ -206,20 +189,15 @@ impl Guard {
         let (is_right, parts) = match credential {
             Credential::Token(token) if AccessKeys::has_expired(token, now_ms) => return None,
             Credential::Signature(signed) if !AccessKeys::is_timely(signed, now_ms) => return None,
-            Credential::Password(_, secret) => (
-                keys.match_secret(name, secret, now_ms).is_some(),
-                [name, secret],
-            ),
+            Credential::Password(_, secret) => {
+                (keys.match_secret(name, secret, now_ms).is_some(), [name, secret])
+            }
             Credential::Token(token) => {
                 let is_right = keys.verify_token(token, now_ms) == Some(name)
-                    || keys
-                        .read_provisional_token(token, now_ms)
-                        .is_some_and(|(user, id)| {
-                            user == name
-                                && keys
-                                    .find(name)
-                                    .is_some_and(|key| key.has_secret(id, now_ms))
-                        });
+                    || keys.read_provisional_token(token, now_ms).is_some_and(|(user, id)| {
+                        user == name
+                            && keys.find(name).is_some_and(|key| key.has_secret(id, now_ms))
+                    });
                 if !is_right && AccessKeys::is_plausible(token, now_ms) {
                     return None;
                 }
@@ -230,9 +208,7 @@ impl Guard {
                 (is_right, [name, &*signed.signature])
             }
         };
-        let key = keys
-            .find(name)
-            .map(|key| Principal::key(name, key.generation()));
+        let key = keys.find(name).map(|key| Principal::key(name, key.generation()));
         let target = key.as_ref().map(|key| GuessTarget::Key(key.owner()));
         Some(Verification {
             attempt: Attempt::new(target.unwrap_or(GuessTarget::UnknownKey), &parts, is_right),
@@ -426,14 +402,8 @@ impl Guard {
         key: &ConfigKey,
     ) -> bool {
         let names = [key.data_id(), key.namespace(), key.group()];
-        let of_login = grant
-            .0
-            .login
-            .iter()
-            .flat_map(|it| self.patterns(Some(it), permission));
-        let mut patterns = self
-            .patterns(grant.0.principal.as_ref(), permission)
-            .chain(of_login);
+        let of_login = grant.0.login.iter().flat_map(|it| self.patterns(Some(it), permission));
+        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission).chain(of_login);
         self.covers_all_configs(grant) || patterns.any(|pattern| pattern.covers_names(names))
     }
 
@@ -450,9 +420,7 @@ impl Guard {
         key: &ConfigKey,
     ) -> Result<(), Refusal> {
         let is_allowed = self.covers_config(grant, permission, key);
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| config_denied(grant, permission, key))
+        is_allowed.then_some(()).ok_or_else(|| config_denied(grant, permission, key))
     }
 
     /// Checks that a grant may read some configuration entries.
@@ -468,9 +436,7 @@ impl Guard {
     ) -> Result<(), Refusal> {
         let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
         let is_allowed = self.covers_all_configs(grant) || patterns.next().is_some();
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| config_denied(grant, permission, &"entries"))
+        is_allowed.then_some(()).ok_or_else(|| config_denied(grant, permission, &"entries"))
     }
 }
 

@@ -158,9 +158,7 @@ impl Homes {
 
     /// Whether a node is in an orderly stop.
     pub(crate) fn is_stopping(&self, node: NodeId) -> bool {
-        self.nodes
-            .iter()
-            .any(|it| it.node == node && it.is_stopping)
+        self.nodes.iter().any(|it| it.node == node && it.is_stopping)
     }
 
     /// Whether a session node has a link protocol without lease messages.
@@ -205,10 +203,8 @@ mod tests {
     use super::*;
 
     fn candidates(count: u64) -> Vec<HomeCandidate> {
-        let candidate = |number| HomeCandidate {
-            node: NodeId(mix(number)),
-            ..HomeCandidate::default()
-        };
+        let candidate =
+            |number| HomeCandidate { node: NodeId(mix(number)), ..HomeCandidate::default() };
         (1..=count).map(candidate).collect()
     }
 
@@ -285,9 +281,7 @@ mod tests {
     #[test]
     fn an_isolated_node_is_the_home_of_everything_but_only_for_itself() {
         let mut nodes = candidates(3);
-        nodes[1..]
-            .iter_mut()
-            .for_each(|it| it.is_unreachable = true);
+        nodes[1..].iter_mut().for_each(|it| it.is_unreachable = true);
         let homes = view(0, &nodes);
 
         assert!(hosts(100).all(|it| homes.place(&it).is_home));
@@ -313,13 +307,7 @@ mod tests {
 
     #[test]
     fn the_placement_hash_never_changes() {
-        assert_eq!(
-            instance("10.0.0.7", 8080).placement_hash(),
-            0x6c6c_7d42_25fd_3f31
-        );
-        assert_eq!(
-            provider("shop", "echo").placement_hash(),
-            0x7c5_9ee8_fef9_b35d
-        );
+        assert_eq!(instance("10.0.0.7", 8080).placement_hash(), 0x6c6c_7d42_25fd_3f31);
+        assert_eq!(provider("shop", "echo").placement_hash(), 0x7c5_9ee8_fef9_b35d);
     }
 }

@@ -23,18 +23,12 @@ pub struct Principal {
 impl Principal {
     /// The holder of the key with this name and creation time.
     pub fn key(name: &str, generation: u64) -> Self {
-        Self {
-            name: name.into(),
-            generation: Some(generation),
-        }
+        Self { name: name.into(), generation: Some(generation) }
     }
 
     /// The holder of the certificate with this name.
     pub fn certificate(name: &str) -> Self {
-        Self {
-            name: name.into(),
-            generation: None,
-        }
+        Self { name: name.into(), generation: None }
     }
 
     /// The owner of this principal's registrations.
@@ -67,14 +61,8 @@ pub enum Protocol {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 6] = [
-        Self::Bolt,
-        Self::NacosGrpc,
-        Self::NacosHttp,
-        Self::V1,
-        Self::Dns,
-        Self::Admin,
-    ];
+    pub const ALL: [Self; 6] =
+        [Self::Bolt, Self::NacosGrpc, Self::NacosHttp, Self::V1, Self::Dns, Self::Admin];
 
     /// The name in logs and metrics.
     pub fn as_str(self) -> &'static str {
@@ -109,13 +97,7 @@ pub struct Caller {
 impl Caller {
     /// A caller that is no operator.
     pub fn new(principal: Option<Principal>, peer: SocketAddr, protocol: Protocol) -> Self {
-        Self {
-            principal,
-            login: None,
-            is_operator: false,
-            peer,
-            protocol,
-        }
+        Self { principal, login: None, is_operator: false, peer, protocol }
     }
 
     /// A caller without credentials.

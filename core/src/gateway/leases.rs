@@ -160,21 +160,11 @@ impl Leases {
         let home = homes.place(&write.request.subject).remote_home();
         let home = home.map_or(homes.me().node, |it| it.node);
         let (waiting, reply) = (nodes.len(), LeaseReply::Unknown);
-        self.absent
-            .retain(|_, since| now.since(*since) < limits::MISSING_NODE_TTL);
-        self.endings.insert(
-            ticket,
-            Ending {
-                waiting,
-                reply,
-                has_missed_node: !self.absent.is_empty(),
-            },
-        );
+        self.absent.retain(|_, since| now.since(*since) < limits::MISSING_NODE_TTL);
+        self.endings
+            .insert(ticket, Ending { waiting, reply, has_missed_node: !self.absent.is_empty() });
         for node in nodes {
-            let write = LeaseWrite {
-                is_for_home: node == home,
-                ..write.clone()
-            };
+            let write = LeaseWrite { is_for_home: node == home, ..write.clone() };
             let call = Call::End {
                 ticket: Some(ticket),
                 node,
@@ -189,10 +179,8 @@ impl Leases {
     }
 
     fn set_homes(&mut self, now: Instant, homes: Homes) {
-        self.absent
-            .extend(self.table.homes().peers().map(|it| (it, now)));
-        self.absent
-            .retain(|&node, _| !homes.peers().any(|it| it == node));
+        self.absent.extend(self.table.homes().peers().map(|it| (it, now)));
+        self.absent.retain(|&node, _| !homes.peers().any(|it| it == node));
         while self.absent.len() > limits::MISSING_NODES_MAX {
             self.absent.pop_first();
         }
@@ -218,17 +206,9 @@ impl Leases {
         if resends_left == 0 || !has_room || !is_expected {
             return;
         }
-        let write = LeaseWrite {
-            is_resent: true,
-            is_for_home: false,
-            ..write
-        };
-        let call = Call::End {
-            ticket: None,
-            node,
-            write: write.clone(),
-            resends_left: resends_left - 1,
-        };
+        let write = LeaseWrite { is_resent: true, is_for_home: false, ..write };
+        let call =
+            Call::End { ticket: None, node, write: write.clone(), resends_left: resends_left - 1 };
         self.send(now, node, call, LeaseContent::Write(write), out);
     }
 
@@ -237,22 +217,13 @@ impl Leases {
         if write.is_for_home
             && let Some(home) = self.homes().place(&write.request.subject).remote_home()
         {
-            self.resend_end(
-                now,
-                home.node,
-                write.clone(),
-                limits::LEASE_END_RESENDS_MAX,
-                out,
-            );
+            self.resend_end(now, home.node, write.clone(), limits::LEASE_END_RESENDS_MAX, out);
         }
         if let Some((node, stamp)) = self.table.copy_ahead_of(&write) {
             self.resend_end(
                 now,
                 node,
-                LeaseWrite {
-                    stamp,
-                    ..write.clone()
-                },
+                LeaseWrite { stamp, ..write.clone() },
                 limits::LEASE_END_RESENDS_MAX,
                 out,
             );
@@ -293,10 +264,7 @@ impl Leases {
         // An unready node must not hold a client while its lease runs out on the other nodes.
         let timeout = if to == from.node && !self.table.is_moving(now) {
             limits::LEASE_LOCAL_TIMEOUT
-        } else if let Call::Offer {
-            response: Some(_), ..
-        } = call
-        {
+        } else if let Call::Offer { response: Some(_), .. } = call {
             // The node that has forwarded the registration must get the response in time.
             limits::NACOS_FORWARD_TIMEOUT / 4
         } else if matches!(call, Call::Offer { .. } | Call::End { ticket: None, .. })
@@ -308,10 +276,7 @@ impl Leases {
             limits::NACOS_FORWARD_TIMEOUT
         };
         let number = self.calls.insert(now + timeout, call);
-        let message = Box::new(LeaseMessage {
-            call: CallId { from, number },
-            content: what,
-        });
+        let message = Box::new(LeaseMessage { call: CallId { from, number }, content: what });
         if to == from.node {
             self.on_message(now, message, out);
         } else {
@@ -370,14 +335,7 @@ impl Leases {
                 }
                 self.on_end_settled(ticket, reply == LeaseReply::Ended, out);
             }
-            (
-                Call::Offer {
-                    key,
-                    state,
-                    response,
-                },
-                LeaseContent::Offered(outcome),
-            ) => {
+            (Call::Offer { key, state, response }, LeaseContent::Offered(outcome)) => {
                 self.on_offered(now, (&key, state), response, outcome, out);
             }
             (call, _) => self.on_unanswered(now, call, out),
@@ -472,8 +430,7 @@ impl Leases {
         }
         call.is_extended = true;
         let deadline = until.min(now + limits::NACOS_FORWARD_TIMEOUT);
-        self.calls
-            .insert_as(number, deadline, Call::Forwarded(call));
+        self.calls.insert_as(number, deadline, Call::Forwarded(call));
     }
 
     /// An unready node holds no client, and a home that stops or has left will serve none.
@@ -500,35 +457,21 @@ impl Leases {
                 let refusal = Refusal::new(RefusalKind::Unavailable, reason.to_owned());
                 out.push(LeaseEffect::Reply(ticket, Err(refusal)));
             }
-            Call::End {
-                ticket,
-                node,
-                write,
-                resends_left,
-            } => {
+            Call::End { ticket, node, write, resends_left } => {
                 out.extend(ticket.map(LeaseEffect::EndAtOwner));
                 // A slow node may hold the lease, and will end it, so the reply is not `Unknown`.
                 self.on_end_settled(ticket, true, out);
                 self.resend_end(now, node, write, resends_left, out);
             }
-            Call::Offer {
-                key,
-                state,
-                response,
-            } => {
+            Call::Offer { key, state, response } => {
                 out.extend(response);
-                self.table
-                    .on_offered(now, &key, state, OfferOutcome::Declined, out);
+                self.table.on_offered(now, &key, state, OfferOutcome::Declined, out);
             }
         }
     }
 
     fn send_offer(&mut self, now: Instant, outgoing: OutgoingOffer, out: &mut Effects) {
-        let OutgoingOffer {
-            partner,
-            offer,
-            response,
-        } = outgoing;
+        let OutgoingOffer { partner, offer, response } = outgoing;
         let call = Call::Offer {
             key: offer.key.clone(),
             state: SharedState::new(partner, offer.stamp),
@@ -573,18 +516,9 @@ impl Machine for Leases {
         self.wall_ms = now.wall_ms;
         let (stamp, now, first) = (now.wall_ms, now.monotonic + CLOCK_LEAD, out.len());
         match event {
-            LeaseEvent::Request {
-                ticket,
-                caller,
-                request,
-            } => {
-                let write = LeaseWrite {
-                    caller,
-                    request,
-                    stamp,
-                    is_resent: false,
-                    is_for_home: false,
-                };
+            LeaseEvent::Request { ticket, caller, request } => {
+                let write =
+                    LeaseWrite { caller, request, stamp, is_resent: false, is_for_home: false };
                 self.on_request(now, ticket, write, out);
             }
             LeaseEvent::Message(message) => self.on_message(now, message, out),
@@ -614,11 +548,7 @@ impl Machine for Leases {
         let offer = self.table.next_offer_at();
         let offer = offer.filter(|_| self.has_room_for_offers());
         let timeouts = [self.next_due_at(), self.calls.next_deadline(), offer];
-        timeouts
-            .into_iter()
-            .flatten()
-            .min()
-            .map(|at| at - CLOCK_LEAD)
+        timeouts.into_iter().flatten().min().map(|at| at - CLOCK_LEAD)
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<LeaseEffect>) {
@@ -643,10 +573,7 @@ impl Machine for Leases {
 }
 
 fn home_is_busy() -> Refusal {
-    Refusal::new(
-        RefusalKind::Busy,
-        "the node that holds this registration is busy; retry",
-    )
+    Refusal::new(RefusalKind::Busy, "the node that holds this registration is busy; retry")
 }
 
 fn too_many_requests() -> Refusal {

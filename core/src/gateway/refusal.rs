@@ -88,10 +88,7 @@ pub struct Refusal {
 impl Refusal {
     /// Creates a refusal.
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
-        Self {
-            kind,
-            message: message.into(),
-        }
+        Self { kind, message: message.into() }
     }
 
     /// The refusal of a credential whose address must wait.

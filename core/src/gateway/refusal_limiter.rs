@@ -44,19 +44,12 @@ impl RefusalLimiter {
         let hash = |app: &str| BuildHasherDefault::<DefaultHasher>::new().hash_one(app);
         let (address, app) = (AddressKey::exact(address), hash(app));
         let has_own_lines = self.has_room_for(address, app);
-        let key = LineKey {
-            address,
-            app: if has_own_lines { app } else { hash("") },
-            reason,
-        };
+        let key = LineKey { address, app: if has_own_lines { app } else { hash("") }, reason };
         if !self.lines.contains_key(&key) && !self.make_room(now) {
             // This many lines at once are a flood, which the metrics count.
             return None;
         }
-        let line = self.lines.entry(key).or_insert(LoggedLine {
-            expires_at: now,
-            suppressed: 0,
-        });
+        let line = self.lines.entry(key).or_insert(LoggedLine { expires_at: now, suppressed: 0 });
         if now < line.expires_at {
             line.suppressed += 1;
             return None;
@@ -77,11 +70,7 @@ impl RefusalLimiter {
 
     /// Whether `app` already has its own lines at `address`, or may get them.
     fn has_room_for(&self, address: AddressKey, app: u64) -> bool {
-        let first = LineKey {
-            address,
-            app: 0,
-            reason: "",
-        };
+        let first = LineKey { address, app: 0, reason: "" };
         let keys = self.lines.range(first..).map(|(key, _)| key);
         let (mut apps, mut previous) = (0, None);
         for key in keys.take_while(|key| key.address == address) {
@@ -123,10 +112,7 @@ mod tests {
         let mut log = RefusalLimiter::default();
         let mut note = |app: &str| log.allow(Instant(1), address(1), app, "zones");
 
-        assert_eq!(
-            [note("pay"), note("shop"), note("pay")],
-            [Some(0), Some(0), None]
-        );
+        assert_eq!([note("pay"), note("shop"), note("pay")], [Some(0), Some(0), None]);
 
         let lines = (0..1_000).filter_map(|number| note(&number.to_string()));
         assert_eq!(lines.count(), limits::REFUSAL_LOG_APPS_MAX - 1);

@@ -183,9 +183,7 @@ impl Throttle {
 
     fn wait(&self, now: Instant, key: ThrottleKey) -> Duration {
         let failures = self.recent_failures(now, key);
-        failures.map_or(Duration::ZERO, |it| {
-            (it.last_at + it.delay(key.0)).since(now)
-        })
+        failures.map_or(Duration::ZERO, |it| (it.last_at + it.delay(key.0)).since(now))
     }
 
     fn is_repeated(&self, now: Instant, key: ThrottleKey, hash: [u8; 16]) -> bool {
@@ -285,11 +283,7 @@ mod tests {
     #[test]
     fn an_established_key_is_not_delayed_but_a_chosen_secret_is() {
         let password = GuessTarget::Password(RegistrationOwner::new("orders", Some(1)));
-        for (target, is_exempt) in [
-            (key("orders"), true),
-            (AdminToken, false),
-            (password, false),
-        ] {
+        for (target, is_exempt) in [(key("orders"), true), (AdminToken, false), (password, false)] {
             let mut throttle = Throttle::default();
             assert_eq!(throttle.judge(NOW, REMOTE, &right(target)), Verdict::Right);
             exhaust(&mut throttle, target);

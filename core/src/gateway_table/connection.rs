@@ -105,12 +105,7 @@ pub(super) struct Connections<P> {
 
 impl<P> Connections<P> {
     pub(super) fn new(core: CoreId) -> Self {
-        Self {
-            core,
-            slots: Slab::new(),
-            next_generation: 0,
-            ready: VecDeque::new(),
-        }
+        Self { core, slots: Slab::new(), next_generation: 0, ready: VecDeque::new() }
     }
 
     pub(super) fn open(

@@ -62,25 +62,16 @@ impl<C> LeaseState<C> {
 impl<H: GatewayHost> GatewayTable<H> {
     /// Authorizes a request, and has the home of its lease carry it out.
     pub fn lease(&mut self, caller: &Caller, request: LeaseRequest, call: H::Call) {
-        let grant = self
-            .options
-            .guard
-            .authorize(caller, Permission::Publish, request.service());
-        let names = request
-            .names()
-            .into_iter()
-            .try_for_each(|(field, name)| check_name(field, name));
+        let grant = self.options.guard.authorize(caller, Permission::Publish, request.service());
+        let names =
+            request.names().into_iter().try_for_each(|(field, name)| check_name(field, name));
         let grant = match grant.and_then(|grant| names.map(|()| grant)) {
             Ok(grant) => grant,
             Err(refusal) => return self.respond(call, Err(refusal)),
         };
         let ends = LeaseKey::ended_by(&request, caller).map(Box::new);
         let ticket = self.leases.calls.insert(LeaseCall { call, grant, ends }) as u64;
-        self.on_lease_event(LeaseEvent::Request {
-            ticket,
-            caller: caller.clone(),
-            request,
-        });
+        self.on_lease_event(LeaseEvent::Request { ticket, caller: caller.clone(), request });
     }
 
     /// Passes an event to the lease machine.
@@ -113,11 +104,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let guard = self.options.guard.clone();
         self.run_leases(|machine, out| {
             machine.retain(
-                |holder, service| {
-                    guard
-                        .authorize(holder, Permission::Publish, service)
-                        .is_ok()
-                },
+                |holder, service| guard.authorize(holder, Permission::Publish, service).is_ok(),
                 out,
             );
         });
@@ -152,16 +139,12 @@ impl<H: GatewayHost> GatewayTable<H> {
                 LeaseEffect::ToNode(node, message) => {
                     self.send_lease(LeaseRoute::Node(node), message)
                 }
-                LeaseEffect::Publish {
-                    number,
-                    key,
-                    holder,
-                    text,
-                    cause,
-                } => match self.publish_lease(&key, &holder, &text, cause) {
-                    Ok(request) => drop(self.pending.insert(request, Pending::Lease(number))),
-                    Err(refusal) => refused.push((number, PublishError::Refused(refusal))),
-                },
+                LeaseEffect::Publish { number, key, holder, text, cause } => {
+                    match self.publish_lease(&key, &holder, &text, cause) {
+                        Ok(request) => drop(self.pending.insert(request, Pending::Lease(number))),
+                        Err(refusal) => refused.push((number, PublishError::Refused(refusal))),
+                    }
+                }
                 LeaseEffect::Check { key, holder, text } => {
                     self.check_listed(&key, &holder, &text);
                 }
@@ -169,9 +152,8 @@ impl<H: GatewayHost> GatewayTable<H> {
                     let held = self.registration_of(&key, &holder);
                     let request = held
                         .and_then(|(id, grant)| self.remove(id, &grant, &key.register_id(), cause));
-                    deregistration = request
-                        .filter(|_| cause == Cause::Deregistered)
-                        .or(deregistration);
+                    deregistration =
+                        request.filter(|_| cause == Cause::Deregistered).or(deregistration);
                 }
                 LeaseEffect::EndAtOwner(ticket) => {
                     if let Some(call) = self.leases.calls.get(ticket as usize)
@@ -226,10 +208,7 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Ends the grace period of a lease, on a connection that is opened for this request.
     fn end_lease_grace(&mut self, grant: &Grant, key: &LeaseKey) -> Option<(ConnectId, Submitted)> {
-        let (kind, peer) = (
-            ClientKind::Lease(Box::new(key.client().clone())),
-            grant.caller().peer,
-        );
+        let (kind, peer) = (ClientKind::Lease(Box::new(key.client().clone())), grant.caller().peer);
         let id = self.open(kind, peer, peer).ok()?;
         let request = self.end_grace(id, grant, &key.register_id());
         self.close(id, SocketEndedBy::Peer);
@@ -249,14 +228,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         text: &str,
         cause: Cause,
     ) -> Result<u32, Refusal> {
-        let grant = self
-            .options
-            .guard
-            .authorize(holder, Permission::Publish, key.service())?;
-        let (id, name) = (
-            self.lease_connection(key.client(), holder)?,
-            key.register_id(),
-        );
+        let grant = self.options.guard.authorize(holder, Permission::Publish, key.service())?;
+        let (id, name) = (self.lease_connection(key.client(), holder)?, key.register_id());
         self.explain_publish(id, &grant, &name, cause);
         Ok(self.publish(id, &grant, &name, text)?)
     }
@@ -282,11 +255,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         let connection = self.connections.get(id);
         let connection =
             connection.filter(|it| it.events.len() < limits::LEASE_CHECK_BACKLOG_MAX)?;
-        let session_id = connection
-            .grants
-            .publisher(&grant, &key.register_id())?
-            .session_id
-            .clone();
+        let session_id =
+            connection.grants.publisher(&grant, &key.register_id())?.session_id.clone();
         let (number, boxes) = (self.next_number(), [text].into_iter().collect());
         let request = self.submit(id, number, key.service(), session_id, |info| {
             ClientRequest::CheckLease(info, boxes)
@@ -296,15 +266,8 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// The connection and the grant of a lease. A registration that has lost either has ended.
     fn registration_of(&self, key: &LeaseKey, holder: &Caller) -> Option<(ConnectId, Grant)> {
-        let grant = self
-            .options
-            .guard
-            .authorize(holder, Permission::Publish, key.service());
-        self.leases
-            .connections
-            .get(key.client())
-            .copied()
-            .zip(grant.ok())
+        let grant = self.options.guard.authorize(holder, Permission::Publish, key.service());
+        self.leases.connections.get(key.client()).copied().zip(grant.ok())
     }
 
     /// The connection of a client. It has the address of the caller that needed it first.

@@ -64,10 +64,7 @@ struct ListCall<C> {
 
 impl<C> ListCalls<C> {
     pub(super) fn new(seed: Seed) -> Self {
-        Self {
-            calls: seed.map(),
-            checks: VecDeque::new(),
-        }
+        Self { calls: seed.map(), checks: VecDeque::new() }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -75,15 +72,12 @@ impl<C> ListCalls<C> {
     }
 
     pub(super) fn is_query(&self, number: u32) -> bool {
-        self.calls
-            .get(&number)
-            .is_some_and(|it| it.kind == ListCallKind::Query)
+        self.calls.get(&number).is_some_and(|it| it.kind == ListCallKind::Query)
     }
 
     fn check_later(&mut self, now: Instant, number: u32) {
         // Bounded by the calls of one interval.
-        self.checks
-            .push_back((now + limits::LIST_CALL_CHECK_INTERVAL, number));
+        self.checks.push_back((now + limits::LIST_CALL_CHECK_INTERVAL, number));
     }
 }
 
@@ -119,9 +113,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             grant,
             name,
             ListFormat::Json,
-            ListCallKind::Watch {
-                is_long_poll: false,
-            },
+            ListCallKind::Watch { is_long_poll: false },
             call,
         );
     }
@@ -159,15 +151,12 @@ impl<H: GatewayHost> GatewayTable<H> {
             return self.respond(call, Err(Refusal::new(RefusalKind::Busy, message)));
         }
         let number = self.next_number();
-        self.connections
-            .send(id, barrier(number, grant, &format, kind, None));
+        self.connections.send(id, barrier(number, grant, &format, kind, None));
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
             return self.respond(call, Err(reason.into()));
         }
         if let Some(connection) = self.connections.get_mut(id) {
-            connection
-                .calls
-                .insert(((grant.service().clone(), name.clone()), number));
+            connection.calls.insert(((grant.service().clone(), name.clone()), number));
         }
         let call = ListCall {
             call: Some(call),
@@ -193,10 +182,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             return self.fail_list_call(number, reason.into());
         }
         call.accepted_at = self.now.monotonic;
-        if let Some(call) = call
-            .call
-            .take_if(|_| matches!(call.kind, ListCallKind::Watch { .. }))
-        {
+        if let Some(call) = call.call.take_if(|_| matches!(call.kind, ListCallKind::Watch { .. })) {
             self.respond(call, Ok(Reply::Done));
         }
         self.lists.check_later(self.now.monotonic, number);
@@ -259,19 +245,12 @@ impl<H: GatewayHost> GatewayTable<H> {
                 true => Reply::redated(list.clone(), |time| time.saturating_sub(1)),
                 false => Reply::List(list.clone()),
             });
-            if let Some(ListCall {
-                call: Some(call), ..
-            }) = self.end_list_call(number)
-            {
+            if let Some(ListCall { call: Some(call), .. }) = self.end_list_call(number) {
                 self.count_traffic(id, ClientTraffic::sent(list.len()));
                 self.respond(call, result.ok_or_else(too_large));
             }
         }
-        if let Some(connection) = self
-            .connections
-            .get_mut(id)
-            .filter(|_| is_pushed || is_stored)
-        {
+        if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed || is_stored) {
             let (now, repeats) = (self.now.monotonic, &mut connection.repeats);
             if is_pushed {
                 repeats.on_list(now, subscription, version, is_stored);
@@ -294,9 +273,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 }) => {
                     self.query(id, &grant, filter, call);
                 }
-                Some(ListCall {
-                    call: Some(call), ..
-                }) => self.respond(call, Ok(Reply::Done)),
+                Some(ListCall { call: Some(call), .. }) => self.respond(call, Ok(Reply::Done)),
                 _ => {}
             }
         }
@@ -344,11 +321,7 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Whether a subscription holds up a client whose previous one has just waited in vain.
     fn follows_missed_list(&self, number: u32) -> bool {
-        let call = self
-            .lists
-            .calls
-            .get(&number)
-            .filter(|it| it.kind == ListCallKind::Subscribe);
+        let call = self.lists.calls.get(&number).filter(|it| it.kind == ListCallKind::Subscribe);
         call.and_then(|it| self.connections.get(it.connection))
             .filter(|it| answers::shortens_waits(it.sdk))
             .and_then(|it| it.list_missed_at)
@@ -381,15 +354,10 @@ impl<H: GatewayHost> GatewayTable<H> {
     fn end_list_call(&mut self, number: u32) -> Option<ListCall<H::Call>> {
         let ListCalls { calls, checks } = &mut self.lists;
         let call = calls.remove(&number)?;
-        while checks
-            .pop_front_if(|(_, it)| !calls.contains_key(it))
-            .is_some()
-        {}
+        while checks.pop_front_if(|(_, it)| !calls.contains_key(it)).is_some() {}
         let service = call.grant.service();
         if let Some(connection) = self.connections.get_mut(call.connection) {
-            connection
-                .calls
-                .remove(&((service.clone(), call.name.clone()), number));
+            connection.calls.remove(&((service.clone(), call.name.clone()), number));
             if connection.calls.is_empty() {
                 // An emptied set keeps a node, and most connections are idle.
                 connection.calls = BTreeSet::new();
@@ -405,9 +373,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(connection) = self.connections.get(id).filter(|it| !it.calls.is_empty()) else {
             return SmallVec::new();
         };
-        let calls = connection
-            .calls
-            .range((subscription.clone(), 0)..=(subscription.clone(), u32::MAX));
+        let calls =
+            connection.calls.range((subscription.clone(), 0)..=(subscription.clone(), u32::MAX));
         calls.map(|&(_, number)| number).collect()
     }
 }
@@ -427,11 +394,7 @@ fn barrier(
     Event::Barrier(Barrier {
         number,
         service: grant.service().clone(),
-        kind: BarrierKind::Read(ListRead {
-            projection,
-            is_long_poll,
-            fallback,
-        }),
+        kind: BarrierKind::Read(ListRead { projection, is_long_poll, fallback }),
     })
 }
 

@@ -30,13 +30,11 @@ pub(super) struct NodeCondition {
 impl NodeCondition {
     /// Whether a client that disconnects now may have timed out because of a stall.
     pub(super) fn has_stalled(&self, now: Instant) -> bool {
-        self.stalled_at
-            .is_some_and(|at| now < at + limits::CATCH_UP_MAX)
+        self.stalled_at.is_some_and(|at| now < at + limits::CATCH_UP_MAX)
     }
 
     fn moving_since(&self, now: Instant) -> Option<Instant> {
-        self.asked_to_move_at
-            .filter(|&at| now < at + limits::HTTP_MOVE_PERIOD)
+        self.asked_to_move_at.filter(|&at| now < at + limits::HTTP_MOVE_PERIOD)
     }
 
     /// Refuses a client's first request after it was asked to move.
@@ -58,10 +56,8 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Records that a gRPC client has sent something.
     pub fn mark_active(&mut self, id: ConnectId) {
-        if let Some(connection) = self
-            .connections
-            .get_mut(id)
-            .filter(|it| it.kind == ClientKind::Grpc)
+        if let Some(connection) =
+            self.connections.get_mut(id).filter(|it| it.kind == ClientKind::Grpc)
         {
             (connection.active_at, connection.probed_at) = (self.now.monotonic, None);
         }
@@ -85,11 +81,7 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Refuses a request that such a client must repeat at its next node.
     pub fn refuse_if_sent_away(&self, id: ConnectId) -> Result<(), Refusal> {
-        refuse_if(
-            self.connections
-                .get(id)
-                .is_some_and(|it| it.redirect_deadline.is_some()),
-        )
+        refuse_if(self.connections.get(id).is_some_and(|it| it.redirect_deadline.is_some()))
     }
 
     /// Restarts all idle timers after a stall, during which this core could not read from its clients.
@@ -138,10 +130,8 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Probes an idle client, and closes one that does not answer or has ignored a redirect.
     pub(super) fn check_liveness(&mut self, id: ConnectId) {
         let now = self.now.monotonic;
-        let Some(connection) = self
-            .connections
-            .open_mut(id)
-            .filter(|it| it.kind == ClientKind::Grpc)
+        let Some(connection) =
+            self.connections.open_mut(id).filter(|it| it.kind == ClientKind::Grpc)
         else {
             return;
         };
@@ -165,8 +155,5 @@ fn refuse_if(is_refused: bool) -> Result<(), Refusal> {
 }
 
 pub(super) fn not_ready() -> Refusal {
-    Refusal::new(
-        RefusalKind::Unavailable,
-        "this node is not ready; use another node",
-    )
+    Refusal::new(RefusalKind::Unavailable, "this node is not ready; use another node")
 }

@@ -99,10 +99,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let may_be_ahead =
             |it: &PolledSubscriptions| !it.is_empty() && !it.values().any(|it| it.is_stranded);
         self.condition.is_cut_off
-            && self
-                .connections
-                .get(id)
-                .is_some_and(|it| may_be_ahead(&it.polled))
+            && self.connections.get(id).is_some_and(|it| may_be_ahead(&it.polled))
     }
 
     /// Ends the subscriptions that were not polled recently, and the poller after the last poll.
@@ -111,10 +108,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let delay = limits::CUT_OFF_LEASE_DELAY * u32::from(self.condition.is_cut_off);
         let has_expired =
             |at: Instant| now.since(at) >= limits::NACOS_HTTP_SUBSCRIPTION_TTL + delay;
-        let Some(poller) = self
-            .connections
-            .open_mut(id)
-            .filter(|it| it.kind == ClientKind::Poller)
+        let Some(poller) = self.connections.open_mut(id).filter(|it| it.kind == ClientKind::Poller)
         else {
             return;
         };

@@ -21,12 +21,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         if !self.host.has_room_for_response(id) {
             return session.on_blocked(id, number);
         }
-        let Some(PushContent {
-            key,
-            version,
-            body,
-            register_ids,
-        }) = session.push_content(id, number)
+        let Some(PushContent { key, version, body, register_ids }) =
+            session.push_content(id, number)
         else {
             return;
         };
@@ -68,12 +64,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
             for (json, register_ids) in lists {
-                let update = ListUpdate {
-                    number,
-                    version,
-                    json,
-                    register_ids,
-                };
+                let update = ListUpdate { number, version, json, register_ids };
                 self.emit(GatewayEffect::Push(id, update));
             }
         } else {
@@ -88,11 +79,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         service: &DataInfoId,
         name: &RegisterId,
     ) -> Option<&InstanceFilter> {
-        let held = self
-            .connections
-            .get(id)?
-            .grants
-            .subscription(service, name)?;
+        let held = self.connections.get(id)?.grants.subscription(service, name)?;
         match held.format.as_ref()? {
             ListFormat::Instances(filter) => Some(filter),
             ListFormat::Json => None,
@@ -101,25 +88,13 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// A push was written to its socket.
     pub fn on_sent(&mut self, connect_id: ConnectId, request_id: u32) {
-        self.connections.send(
-            connect_id,
-            Event::Sent {
-                connect_id,
-                request_id,
-            },
-        );
+        self.connections.send(connect_id, Event::Sent { connect_id, request_id });
     }
 
     /// The client has answered a push.
     pub fn on_acknowledged(&mut self, connect_id: ConnectId, request_id: u32, is_delivered: bool) {
-        self.connections.send(
-            connect_id,
-            Event::Acknowledged {
-                connect_id,
-                request_id,
-                is_delivered,
-            },
-        );
+        self.connections
+            .send(connect_id, Event::Acknowledged { connect_id, request_id, is_delivered });
     }
 
     /// Marks a push as sent and acknowledged, when no acknowledgement from the client will come.

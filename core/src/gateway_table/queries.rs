@@ -30,12 +30,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(connection) = self.connections.open_mut(id) else {
             return self.respond(call, Err(closed()));
         };
-        let query = PendingLookup {
-            connection: id,
-            grant: grant.clone(),
-            filter,
-            call,
-        };
+        let query = PendingLookup { connection: id, grant: grant.clone(), filter, call };
         if self.lookups.len() >= limits::LOOKUPS_MAX
             || check_name("application name", &connection.app).is_err()
         {
@@ -63,11 +58,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             && !list.is_empty()
             && self.is_open(query.connection)
             && !self.may_be_deposed()
-            && self
-                .options
-                .guard
-                .check(&query.grant, Permission::Subscribe)
-                .is_ok()
+            && self.options.guard.check(&query.grant, Permission::Subscribe).is_ok()
             && self.host.has_room_for_response(query.connection)
         {
             self.count_traffic(query.connection, ClientTraffic::sent(list.len()));
@@ -84,12 +75,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     fn subscribe_once(&mut self, number: u32, query: PendingLookup<H::Call>) {
-        let PendingLookup {
-            connection,
-            grant,
-            filter,
-            call,
-        } = query;
+        let PendingLookup { connection, grant, filter, call } = query;
         let name = RegisterId::new(&format!("{}?{number}", self.name_of(connection)));
         let format = ListFormat::Instances(filter);
         self.begin_list_call(connection, &grant, name, format, ListCallKind::Query, call);

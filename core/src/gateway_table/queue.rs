@@ -49,9 +49,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         for _ in 0..EVENTS_PER_TURN {
             if let Some(QueuedEvent::Session(Event::Request { request, .. })) =
                 connection.events.front()
-                && request
-                    .data_info_id()
-                    .is_some_and(|it| !engine.admit(connect_id, it))
+                && request.data_info_id().is_some_and(|it| !engine.admit(connect_id, it))
             {
                 // The session resumes the connection when there is credit.
                 return;
@@ -61,19 +59,11 @@ impl<H: GatewayHost> GatewayTable<H> {
                 Some(QueuedEvent::Opened(local)) => {
                     let (peer, stamp) = (connection.peer, stamp());
                     changes.push(ConnectionChange::Opened(connect_id, peer, local));
-                    engine.enqueue(Event::Opened {
-                        connect_id,
-                        stamp,
-                        peer,
-                        local,
-                    });
+                    engine.enqueue(Event::Opened { connect_id, stamp, peer, local });
                 }
                 Some(QueuedEvent::Closed(ended_by)) => {
                     changes.push(ConnectionChange::Closed(connect_id, ended_by));
-                    engine.enqueue(Event::Closed {
-                        connect_id,
-                        closed_by: ended_by.into(),
-                    });
+                    engine.enqueue(Event::Closed { connect_id, closed_by: ended_by.into() });
                     self.connections.remove(connect_id);
                     return self.emit(GatewayEffect::Ended(connect_id));
                 }

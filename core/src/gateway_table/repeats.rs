@@ -47,15 +47,7 @@ impl PushRepeats {
         if is_response {
             let repeat_at = self.0.get(&id).and_then(|it| it.repeat_at);
             let stored_by = now + limits::NACOS_RESPONSE_STORE_TIME;
-            self.0.insert(
-                id,
-                RecentResponse {
-                    stored_by,
-                    version,
-                    repeat_at,
-                    push_at: None,
-                },
-            );
+            self.0.insert(id, RecentResponse { stored_by, version, repeat_at, push_at: None });
         }
     }
 

@@ -37,11 +37,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     pub fn note_write(&mut self, service: DataInfoId, call: H::Call, reply: Reply) {
         let (number, kind) = (self.next_number(), BarrierKind::Write);
         self.pending.insert(number, Pending::Call(call, reply));
-        self.barriers.push(Barrier {
-            number,
-            service,
-            kind,
-        });
+        self.barriers.push(Barrier { number, service, kind });
     }
 
     /// Handles the result of a barrier. The driver passes those of a turn before its other effects.
@@ -139,8 +135,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     ) {
         if cause != Cause::Registered {
             let hint = CauseHint::for_update(grant.service(), &grant.scope(name), cause);
-            self.connections
-                .send(id, Event::Cause(grant.service().clone(), hint));
+            self.connections.send(id, Event::Cause(grant.service().clone(), hint));
         }
     }
 
@@ -152,11 +147,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         name: &RegisterId,
         cause: Cause,
     ) -> Option<u32> {
-        let held = self
-            .connections
-            .open_mut(id)?
-            .grants
-            .remove_publisher(grant, name)?;
+        let held = self.connections.open_mut(id)?.grants.remove_publisher(grant, name)?;
         self.withdraw(id, held, cause).ok()
     }
 
@@ -184,21 +175,14 @@ impl<H: GatewayHost> GatewayTable<H> {
         format: ListFormat,
     ) -> Submitted {
         let held = HeldRegistration::subscription(grant, name, format.clone());
-        self.register(id, number, name, held, |info| {
-            subscription(info, format, true)
-        })
+        self.register(id, number, name, held, |info| subscription(info, format, true))
     }
 
     /// Has the current list of a subscription pushed again.
     pub(super) fn push_again(&mut self, id: ConnectId, service: &DataInfoId, name: &RegisterId) {
         let connection = self.connections.get(id);
         let held = connection.and_then(|it| it.grants.subscription(service, name));
-        if let Some(HeldRegistration {
-            grant,
-            format: Some(format),
-            ..
-        }) = held.cloned()
-        {
+        if let Some(HeldRegistration { grant, format: Some(format), .. }) = held.cloned() {
             let number = self.next_number();
             // The subscription stays as it is if this fails.
             let _ = self.add_subscription(id, number, &grant, name, format);
@@ -223,18 +207,12 @@ impl<H: GatewayHost> GatewayTable<H> {
         held: HeldRegistration,
         request: impl FnOnce(RegistrationInfo) -> ClientRequest,
     ) -> Submitted {
-        let connection = self
-            .connections
-            .open_mut(id)
-            .ok_or_else(|| guarded(closed()))?;
+        let connection = self.connections.open_mut(id).ok_or_else(|| guarded(closed()))?;
         let permission = match held.format {
             None => Permission::Publish,
             Some(_) => Permission::Subscribe,
         };
-        self.options
-            .guard
-            .check(&held.grant, permission)
-            .map_err(guarded)?;
+        self.options.guard.check(&held.grant, permission).map_err(guarded)?;
         check_names(&connection.app, name, &held).map_err(guarded)?;
         if !connection.grants.has_room_for(&held.grant, name) {
             return Err(RefusalReason::TooManyRegistrations);
@@ -257,16 +235,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         cause: Cause,
     ) -> Submitted {
         let (number, service) = (self.next_number(), held.grant.service());
-        let ended = held
-            .format
-            .is_some()
-            .then(|| (service.clone(), held.session_id.clone()));
-        self.submit(id, number, service, held.session_id, |info| {
-            match held.format {
-                Some(format) => subscription(info, format, false),
-                None if cause == Cause::Deregistered => ClientRequest::Deregister(info),
-                None => ClientRequest::Withdraw(info, cause),
-            }
+        let ended = held.format.is_some().then(|| (service.clone(), held.session_id.clone()));
+        self.submit(id, number, service, held.session_id, |info| match held.format {
+            Some(format) => subscription(info, format, false),
+            None if cause == Cause::Deregistered => ClientRequest::Deregister(info),
+            None => ClientRequest::Withdraw(info, cause),
         })?;
         if let Some(subscription) = ended {
             self.on_unsubscribed(id, &subscription);
@@ -283,10 +256,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         register_id: RegisterId,
         request: impl FnOnce(RegistrationInfo) -> ClientRequest,
     ) -> Submitted {
-        let connection = self
-            .connections
-            .open_mut(connect_id)
-            .ok_or_else(|| guarded(closed()))?;
+        let connection = self.connections.open_mut(connect_id).ok_or_else(|| guarded(closed()))?;
         let zone = self.options.visibility.zone_of(&register_id);
         let zone = zone.map(|zone| self.names.intern(zone));
         let request = request(RegistrationInfo {
@@ -299,14 +269,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             app: Name::clone(&connection.app),
         });
         let reply_to = ReplyTo::from_id(number);
-        self.connections.send(
-            connect_id,
-            Event::Request {
-                connect_id,
-                reply_to,
-                request,
-            },
-        );
+        self.connections.send(connect_id, Event::Request { connect_id, reply_to, request });
         Ok(number)
     }
 }
@@ -335,11 +298,7 @@ fn check_id(id: &RegisterId) -> Result<(), Refusal> {
 fn subscription(info: RegistrationInfo, format: ListFormat, registers: bool) -> ClientRequest {
     match format {
         ListFormat::Json => ClientRequest::Json { info, registers },
-        ListFormat::Instances(filter) => ClientRequest::Instances {
-            info,
-            filter,
-            registers,
-        },
+        ListFormat::Instances(filter) => ClientRequest::Instances { info, filter, registers },
     }
 }
 

@@ -38,9 +38,7 @@ impl Reregistration {
     fn is_due(&self, now: Instant, has_lost_grants: bool) -> bool {
         let has_waited = |at| now.since(at) >= limits::STALE_TOKEN_RETRY;
         has_lost_grants && (self.has_regained || self.token_stale_since.is_some_and(has_waited))
-            || self
-                .gave_up_at
-                .is_some_and(|at| now.since(at) >= limits::NACOS_REDO_RETRY)
+            || self.gave_up_at.is_some_and(|at| now.since(at) >= limits::NACOS_REDO_RETRY)
     }
 }
 
@@ -93,9 +91,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let due = self.connections.iter().filter(|it| {
             it.kind == ClientKind::Grpc
                 && !it.is_closing
-                && it
-                    .reregistration
-                    .is_due(self.now.monotonic, it.grants.has_lost())
+                && it.reregistration.is_due(self.now.monotonic, it.grants.has_lost())
         });
         let due = due.map(|it| it.id).take(limits::RECONNECTS_PER_SWEEP_MAX);
         for id in Vec::from_iter(due) {

@@ -32,9 +32,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                     self.submit_stored(id, Publication { grant, name, text });
                 }
                 (HomeRequest::Remove(grant, name, cause), Some(id)) => {
-                    self.stored
-                        .unlisted
-                        .remove(&(grant.service().clone(), grant.scope(&name)));
+                    self.stored.unlisted.remove(&(grant.service().clone(), grant.scope(&name)));
                     self.remove(id, &grant, &name, cause);
                 }
                 // The next connection publishes what is listed then.
@@ -65,9 +63,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let (service, session_id) = (grant.service().clone(), grant.scope(name));
         let request = self.publish(id, grant, name, text);
         let number = request.as_ref().ok().copied();
-        self.stored
-            .unlisted
-            .insert((service.clone(), session_id.clone()), (publication, number));
+        self.stored.unlisted.insert((service.clone(), session_id.clone()), (publication, number));
         self.await_result(id, request, Pending::Stored(service, session_id));
     }
 
@@ -100,10 +96,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(id) = self.stored.connection.filter(|&it| self.is_open(it)) else {
             return;
         };
-        let refused = self
-            .stored
-            .unlisted
-            .extract_if(.., |_, (_, request)| request.is_none());
+        let refused = self.stored.unlisted.extract_if(.., |_, (_, request)| request.is_none());
         for (_, (publication, _)) in Vec::from_iter(refused) {
             self.submit_stored(id, publication);
         }

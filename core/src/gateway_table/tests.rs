@@ -59,9 +59,7 @@ fn caller() -> Caller {
 }
 
 fn grant(permission: Permission, service: &str) -> Grant {
-    Guard::default()
-        .authorize(&caller(), permission, &DataInfoId::new(service, "", ""))
-        .unwrap()
+    Guard::default().authorize(&caller(), permission, &DataInfoId::new(service, "", "")).unwrap()
 }
 
 fn read(service: &str) -> Grant {
@@ -69,11 +67,7 @@ fn read(service: &str) -> Grant {
 }
 
 fn all() -> InstanceFilter {
-    InstanceFilter {
-        clusters: "".into(),
-        only_healthy: false,
-        is_grouped: false,
-    }
+    InstanceFilter { clusters: "".into(), only_healthy: false, is_grouped: false }
 }
 
 fn instance(host: &str) -> Instance {
@@ -82,27 +76,15 @@ fn instance(host: &str) -> Instance {
 
 fn hosts(list: &bytes::Bytes) -> String {
     if let Some(list) = crate::protocol::json::JsonList::decode(list) {
-        return list
-            .providers
-            .iter()
-            .filter_map(|it| it.value.split(':').next())
-            .collect();
+        return list.providers.iter().filter_map(|it| it.value.split(':').next()).collect();
     }
     let list: serde_json::Value = serde_json::from_slice(&service_info::standalone(list)).unwrap();
-    list["hosts"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|it| it["ip"].as_str().unwrap())
-        .collect()
+    list["hosts"].as_array().unwrap().iter().map(|it| it["ip"].as_str().unwrap()).collect()
 }
 
 impl Node {
     fn new() -> Self {
-        let now = Now {
-            monotonic: Instant(1),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 };
         let (me, seed) = (NodeCore::default(), Seed(1));
         let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
         let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
@@ -131,12 +113,7 @@ impl Node {
     /// Connects a client that has registered `host` for the service `a`.
     fn provider(&mut self, host: &str) -> ConnectId {
         let id = self.table.open_grpc(PEER, PEER);
-        self.table.set_instances(
-            id,
-            &grant(Permission::Publish, "a"),
-            &[instance(host)],
-            "set",
-        );
+        self.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance(host)], "set");
         assert_eq!(self.run(50), ["set Done"]);
         id
     }
@@ -146,10 +123,8 @@ impl Node {
         let mut seen = Vec::new();
         for _ in 0..ms / 10 {
             let Now { monotonic, wall_ms } = self.engine.now();
-            let now = Now {
-                monotonic: monotonic + Duration::from_millis(10),
-                wall_ms: wall_ms + 10,
-            };
+            let now =
+                Now { monotonic: monotonic + Duration::from_millis(10), wall_ms: wall_ms + 10 };
             self.engine.set_time(now);
             self.table.set_time(now);
             self.table.handle_timeout();
@@ -215,30 +190,20 @@ fn each_overlapping_call_gets_one_list_of_its_own_service() {
         node.table.subscribe(id, &read(service), all(), service);
     }
 
-    assert_eq!(
-        node.run(5_000),
-        ["a [x]", "a [x]", "b []", "push []", "push [x]"]
-    );
+    assert_eq!(node.run(5_000), ["a [x]", "a [x]", "b []", "push []", "push [x]"]);
 }
 
 #[test]
 fn a_query_gets_no_push_and_a_poll_only_the_later_lists() {
     let mut node = Node::new();
-    let (id, poller) = (
-        node.provider("x"),
-        node.table.open(ClientKind::Poller, PEER, PEER).unwrap(),
-    );
+    let (id, poller) =
+        (node.provider("x"), node.table.open(ClientKind::Poller, PEER, PEER).unwrap());
 
     node.table.query(id, &read("a"), all(), "query");
     node.table.poll(poller, &read("a"), all(), "poll");
     assert_eq!(node.run(100), ["poll [x]", "query [x]"]);
 
-    node.table.set_instances(
-        id,
-        &grant(Permission::Publish, "a"),
-        &[instance("y")],
-        "set",
-    );
+    node.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance("y")], "set");
     assert_eq!(node.run(100), ["push [y]", "set Done"]);
 }
 
@@ -319,11 +284,7 @@ fn the_calls_of_a_closed_connection_are_answered_and_leave_nothing_behind() {
 
     assert_eq!(
         node.run(100),
-        [
-            "early: the connection is closed",
-            "late: the connection is closed",
-            "set Done"
-        ]
+        ["early: the connection is closed", "late: the connection is closed", "set Done"]
     );
     assert!(node.table.pending.is_empty() && node.table.next_timeout().is_none());
 }
@@ -336,8 +297,7 @@ fn a_deregistration_on_a_new_connection_ends_a_grace_period_but_no_live_registra
     let new = node.table.open_grpc(PEER, PEER);
 
     for host in ["x", "y"] {
-        node.table
-            .deregister(new, &grant(Permission::Publish, "a"), &instance(host), host);
+        node.table.deregister(new, &grant(Permission::Publish, "a"), &instance(host), host);
     }
 
     assert_eq!(node.run(50), ["x Done", "y Done"]);
@@ -349,20 +309,12 @@ fn a_deregistration_on_a_new_connection_ends_a_grace_period_but_no_live_registra
 fn a_deregistration_ends_the_grace_period_of_a_lease_that_its_node_has_lost() {
     let mut node = Node::new();
     let service = || read("a").service().clone();
-    node.table.lease(
-        &caller(),
-        LeaseRequest::put_instance(service(), &instance("x")),
-        "put",
-    );
+    node.table.lease(&caller(), LeaseRequest::put_instance(service(), &instance("x")), "put");
     assert_eq!(node.run(50), ["put"]);
     let of_lease = node.table.connection_ids().next().unwrap();
     node.table.close(of_lease, SocketEndedBy::Operator);
 
-    node.table.lease(
-        &caller(),
-        LeaseRequest::end_instance(service(), &instance("x")),
-        "end",
-    );
+    node.table.lease(&caller(), LeaseRequest::end_instance(service(), &instance("x")), "end");
 
     assert_eq!(node.run(50), ["end Lease(Unknown)"]);
     let id = node.provider("y");
@@ -408,10 +360,7 @@ fn a_call_without_a_list_is_refused_in_time_although_its_checks_are_late() {
         node.run(10).concat()
     });
 
-    assert_eq!(
-        seen,
-        ["", "", "call: instance list not available yet; retry"]
-    );
+    assert_eq!(seen, ["", "", "call: instance list not available yet; retry"]);
 }
 
 #[test]
@@ -440,10 +389,7 @@ fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
     };
     assert!(!is_served(&mut node, 1_000));
     assert!(!change(&mut node, "y"));
-    assert!(
-        !is_served(&mut node, 10_000),
-        "the client has polled elsewhere"
-    );
+    assert!(!is_served(&mut node, 10_000), "the client has polled elsewhere");
 
     assert!(is_served(&mut node, 500));
     assert!(change(&mut node, "z"));
@@ -456,24 +402,13 @@ fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
     let mut node = Node::new();
     let service = || read("a").service().clone();
     let id = node.provider("y");
-    node.table.lease(
-        &caller(),
-        LeaseRequest::put_instance(service(), &instance("x")),
-        "put",
-    );
+    node.table.lease(&caller(), LeaseRequest::put_instance(service(), &instance("x")), "put");
     node.run(50);
     node.table.set_cut_off(true);
 
-    node.table.lease(
-        &caller(),
-        LeaseRequest::end_instance(service(), &instance("x")),
-        "end",
-    );
+    node.table.lease(&caller(), LeaseRequest::end_instance(service(), &instance("x")), "end");
 
-    assert_eq!(
-        node.run(50),
-        ["end: this node is not ready; use another node"]
-    );
+    assert_eq!(node.run(50), ["end: this node is not ready; use another node"]);
     node.table.query(id, &read("a"), all(), "query");
     assert_eq!(node.run(50), ["query [y]"]);
 }

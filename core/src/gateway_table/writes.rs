@@ -37,10 +37,7 @@ pub(super) struct WriteCalls<C> {
 
 impl<C> Default for WriteCalls<C> {
     fn default() -> Self {
-        Self {
-            calls: Slab::new(),
-            batched: 0,
-        }
+        Self { calls: Slab::new(), batched: 0 }
     }
 }
 
@@ -69,27 +66,17 @@ impl<H: GatewayHost> GatewayTable<H> {
         let batched = if texts.len() > 1 { texts.len() } else { 0 };
         self.writes.batched += batched;
         // One part stands for this function, so that the call outlasts it.
-        let call = self.writes.calls.insert(WriteCall {
-            call,
-            unanswered: 1,
-            batched,
-            outcome: Ok(()),
-        });
+        let call =
+            self.writes.calls.insert(WriteCall { call, unanswered: 1, batched, outcome: Ok(()) });
         let connection = self.connections.get_mut(id);
-        let others = connection.map(|it| {
-            it.grants
-                .remove_others(grant, |name| texts.contains_key(name))
-        });
+        let others =
+            connection.map(|it| it.grants.remove_others(grant, |name| texts.contains_key(name)));
         for (name, text) in texts {
             let (request, grant) = (self.publish(id, grant, &name, &text), grant.clone());
             self.add_part(id, call, request, Some(Publication { grant, name, text }));
         }
         for (held, has_moved) in others.into_iter().flatten() {
-            let cause = if has_moved {
-                Cause::Replaced
-            } else {
-                Cause::Deregistered
-            };
+            let cause = if has_moved { Cause::Replaced } else { Cause::Deregistered };
             let request = self.withdraw(id, held, cause);
             self.add_part(id, call, request, None);
         }
@@ -99,11 +86,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Removes a connection's instances of the grant's service. If it has none, the client may have
     /// reconnected, and `instance` may still be listed from its previous connection.
     pub fn deregister(&mut self, id: ConnectId, grant: &Grant, instance: &Instance, call: H::Call) {
-        if self
-            .connections
-            .get(id)
-            .is_some_and(|it| it.grants.publishes(grant.service()))
-        {
+        if self.connections.get(id).is_some_and(|it| it.grants.publishes(grant.service())) {
             return self.set_instances(id, grant, &[], call);
         }
         let request = self.end_grace(id, grant, &register_id(instance));
@@ -165,12 +148,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             call.outcome = outcome;
         }
         if call.unanswered == 0 {
-            let WriteCall {
-                call,
-                batched,
-                outcome,
-                ..
-            } = self.writes.calls.remove(key);
+            let WriteCall { call, batched, outcome, .. } = self.writes.calls.remove(key);
             self.writes.batched -= batched;
             self.respond(call, outcome.map(|()| Reply::Done).map_err(Refusal::from));
         }

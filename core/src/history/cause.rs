@@ -76,11 +76,7 @@ impl Cause {
 
     /// The cause of a removal that comes without a hint.
     pub(crate) fn implied_by_removal(may_return: bool) -> Self {
-        if may_return {
-            Self::ConnectionClosed
-        } else {
-            Self::Deregistered
-        }
+        if may_return { Self::ConnectionClosed } else { Self::Deregistered }
     }
 }
 

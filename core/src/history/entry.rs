@@ -232,20 +232,13 @@ impl FromStr for AddressFilter {
     fn from_str(text: &str) -> Result<Self, String> {
         let is_ip = text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         let has_port = !is_ip && text.contains(':');
-        let address = if has_port {
-            InstanceAddress::of_text(text)
-        } else {
-            InstanceAddress::new(text, 0)
-        };
+        let address =
+            if has_port { InstanceAddress::of_text(text) } else { InstanceAddress::new(text, 0) };
         let address = address.ok_or("expected HOST or HOST:PORT")?;
         let host = address.host();
         Ok(Self {
             ip: host.parse().ok(),
-            host: if host.contains(':') {
-                format!("[{host}]")
-            } else {
-                host
-            },
+            host: if host.contains(':') { format!("[{host}]") } else { host },
             port: has_port.then(|| address.port()),
         })
     }

@@ -80,14 +80,7 @@ impl CauseHints {
         let CauseHint { key, cause } = hint;
         let is_doubled = matches!(cause, Cause::HeartbeatTimeout | Cause::Moved)
             && self.recent.contains_key(&key);
-        self.recent.insert(
-            key,
-            WaitingHint {
-                cause,
-                is_doubled,
-                at: now,
-            },
-        );
+        self.recent.insert(key, WaitingHint { cause, is_doubled, at: now });
     }
 
     #[inline]
@@ -140,9 +133,6 @@ mod tests {
         assert_eq!(HintKind::Update.key(&service, &id), 0xb599_ff6f_09a8_72e7);
         assert_eq!(HintKind::Removal.key(&service, &id), 0xb599_ff6f_09a8_72e8);
         assert_eq!(HintKind::Held.key(&service, &id), 0xb599_ff6f_09a8_72e9);
-        assert_eq!(
-            HintKind::Replicated.key(&service, &id),
-            0xb599_ff6f_09a8_72ea
-        );
+        assert_eq!(HintKind::Replicated.key(&service, &id), 0xb599_ff6f_09a8_72ea);
     }
 }

@@ -46,12 +46,7 @@ pub(crate) struct ListEvent<'a> {
 impl<'a> ListEvent<'a> {
     #[inline]
     pub(crate) fn at_owner(service: &'a DataInfoId, version: DatumVersion, cause: Cause) -> Self {
-        Self {
-            service,
-            version,
-            cause,
-            is_copy: false,
-        }
+        Self { service, version, cause, is_copy: false }
     }
 }
 
@@ -161,11 +156,7 @@ impl<'a> RawRecord<'a> {
             header,
             value,
             previous,
-            service: [
-                name,
-                or(instance_id, DEFAULT_INSTANCE_ID),
-                or(group, DEFAULT_GROUP),
-            ],
+            service: [name, or(instance_id, DEFAULT_INSTANCE_ID), or(group, DEFAULT_GROUP)],
             app,
         })
     }

@@ -70,12 +70,7 @@ impl Recorder {
             && let Some(previous) = previous.map_or(Some(&[][..]), only_value)
             && event.service.packed().0.len() <= limits::NAME_BYTES_MAX
         {
-            let change = ValueChange {
-                kind,
-                publisher,
-                value,
-                previous,
-            };
+            let change = ValueChange { kind, publisher, value, previous };
             self.append(now, &event, &change);
         } else {
             self.record_each_value(now, event, old, new);
@@ -108,17 +103,8 @@ impl Recorder {
                     (false, None) => (REMOVED, event.cause),
                     (_, Some(_)) => continue,
                 };
-                let event = ListEvent {
-                    service,
-                    cause,
-                    ..event
-                };
-                let change = ValueChange {
-                    kind,
-                    publisher,
-                    value,
-                    previous: &[],
-                };
+                let event = ListEvent { service, cause, ..event };
+                let change = ValueChange { kind, publisher, value, previous: &[] };
                 self.append(now, &event, &change);
             }
         }
@@ -159,8 +145,7 @@ impl Recorder {
             return false;
         };
         self.open[series] = block;
-        self.flush_at
-            .get_or_insert(now + limits::HISTORY_FLUSH_DELAY);
+        self.flush_at.get_or_insert(now + limits::HISTORY_FLUSH_DELAY);
         true
     }
 }

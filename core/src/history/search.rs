@@ -48,10 +48,7 @@ impl Search {
             let filter = &self.filter;
             if !self.is_in_time(record.at_ms())
                 || !filter.selects_names(record.service, record.app)
-                || filter
-                    .address
-                    .as_ref()
-                    .is_some_and(|it| !record.may_have_address(it))
+                || filter.address.as_ref().is_some_and(|it| !record.may_have_address(it))
             {
                 continue;
             }
@@ -145,10 +142,7 @@ impl HistoryPage {
             }
             is_repeated
         });
-        let mut page = Self {
-            entries,
-            is_truncated,
-        };
+        let mut page = Self { entries, is_truncated };
         page.keep_newest(limit);
         page
     }
@@ -157,8 +151,7 @@ impl HistoryPage {
     pub fn keep_newest(&mut self, limit: usize) {
         // The owner lists a restarted client first, but its history must not end with a removal.
         let is_later = |it: &HistoryEntry| it.cause != Cause::ClientRestarted;
-        self.entries
-            .sort_by_key(|it| (it.at_ms, is_later(it), it.version, it.change));
+        self.entries.sort_by_key(|it| (it.at_ms, is_later(it), it.version, it.change));
         let excess = self.entries.len().saturating_sub(limit);
         self.is_truncated |= excess > 0;
         self.entries.drain(..excess);

@@ -28,10 +28,7 @@ impl TestHistory {
             recorder: Recorder::new(Arc::clone(&pool)),
             memory,
             pool,
-            now: Now {
-                monotonic: Instant(1),
-                wall_ms: 1_000,
-            },
+            now: Now { monotonic: Instant(1), wall_ms: 1_000 },
             is_copy: false,
         }
     }
@@ -46,8 +43,7 @@ impl TestHistory {
             is_copy: self.is_copy,
         };
         let [old, new] = [old, new].map(|it| (!it.is_empty()).then(|| publisher(it)));
-        self.recorder
-            .record(self.now, event, old.as_ref(), new.as_ref());
+        self.recorder.record(self.now, event, old.as_ref(), new.as_ref());
     }
 
     fn add(&mut self, service: &str, value: &str) {
@@ -68,24 +64,14 @@ impl TestHistory {
 }
 
 fn everything() -> HistoryFilter {
-    HistoryFilter {
-        limit: limits::HISTORY_ROWS_MAX,
-        ..HistoryFilter::default()
-    }
+    HistoryFilter { limit: limits::HISTORY_ROWS_MAX, ..HistoryFilter::default() }
 }
 
 fn publisher(values: &[&str]) -> Publisher {
     Publisher {
         register_id: RegisterId::new("id"),
-        holder: Holder {
-            node: NodeId(7),
-            ..Holder::UNKNOWN
-        },
-        precedence: Precedence {
-            version: 1,
-            timestamp: 1,
-            stamp: 1,
-        },
+        holder: Holder { node: NodeId(7), ..Holder::UNKNOWN },
+        precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([192, 168, 0, 1], 4000)).into(),
         registered_ms: 0,
         boxes: values.iter().copied().collect(),
@@ -132,19 +118,9 @@ fn an_update_shows_the_state_and_an_address_that_it_replaced() {
     history.change("s", &[well], &["a:1?weight=2"], Cause::Registered);
     history.change("s", &[well], &[ill], Cause::HeartbeatTimeout);
     history.change("s", &[ill], &[well], Cause::ProbePassed);
-    history.change(
-        "s",
-        &[well],
-        &["a:1?nacos.enabled=false"],
-        Cause::Registered,
-    );
+    history.change("s", &[well], &["a:1?nacos.enabled=false"], Cause::Registered);
     history.change("s", &[well], &["b:1"], Cause::Registered);
-    history.change(
-        "s",
-        &["a:1", "b:1", "c:1"],
-        &["b:1?x", "c:1", "d:1"],
-        Cause::Registered,
-    );
+    history.change("s", &["a:1", "b:1", "c:1"], &["b:1?x", "c:1", "d:1"], Cause::Registered);
     history.change("s", &["plain", "b:1"], &[], Cause::Deregistered);
 
     let expected = [
@@ -208,11 +184,7 @@ fn filters_select_by_service_address_application_and_time() {
         history.add("t", "10.0.0.1:81");
         history.add("t", "[::1]:80");
 
-        assert_eq!(
-            history.search(filter.clone()).entries.len(),
-            count,
-            "{filter:?}"
-        );
+        assert_eq!(history.search(filter.clone()).entries.len(), count, "{filter:?}");
     }
     assert!("a:b".parse::<AddressFilter>().is_err());
 }
@@ -222,15 +194,9 @@ fn a_search_returns_the_newest_entries_and_says_that_there_are_more() {
     let mut history = TestHistory::new();
     (0..1_000).for_each(|port| history.add("s", &format!("a:{port}")));
 
-    let page = history.search(HistoryFilter {
-        limit: 2,
-        ..everything()
-    });
+    let page = history.search(HistoryFilter { limit: 2, ..everything() });
 
-    assert_eq!(
-        lines(&page),
-        ["added a:998: registered", "added a:999: registered"]
-    );
+    assert_eq!(lines(&page), ["added a:998: registered", "added a:999: registered"]);
     assert!(page.is_truncated);
 }
 
@@ -240,9 +206,7 @@ fn a_noisy_service_fills_only_the_busy_series_until_its_quota_is_renewed() {
     let regular = |history: &mut TestHistory| {
         let blocks = history.recorder.take_blocks();
         let blocks = blocks.filter(|it| it.series() == Series::Regular);
-        blocks
-            .map(|it| entries_in(it.records()).count())
-            .sum::<usize>()
+        blocks.map(|it| entries_in(it.records()).count()).sum::<usize>()
     };
 
     (0..5_000).for_each(|_| history.add("noisy", "a:1"));
@@ -265,10 +229,7 @@ fn blocks_that_wait_for_the_disk_are_bounded_and_charged_and_the_loss_is_counted
     (0..50_000).for_each(|_| history.add("s", "a:1"));
 
     let blocks: Vec<_> = history.recorder.take_blocks().collect();
-    let recorded: usize = blocks
-        .iter()
-        .map(|it| entries_in(it.records()).count())
-        .sum();
+    let recorded: usize = blocks.iter().map(|it| entries_in(it.records()).count()).sum();
     assert_eq!(blocks.len(), history.pool.blocks_max());
     assert_eq!(recorded as u64 + history.pool.dropped(), 50_000);
     assert_eq!(history.memory.charged_bytes(), 1 << 20);
@@ -362,10 +323,7 @@ fn a_hint_explains_one_change_and_expires() {
 
         hints.insert(at(0), hint);
         assert_eq!(hints.take(at(1), HintKind::Update, &service, &id), None);
-        assert_eq!(
-            hints.take(at(kept_s), kind, &service, &id),
-            Some(Cause::Operator)
-        );
+        assert_eq!(hints.take(at(kept_s), kind, &service, &id), Some(Cause::Operator));
         assert!(hints.is_empty());
 
         hints.insert(at(70), hint);
@@ -378,10 +336,7 @@ fn a_lease_that_expires_on_two_nodes_has_a_cause_for_both_removals() {
     let (service, id) = (DataInfoId::new("s", "", ""), RegisterId::new("id"));
     let (mut hints, cause) = (CauseHints::default(), Cause::HeartbeatTimeout);
     for _ in 0..2 {
-        hints.insert(
-            Instant(1),
-            CauseHint::new(HintKind::Removal, &service, &id, cause),
-        );
+        hints.insert(Instant(1), CauseHint::new(HintKind::Removal, &service, &id, cause));
     }
 
     let taken = [(); 3].map(|()| hints.take(Instant(2), HintKind::Removal, &service, &id));

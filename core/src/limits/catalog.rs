@@ -23,11 +23,8 @@ pub const CATALOG_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub const CATALOG_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a read waits for a node before it turns to another copy, at each attempt. SDKs wait 3 s, in
 /// which the leader and two copies may be silent. The later attempts are for nodes that are only slow.
-pub const READ_ATTEMPT_TIMEOUTS: [Duration; 3] = [
-    Duration::from_millis(500),
-    Duration::from_millis(1_500),
-    Duration::from_secs(5),
-];
+pub const READ_ATTEMPT_TIMEOUTS: [Duration; 3] =
+    [Duration::from_millis(500), Duration::from_millis(1_500), Duration::from_secs(5)];
 /// How long other reads prefer other nodes after such a timeout. It outlasts a failover.
 pub const LATE_PEER_TTL: Duration = Duration::from_secs(3);
 /// A relay is probed if a read through it is unanswered for this long, and has as long again to respond.

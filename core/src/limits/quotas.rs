@@ -15,45 +15,22 @@ pub struct ValueAmount {
 }
 
 /// The quota of persistent instances.
-pub const QUOTA_INSTANCES: ValueAmount = ValueAmount {
-    count: 100_000,
-    bytes: 160 << 20,
-};
+pub const QUOTA_INSTANCES: ValueAmount = ValueAmount { count: 100_000, bytes: 160 << 20 };
 /// The quota of overrides.
-pub const QUOTA_OVERRIDES: ValueAmount = ValueAmount {
-    count: 20_000,
-    bytes: 40 << 20,
-};
+pub const QUOTA_OVERRIDES: ValueAmount = ValueAmount { count: 20_000, bytes: 40 << 20 };
 /// The quota of service settings.
-pub const QUOTA_SERVICES: ValueAmount = ValueAmount {
-    count: 20_000,
-    bytes: 40 << 20,
-};
+pub const QUOTA_SERVICES: ValueAmount = ValueAmount { count: 20_000, bytes: 40 << 20 };
 /// The quota of namespaces.
-pub const QUOTA_NAMESPACES: ValueAmount = ValueAmount {
-    count: 10_000,
-    bytes: 20 << 20,
-};
+pub const QUOTA_NAMESPACES: ValueAmount = ValueAmount { count: 10_000, bytes: 20 << 20 };
 /// The quota of access keys.
-pub const QUOTA_KEYS: ValueAmount = ValueAmount {
-    count: ACCESS_KEYS_MAX,
-    bytes: 64 << 20,
-};
+pub const QUOTA_KEYS: ValueAmount = ValueAmount { count: ACCESS_KEYS_MAX, bytes: 64 << 20 };
 /// The quota of the cluster's own records and settings.
-pub const QUOTA_RECORDS: ValueAmount = ValueAmount {
-    count: 10_000,
-    bytes: 16 << 20,
-};
+pub const QUOTA_RECORDS: ValueAmount = ValueAmount { count: 10_000, bytes: 16 << 20 };
 /// The quota of operators' persistent data. Unlike the others, it does not count the ids.
-pub const QUOTA_DATA: ValueAmount = ValueAmount {
-    count: PROVIDED_VALUES_MAX,
-    bytes: PROVIDED_BYTES_MAX,
-};
+pub const QUOTA_DATA: ValueAmount =
+    ValueAmount { count: PROVIDED_VALUES_MAX, bytes: PROVIDED_BYTES_MAX };
 /// The ids of removed values that are kept beside each quota. The lowest version makes room.
-pub const QUOTA_REMOVALS: ValueAmount = ValueAmount {
-    count: PROVIDED_VALUES_MAX,
-    bytes: 4 << 20,
-};
+pub const QUOTA_REMOVALS: ValueAmount = ValueAmount { count: PROVIDED_VALUES_MAX, bytes: 4 << 20 };
 /// A value that grows by no more than this may use a reserve. It is enough to disable an instance.
 pub const SMALL_GROWTH_BYTES_MAX: usize = 64;
 

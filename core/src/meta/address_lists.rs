@@ -41,8 +41,7 @@ impl AddressList {
     pub fn read(self, settings: &MetaState) -> Vec<IpAddr> {
         let stored = settings.provided(&self.id());
         let text = stored.and_then(|stored| stored.value.as_deref());
-        text.and_then(|text| Self::parse(text).ok())
-            .unwrap_or_default()
+        text.and_then(|text| Self::parse(text).ok()).unwrap_or_default()
     }
 
     /// Parses a stored list. A blank text is an empty list. The error completes "the list …".

@@ -90,10 +90,7 @@ impl ClientBalancer {
 
     /// The nodes that moved clients have not reached, while balancing is paused for that reason.
     pub fn unreached(&self) -> Option<&BTreeSet<NodeId>> {
-        self.arrivals
-            .as_ref()
-            .filter(|_| self.is_paused)
-            .map(|it| &it.nodes)
+        self.arrivals.as_ref().filter(|_| self.is_paused).map(|it| &it.nodes)
     }
 
     /// Checks the current load. Returns a round if this node should shed clients.
@@ -103,9 +100,7 @@ impl ClientBalancer {
             (id, (incarnation, clients.min(u32::MAX.into())))
         });
         let loads: &SessionLoads = &capped.collect();
-        let nodes = loads
-            .iter()
-            .map(|(&id, &(incarnation, _))| (id, incarnation));
+        let nodes = loads.iter().map(|(&id, &(incarnation, _))| (id, incarnation));
         let nodes: Vec<_> = nodes.collect();
         if nodes != self.nodes {
             self.nodes = nodes;
@@ -272,14 +267,9 @@ mod tests {
         let underloaded_nodes = underloaded(&before, tolerance(average(&before), false));
         let gives =
             |me: usize| surplus(&before, &underloaded_nodes, NodeId(me as u64)).unwrap_or(0.0);
-        let shed: Vec<_> = (0..clients.len())
-            .map(|me| gives(me) * clients[me] as f64)
-            .collect();
+        let shed: Vec<_> = (0..clients.len()).map(|me| gives(me) * clients[me] as f64).collect();
         let all: f64 = shed.iter().sum();
-        let (few, others) = (
-            underloaded_nodes.len(),
-            clients.len() - underloaded_nodes.len(),
-        );
+        let (few, others) = (underloaded_nodes.len(), clients.len() - underloaded_nodes.len());
         let gets = |me: usize| {
             if underloaded_nodes.contains(&NodeId(me as u64)) {
                 all / (few + 1) as f64
@@ -297,9 +287,7 @@ mod tests {
             &[3_000, 3_000, 0][..],
             &[2_250, 3_750, 0],
             &[10_000, 0],
-            &[
-                1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 0,
-            ],
+            &[1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 0],
             &[6_000, 0, 0, 0],
             // One node is slightly below the average, as after a rolling restart.
             &[4_200, 1_800, 0],
@@ -309,9 +297,7 @@ mod tests {
         ] {
             let average = clients.iter().sum::<u64>() / clients.len() as u64;
             let after = after_a_round(clients);
-            let is_even = after
-                .iter()
-                .all(|it| it.abs_diff(average) <= average / 50 + 1);
+            let is_even = after.iter().all(|it| it.abs_diff(average) <= average / 50 + 1);
             assert!(is_even, "{clients:?} became {after:?}");
         }
     }
@@ -344,13 +330,7 @@ mod tests {
     #[test]
     fn random_variation_moves_no_client() {
         let mut balance = ClientBalancer::new(NodeId(0), DELAY);
-        for clients in [
-            &[0, 0, 0][..],
-            &[6, 0, 0],
-            &[6, 10, 14],
-            &[2_100, 2_000, 1_900],
-            &[500],
-        ] {
+        for clients in [&[0, 0, 0][..], &[6, 0, 0], &[6, 10, 14], &[2_100, 2_000, 1_900], &[500]] {
             assert_eq!(balance.check(at(0), &loads_of(clients)), None);
             assert_eq!(balance.check(at(100), &loads_of(clients)), None);
             assert!(balance.underloaded().is_empty());
@@ -382,10 +362,7 @@ mod tests {
         let uneven = loads_of(&[30, 30, 0]);
         balance.check(at(0), &uneven);
         assert!(balance.check(at(30), &uneven).is_some());
-        balance.set_moved(MovedClients {
-            redirected: 10,
-            closed: 0,
-        });
+        balance.set_moved(MovedClients { redirected: 10, closed: 0 });
 
         balance.check(at(35), &uneven);
         assert_eq!(balance.unreached(), None, "they may still be on their way");
@@ -395,11 +372,7 @@ mod tests {
             assert!(balance.underloaded().is_empty());
         }
 
-        assert!(
-            balance
-                .check(at(1_000_001), &loads_of(&[30, 30, 3]))
-                .is_some()
-        );
+        assert!(balance.check(at(1_000_001), &loads_of(&[30, 30, 3])).is_some());
         assert_eq!(balance.unreached(), None);
     }
 
@@ -414,10 +387,7 @@ mod tests {
         let balancers = nodes.clone().map(|me| ClientBalancer::new(me, DELAY));
         let mut balancers: Vec<_> = balancers.collect();
         let mut history = vec![clients.to_vec()];
-        for now in (0..120)
-            .chain((1..24).map(|hour| hour * 120))
-            .map(|step| at(step * 30))
-        {
+        for now in (0..120).chain((1..24).map(|hour| hour * 120)).map(|step| at(step * 30)) {
             let mut clients = history[history.len() - 1].clone();
             let loads = loads_of(&clients);
             let mut has_moved = false;
@@ -441,13 +411,8 @@ mod tests {
 
     #[test]
     fn small_clusters_become_even_in_a_few_rounds_and_stay_so() {
-        for clients in [
-            &[0, 10, 20][..],
-            &[0, 5, 10],
-            &[0, 0, 12],
-            &[0, 14],
-            &[0, 10, 10, 10, 20],
-        ] {
+        for clients in [&[0, 10, 20][..], &[0, 5, 10], &[0, 0, 12], &[0, 14], &[0, 10, 10, 10, 20]]
+        {
             let average = average(&loads_of(clients));
             for seed in 0..20 {
                 let history = simulate(clients, seed);

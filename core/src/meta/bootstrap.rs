@@ -25,10 +25,7 @@ impl BootstrapConfig {
     /// Creates the configuration for this cluster name and these meta node addresses.
     pub fn new(name: &str, listed: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let sorted: BTreeSet<Name> = listed.into_iter().map(|it| it.as_ref().into()).collect();
-        Self {
-            name: name.into(),
-            listed: sorted.into_iter().collect(),
-        }
+        Self { name: name.into(), listed: sorted.into_iter().collect() }
     }
 }
 
@@ -136,12 +133,7 @@ pub fn next_step(me: &BootstrapStatus, responses: &[Option<BootstrapStatus>]) ->
             config: other.config.clone(),
         });
     }
-    let silent = me
-        .config
-        .listed
-        .iter()
-        .zip(responses)
-        .filter(|(_, response)| response.is_none());
+    let silent = me.config.listed.iter().zip(responses).filter(|(_, response)| response.is_none());
     let addresses: Vec<_> = silent.map(|(address, _)| address.clone()).collect();
     if !addresses.is_empty() || me.is_member {
         return BootstrapStep::Wait(BootstrapWait::NoResponse { addresses });
@@ -156,9 +148,9 @@ pub fn next_step(me: &BootstrapStatus, responses: &[Option<BootstrapStatus>]) ->
     }
     match seen.first() {
         _ if !seen.contains(&me.id) => BootstrapStep::Wait(BootstrapWait::NotListed),
-        Some(first) if *first != me.id => BootstrapStep::Wait(BootstrapWait::OtherCreates {
-            address: address_of(*first),
-        }),
+        Some(first) if *first != me.id => {
+            BootstrapStep::Wait(BootstrapWait::OtherCreates { address: address_of(*first) })
+        }
         _ => BootstrapStep::Create(ids),
     }
 }
@@ -195,19 +187,15 @@ mod tests {
 
         let ids = [30, 10, 20].map(NodeId).to_vec();
         assert_eq!(step(10, all.clone()), BootstrapStep::Create(ids));
-        let founder = BootstrapStep::Wait(BootstrapWait::OtherCreates {
-            address: LISTED[1].into(),
-        });
+        let founder =
+            BootstrapStep::Wait(BootstrapWait::OtherCreates { address: LISTED[1].into() });
         assert_eq!(step(20, all.clone()), founder);
         assert_eq!(step(30, all), founder);
     }
 
     #[test]
     fn a_partly_joined_node_retries_and_never_creates_a_cluster() {
-        let halfway = BootstrapStatus {
-            is_member: true,
-            ..node(10)
-        };
+        let halfway = BootstrapStatus { is_member: true, ..node(10) };
         let alone = [Some(halfway.clone()), Some(node(20)), Some(node(30))];
         let member = [Some(halfway.clone()), None, Some(of_cluster(30, "prod"))];
 
@@ -216,10 +204,7 @@ mod tests {
             matches!(waits, BootstrapStep::Wait(BootstrapWait::NoResponse { .. })),
             "{waits:?}"
         );
-        assert_eq!(
-            next_step(&halfway, &member),
-            BootstrapStep::Join(NodeId(30))
-        );
+        assert_eq!(next_step(&halfway, &member), BootstrapStep::Join(NodeId(30)));
     }
 
     #[test]
@@ -247,14 +232,9 @@ mod tests {
         for other in [of_cluster(20, "test"), longer] {
             let responses = [Some(node(10)), Some(other.clone()), Some(node(30))];
 
-            let differs = BootstrapWait::Differs {
-                address: LISTED[1].into(),
-                config: other.config,
-            };
-            assert!(
-                differs.to_string().contains("the node at 10.0.0.2:9614"),
-                "{differs}"
-            );
+            let differs =
+                BootstrapWait::Differs { address: LISTED[1].into(), config: other.config };
+            assert!(differs.to_string().contains("the node at 10.0.0.2:9614"), "{differs}");
             assert_eq!(step(10, responses), BootstrapStep::Wait(differs));
         }
     }
@@ -263,10 +243,7 @@ mod tests {
     fn the_sequence_of_a_list_does_not_matter() {
         let turned = LISTED.iter().rev();
 
-        assert_eq!(
-            BootstrapConfig::new("prod", turned),
-            BootstrapConfig::new("prod", LISTED)
-        );
+        assert_eq!(BootstrapConfig::new("prod", turned), BootstrapConfig::new("prod", LISTED));
     }
 
     #[test]
@@ -279,9 +256,6 @@ mod tests {
             addresses: vec![LISTED[0].into(), LISTED[1].into()],
         });
         assert_eq!(step(10, copied), twice);
-        assert_eq!(
-            step(10, unlisted),
-            BootstrapStep::Wait(BootstrapWait::NotListed)
-        );
+        assert_eq!(step(10, unlisted), BootstrapStep::Wait(BootstrapWait::NotListed));
     }
 }

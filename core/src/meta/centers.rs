@@ -98,10 +98,7 @@ mod tests {
 
         assert_eq!(Center::all(&settings), [east.clone(), west]);
 
-        let remove = MetaCommand::Remove {
-            data_info_id: Center::id("west"),
-            version: 2,
-        };
+        let remove = MetaCommand::Remove { data_info_id: Center::id("west"), version: 2 };
         settings.apply(remove).expect("it is there");
         assert_eq!(Center::all(&settings), [east]);
     }

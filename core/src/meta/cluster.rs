@@ -234,9 +234,7 @@ impl ClusterState {
             ClusterCommand::Slots(change) => Ok(self.change_slots(&change)),
             ClusterCommand::Admin(command) => {
                 let applied = self.settings.apply(command);
-                applied
-                    .map(ClusterApplied::Admin)
-                    .map_err(ClusterRefusal::Admin)
+                applied.map(ClusterApplied::Admin).map_err(ClusterRefusal::Admin)
             }
             ClusterCommand::Adopt(state) => self.adopt(*state),
             ClusterCommand::Piece(_) => match self.assemble(command)? {
@@ -407,9 +405,7 @@ impl ClusterState {
 
     fn changed(&mut self) -> ClusterApplied {
         self.version = self.version.saturating_add(1);
-        ClusterApplied::Changed {
-            version: self.version,
-        }
+        ClusterApplied::Changed { version: self.version }
     }
 }
 
@@ -439,10 +435,7 @@ mod tests {
             incarnation,
             name: format!("n{id}").into(),
             roles: Roles::ALL,
-            advertised: Advertised {
-                links: "127.0.0.1:9614".into(),
-                clients: None,
-            },
+            advertised: Advertised { links: "127.0.0.1:9614".into(), clients: None },
             zone: "DEFAULT_ZONE".into(),
             weight: 2,
             version: "0.1.0".into(),
@@ -455,10 +448,7 @@ mod tests {
     }
 
     fn left(id: u64, incarnation: u64) -> ClusterCommand {
-        ClusterCommand::NodeLeft {
-            id: NodeId(id),
-            incarnation,
-        }
+        ClusterCommand::NodeLeft { id: NodeId(id), incarnation }
     }
 
     fn changed(version: u64) -> CommandResult {
@@ -467,10 +457,8 @@ mod tests {
 
     #[test]
     fn a_cluster_is_bootstrapped_once() {
-        let begin = |id| ClusterCommand::Bootstrap {
-            cluster: ClusterId(id),
-            slots: SlotCount::DEFAULT,
-        };
+        let begin =
+            |id| ClusterCommand::Bootstrap { cluster: ClusterId(id), slots: SlotCount::DEFAULT };
         let mut state = ClusterState::default();
 
         assert_eq!(state.apply(begin(7)), changed(1));
@@ -478,10 +466,7 @@ mod tests {
         let refused = Err(ClusterRefusal::AlreadyBootstrapped(ClusterId(7)));
         assert_eq!(state.apply(begin(8)), refused);
 
-        assert_eq!(
-            state.parameters().map(|current| current.cluster),
-            Some(ClusterId(7))
-        );
+        assert_eq!(state.parameters().map(|current| current.cluster), Some(ClusterId(7)));
     }
 
     #[test]
@@ -546,24 +531,15 @@ mod tests {
     #[test]
     fn admin_commands_behave_as_on_a_standalone_node() {
         let mut state = ClusterState::default();
-        let turn = MetaCommand::SetSwitch {
-            switch: Switch::StopPush,
-            on: true,
-            version: 5,
-        };
-        let reserved = MetaCommand::Remove {
-            data_info_id: Switch::StopPush.data_info_id(),
-            version: 6,
-        };
+        let turn = MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 5 };
+        let reserved =
+            MetaCommand::Remove { data_info_id: Switch::StopPush.data_info_id(), version: 6 };
 
         let taken = state.apply(ClusterCommand::Admin(turn));
         let refused = state.apply(ClusterCommand::Admin(reserved));
 
         assert!(matches!(taken, Ok(ClusterApplied::Admin(_))), "{taken:?}");
-        assert!(
-            matches!(refused, Err(ClusterRefusal::Admin(_))),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Err(ClusterRefusal::Admin(_))), "{refused:?}");
         assert!(state.settings().is_push_stopped());
     }
 
@@ -571,11 +547,7 @@ mod tests {
     fn standalone_settings_are_adopted_only_by_an_empty_cluster() {
         let turned = |version| {
             let mut alone = MetaState::default();
-            let turn = MetaCommand::SetSwitch {
-                switch: Switch::StopPush,
-                on: true,
-                version,
-            };
+            let turn = MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version };
             alone.apply(turn).expect("a switch");
             Box::new(alone)
         };
@@ -594,10 +566,8 @@ mod tests {
     /// Returns a bootstrapped cluster.
     fn bootstrapped() -> ClusterState {
         let mut state = ClusterState::default();
-        let founded = state.apply(ClusterCommand::Bootstrap {
-            cluster: ClusterId(7),
-            slots: SlotCount::new(8),
-        });
+        let founded = state
+            .apply(ClusterCommand::Bootstrap { cluster: ClusterId(7), slots: SlotCount::new(8) });
         founded.expect("it begins");
         state
     }
@@ -607,9 +577,7 @@ mod tests {
         let mut state = bootstrapped();
         let mut session = node(1, 10);
         session.roles.data = false;
-        state
-            .apply(ClusterCommand::NodeJoined(session))
-            .expect("room");
+        state.apply(ClusterCommand::NodeJoined(session)).expect("room");
         assert!(state.slots().is_none());
 
         state.apply(joined(2, 20)).expect("room");
@@ -668,10 +636,7 @@ mod tests {
 
     #[test]
     fn the_largest_version_of_a_snapshot_does_not_wrap_around() {
-        let mut state = ClusterState {
-            version: u64::MAX,
-            ..ClusterState::default()
-        };
+        let mut state = ClusterState { version: u64::MAX, ..ClusterState::default() };
 
         assert_eq!(state.apply(joined(1, 10)), changed(u64::MAX));
     }

@@ -36,10 +36,7 @@ pub struct ConfiguredSettings {
 
 impl Default for ConfiguredSettings {
     fn default() -> Self {
-        Self {
-            copies: limits::COPIES_DEFAULT,
-            grace_ms: limits::GRACE.as_secs() * 1_000,
-        }
+        Self { copies: limits::COPIES_DEFAULT, grace_ms: limits::GRACE.as_secs() * 1_000 }
     }
 }
 

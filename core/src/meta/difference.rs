@@ -35,20 +35,14 @@ impl MetaState {
             newly_disabled(self, after, |it| it.subscribers),
         );
         if !publishers.is_empty() || !subscribers.is_empty() {
-            effects.push(Effect::ClientsOff {
-                publishers,
-                subscribers,
-            });
+            effects.push(Effect::ClientsOff { publishers, subscribers });
         }
         let mut opened = newly_disabled(after, self, |it| it.publishers);
         opened.add(newly_disabled(after, self, |it| it.subscribers));
         if !opened.is_empty() {
             effects.push(Effect::ClientsOpened(opened));
         }
-        SettingsDifference {
-            provided: provided(self, after),
-            effects,
-        }
+        SettingsDifference { provided: provided(self, after), effects }
     }
 }
 
@@ -57,13 +51,8 @@ fn provided(before: &MetaState, after: &MetaState) -> Vec<DataInfoId> {
     let (mut changed, mut added) = (Vec::new(), Vec::new());
     let mut after = after.provided.iter().peekable();
     for (id, old) in &before.provided {
-        added.extend(std::iter::from_fn(|| {
-            after.next_if(|(other, _)| *other < id)
-        }));
-        if after
-            .next_if(|(other, _)| *other == id)
-            .is_none_or(|(_, new)| new != old)
-        {
+        added.extend(std::iter::from_fn(|| after.next_if(|(other, _)| *other < id)));
+        if after.next_if(|(other, _)| *other == id).is_none_or(|(_, new)| new != old) {
             changed.push(id.clone());
         }
     }
@@ -77,8 +66,7 @@ fn off(state: &MetaState) -> Off<'_> {
     let whole = state.clients_off().map(|it| (None, it));
     let apps = state.apps_off().map(|(app, it)| (Some(app), it));
     let all = whole.chain(apps);
-    all.map(|(app, it)| ((it.client.ip, app), it.client))
-        .collect()
+    all.map(|(app, it)| ((it.client.ip, app), it.client)).collect()
 }
 
 /// Returns the clients that have this kind of registration disabled in `after` but not in `before`.
@@ -89,9 +77,8 @@ fn newly_disabled(
 ) -> ClientSelector {
     let old = off(before);
     let current = off(after);
-    let new = current
-        .iter()
-        .filter(|(key, client)| side(client) && !old.get(key).is_some_and(side));
+    let new =
+        current.iter().filter(|(key, client)| side(client) && !old.get(key).is_some_and(side));
     let named = new.map(|((_, app), client)| {
         let app = app.cloned();
         let client = *client;
@@ -106,11 +93,7 @@ mod tests {
     use crate::meta::{Blacklist, MetaCommand, Switch};
 
     fn client(last: u8) -> OffClient {
-        OffClient {
-            ip: [10, 0, 0, last].into(),
-            publishers: true,
-            subscribers: false,
-        }
+        OffClient { ip: [10, 0, 0, last].into(), publishers: true, subscribers: false }
     }
 
     fn after(commands: Vec<MetaCommand>) -> MetaState {
@@ -122,21 +105,14 @@ mod tests {
     }
 
     fn put(name: &str, version: i64) -> MetaCommand {
-        MetaCommand::Put {
-            data_info_id: DataInfoId::new(name, "", ""),
-            version,
-            value: "x".into(),
-        }
+        MetaCommand::Put { data_info_id: DataInfoId::new(name, "", ""), version, value: "x".into() }
     }
 
     #[test]
     fn equal_states_differ_in_nothing() {
         let state = after(vec![put("a", 1), MetaCommand::ClientsOff(vec![client(1)])]);
 
-        assert_eq!(
-            state.difference(&state.clone()),
-            SettingsDifference::default()
-        );
+        assert_eq!(state.difference(&state.clone()), SettingsDifference::default());
     }
 
     #[test]
@@ -146,23 +122,13 @@ mod tests {
             put("newer", 1),
             MetaCommand::ClientsOff(vec![client(1), client(2)]),
         ]);
-        let blacklist = Blacklist {
-            publishers: [[10, 0, 0, 9].into()].into(),
-            ..Blacklist::default()
-        };
+        let blacklist =
+            Blacklist { publishers: [[10, 0, 0, 9].into()].into(), ..Blacklist::default() };
         let later = after(vec![
             put("same", 1),
             put("newer", 2),
-            MetaCommand::SetSwitch {
-                switch: Switch::StopPush,
-                on: true,
-                version: 1,
-            },
-            MetaCommand::Blacklist {
-                blacklist,
-                text: "{}".into(),
-                version: 1,
-            },
+            MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 1 },
+            MetaCommand::Blacklist { blacklist, text: "{}".into(), version: 1 },
             MetaCommand::ClientsOff(vec![client(2), client(3)]),
         ]);
 

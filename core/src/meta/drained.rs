@@ -24,9 +24,7 @@ pub fn is_drained(settings: &MetaState, node: NodeId) -> bool {
 pub fn stopping_nodes(settings: &MetaState, table: &SlotTable) -> impl Iterator<Item = NodeId> {
     let nodes = table.nodes().iter();
     let leaving = nodes.filter(|node| node.state == NodeState::Leaving);
-    leaving
-        .map(|node| node.id)
-        .filter(|&node| !is_drained(settings, node))
+    leaving.map(|node| node.id).filter(|&node| !is_drained(settings, node))
 }
 
 /// Returns whether a node owns or is handing over a slot, and another node can take it.
@@ -44,10 +42,7 @@ pub fn redrain_changes(settings: &MetaState, table: &SlotTable) -> Vec<TableChan
     let active = nodes.filter(|node| node.roles.data && node.state != NodeState::Leaving);
     active
         .filter(|node| is_drained(settings, node.id))
-        .map(|node| TableChange::State {
-            node: node.id,
-            state: NodeState::Leaving,
-        })
+        .map(|node| TableChange::State { node: node.id, state: NodeState::Leaving })
         .collect()
 }
 
@@ -94,17 +89,12 @@ mod tests {
         let mut settings = MetaState::default();
         assert_eq!(redrain_changes(&settings, &table), []);
 
-        let drained = MetaCommand::Put {
-            data_info_id: id(NodeId(2)),
-            version: 1,
-            value: "true".into(),
-        };
+        let drained =
+            MetaCommand::Put { data_info_id: id(NodeId(2)), version: 1, value: "true".into() };
         settings.apply(drained).expect("there is room");
 
         let changes = redrain_changes(&settings, &table);
-        let [leaves] = &changes[..] else {
-            panic!("{changes:?}")
-        };
+        let [leaves] = &changes[..] else { panic!("{changes:?}") };
         let version = table.version().next();
         assert!(table.apply(leaves, version));
         assert_eq!(stopping_nodes(&settings, &table).count(), 0);

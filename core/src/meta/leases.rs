@@ -64,10 +64,7 @@ impl NodeLeases {
 
     /// Resets the leases because this node is not leader.
     pub fn step_down(&mut self) {
-        *self = Self {
-            suspected: std::mem::take(&mut self.suspected),
-            ..Self::default()
-        };
+        *self = Self { suspected: std::mem::take(&mut self.suspected), ..Self::default() };
     }
 
     /// Returns the incarnations that the leader of this term may declare down. It returns at most a
@@ -83,20 +80,15 @@ impl NodeLeases {
             self.renewals.clear();
             self.checked_at = now;
         }
-        let late = now
-            .since(self.checked_at)
-            .saturating_sub(LEASE_RENEW_INTERVAL);
+        let late = now.since(self.checked_at).saturating_sub(LEASE_RENEW_INTERVAL);
         self.checked_at = now;
         if late > LEASE_CHECK_DELAY_MAX {
             // Renewals sent during the delay may still arrive.
-            self.renewals
-                .values_mut()
-                .for_each(|(_, renewed_at)| *renewed_at = *renewed_at + late);
+            self.renewals.values_mut().for_each(|(_, renewed_at)| *renewed_at = *renewed_at + late);
         }
         let nodes: BTreeMap<_, _> = nodes.map(|node| (node.id, node.incarnation)).collect();
         self.renewals.retain(|id, _| nodes.contains_key(id));
-        self.suspected
-            .retain(|id, incarnation| nodes.get(id) == Some(incarnation));
+        self.suspected.retain(|id, incarnation| nodes.get(id) == Some(incarnation));
         for (&id, &incarnation) in &nodes {
             let lease = self.renewals.entry(id).or_insert((incarnation, now));
             if lease.0 != incarnation {
@@ -110,30 +102,21 @@ impl NodeLeases {
         {
             self.declared_down.pop_front();
         }
-        let allowed = (nodes.len() / 3)
-            .max(1)
-            .saturating_sub(self.declared_down.len());
+        let allowed = (nodes.len() / 3).max(1).saturating_sub(self.declared_down.len());
         let suspected = &self.suspected;
         let silent = self.renewals.iter().filter(|(id, (_, renewed_at))| {
             let is_extended = self.extended_at.is_some_and(|at| *renewed_at <= at);
-            let ttl = if is_extended {
-                LEASE_TTL + LOAD_TIMEOUT_EXTENSION
-            } else {
-                LEASE_TTL
-            };
+            let ttl = if is_extended { LEASE_TTL + LOAD_TIMEOUT_EXTENSION } else { LEASE_TTL };
             now.since(*renewed_at) > ttl || suspected.contains_key(id)
         });
-        let gone: Vec<_> = silent
-            .map(|(&id, &(incarnation, _))| (id, incarnation))
-            .take(allowed)
-            .collect();
+        let gone: Vec<_> =
+            silent.map(|(&id, &(incarnation, _))| (id, incarnation)).take(allowed).collect();
         // Bounded by a third of the nodes.
         self.declared_down.extend(gone.iter().map(|_| now));
         let unsuspected = gone.iter().filter(|(id, _)| !suspected.contains_key(id));
         // Bounded by `ABSENT_NODES_MAX`: the oldest make room.
         self.silent.extend(unsuspected);
-        self.silent
-            .drain(..self.silent.len().saturating_sub(ABSENT_NODES_MAX));
+        self.silent.drain(..self.silent.len().saturating_sub(ABSENT_NODES_MAX));
         gone
     }
 
@@ -181,12 +164,7 @@ mod tests {
             for &id in renew {
                 leases.renew(now, NodeId(id), id * 10);
             }
-            gone.extend(
-                leases
-                    .expired(now, 1, all.iter())
-                    .iter()
-                    .map(|(id, _)| id.0),
-            );
+            gone.extend(leases.expired(now, 1, all.iter()).iter().map(|(id, _)| id.0));
         }
         gone
     }

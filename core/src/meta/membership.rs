@@ -245,11 +245,7 @@ impl Membership {
     /// the cluster has fewer data nodes. Those that are expected back count, and drained ones do not.
     pub fn expected_copies(&self) -> usize {
         let absent = self.absent_nodes().iter().map(|it| &it.node);
-        let data = self
-            .state()
-            .nodes()
-            .chain(absent)
-            .filter(|it| it.roles.data);
+        let data = self.state().nodes().chain(absent).filter(|it| it.roles.data);
         let holders = data.filter(|it| !drained::is_drained(self.state().settings(), it.id));
         holders.take(self.copies()).count()
     }
@@ -369,8 +365,7 @@ impl Membership {
                     }
                     (Some(Purpose::Leave), Ok(_)) => self.lifecycle.on_departure_committed(),
                     (Some(Purpose::Import), outcome) => {
-                        self.import
-                            .on_result(outcome.ok(), &mut self.proposals, out);
+                        self.import.on_result(outcome.ok(), &mut self.proposals, out);
                     }
                     _ => {}
                 }
@@ -386,9 +381,7 @@ impl Membership {
         let is_in_sync = self.is_in_sync();
         let state = self.log.state();
         if let ClusterCommand::Admin(command @ MetaCommand::RecordedBatch(..)) = &command {
-            out.push(Action::RecordVersions(
-                state.settings().versions_of(command),
-            ));
+            out.push(Action::RecordVersions(state.settings().versions_of(command)));
         }
         self.departures.before(time, &command, state, is_in_sync);
         let leaving = match &command {
@@ -418,8 +411,7 @@ impl Membership {
 
     fn on_snapshot(&mut self, time: SteadyTime, previous: &ClusterState, out: &mut Vec<Action>) {
         let is_in_sync = self.is_in_sync();
-        self.departures
-            .on_snapshot(time, previous, self.log.state(), is_in_sync);
+        self.departures.on_snapshot(time, previous, self.log.state(), is_in_sync);
         out.push(Action::Restored(self.last_index()));
         let generation = self.state().generation();
         if previous.parameters().is_some() && previous.generation() < generation {
@@ -522,8 +514,7 @@ impl Machine for Membership {
         };
         self.lifecycle.sync(turn);
         self.slots.update(turn, &self.lifecycle, &self.reporter);
-        self.health
-            .set_awaits_replicas(self.slots.awaits_first_replicas());
+        self.health.set_awaits_replicas(self.slots.awaits_first_replicas());
         let has_table = self.slots.is_installed();
         self.saved.update(turn, self.lifecycle.phase(), has_table);
         if self.saved.is_served() {
@@ -537,10 +528,8 @@ impl Machine for Membership {
             && has_scale
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
-        self.lifecycle
-            .advance(turn, &self.health, self.reporter.received_at(), may_join);
-        self.evacuation
-            .advance(turn, &self.health, &self.reporter, self.lifecycle.phase());
+        self.lifecycle.advance(turn, &self.health, self.reporter.received_at(), may_join);
+        self.evacuation.advance(turn, &self.health, &self.reporter, self.lifecycle.phase());
         let report = self.reporter.advance(turn, &self.health);
         let voters = &self.health.status().voters;
         for gone in self.departures.update(turn, voters) {

@@ -65,9 +65,7 @@ impl ConfigMemory {
     /// from the start.
     pub fn limit(&self) -> usize {
         let free = self.used.saturating_add(self.budget.free_bytes());
-        let own = free
-            .max(self.used + self.used / 64)
-            .clamp(self.share() / 8, self.share());
+        let own = free.max(self.used + self.used / 64).clamp(self.share() / 8, self.share());
         let smallest = self.peers.values().map(|it| it.bytes).fold(own, usize::min);
         smallest.max(self.inherited + self.inherited / 256)
     }
@@ -75,16 +73,13 @@ impl ConfigMemory {
     /// Updates the charge of the stored values. As for the entries, an excess is not charged.
     pub fn set_values(&mut self, state: &MetaState, cores: usize) {
         let instances = state.instance_memory_bytes(cores).min(self.share());
-        self.values
-            .set(instances + state.other_memory_bytes(cores).min(self.share() / 4));
+        self.values.set(instances + state.other_memory_bytes(cores).min(self.share() / 4));
     }
 
     /// The memory for persistent instances. They have a share like that of the entries, but leave an
     /// eighth of the budget free, so that they can be published.
     pub fn for_instances(&self, state: &MetaState, cores: usize) -> InstanceMemory {
-        let free = state
-            .instance_memory_bytes(cores)
-            .saturating_add(self.budget.free_bytes());
+        let free = state.instance_memory_bytes(cores).saturating_add(self.budget.free_bytes());
         let own = free.saturating_sub(self.share() / 4).min(self.share());
         let bytes_max = self.peers.values().map(|it| it.bytes).fold(own, usize::min);
         InstanceMemory { cores, bytes_max }
@@ -97,26 +92,19 @@ impl ConfigMemory {
         members: impl Iterator<Item = &'a NodeRecord>,
     ) -> Vec<NodeRecord> {
         let unknown = members.filter(|node| {
-            self.peers
-                .get_mut(&node.advertised.links)
-                .is_none_or(|peer| {
-                    peer.listed_at = now;
-                    peer.incarnation != node.incarnation
-                })
+            self.peers.get_mut(&node.advertised.links).is_none_or(|peer| {
+                peer.listed_at = now;
+                peer.incarnation != node.incarnation
+            })
         });
         let unknown = unknown.cloned().collect();
-        self.peers
-            .retain(|_, it| now.since(it.listed_at) < limits::CONFIG_DEPARTED_LIMIT_TTL);
+        self.peers.retain(|_, it| now.since(it.listed_at) < limits::CONFIG_DEPARTED_LIMIT_TTL);
         unknown
     }
 
     /// Records the share that another node has reported.
     pub fn on_share(&mut self, now: Instant, node: &NodeRecord, bytes: usize) {
-        let share = PeerShare {
-            incarnation: node.incarnation,
-            bytes,
-            listed_at: now,
-        };
+        let share = PeerShare { incarnation: node.incarnation, bytes, listed_at: now };
         self.peers.insert(node.advertised.links.clone(), share);
     }
 }

@@ -22,12 +22,7 @@ pub fn is_created(settings: &MetaState, namespace: &str) -> bool {
 /// Iterates over the created namespaces, in no meaningful order.
 pub fn all(settings: &MetaState) -> impl Iterator<Item = (&str, NamespaceInfo)> {
     let stored = settings.values_in(STORE_GROUP);
-    stored.map(|(id, value)| {
-        (
-            id.data_id(),
-            serde_json::from_str(value).unwrap_or_default(),
-        )
-    })
+    stored.map(|(id, value)| (id.data_id(), serde_json::from_str(value).unwrap_or_default()))
 }
 
 /// Returns the command that stores a namespace. It is refused if another one changes it first.
@@ -49,10 +44,7 @@ pub fn put_command(
 /// Returns the command that removes a namespace. Its services and configuration entries stay.
 pub fn remove_command(settings: &MetaState, namespace: &str) -> MetaCommand {
     let data_info_id = id(namespace);
-    MetaCommand::Remove {
-        version: version(settings, &data_info_id),
-        data_info_id,
-    }
+    MetaCommand::Remove { version: version(settings, &data_info_id), data_info_id }
 }
 
 fn version(settings: &MetaState, id: &DataInfoId) -> i64 {

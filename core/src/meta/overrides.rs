@@ -97,15 +97,8 @@ pub fn store_command(
     let data_info_id = id.clone();
     let version = settings.provided(id).map_or(0, |stored| stored.version);
     Some(if next.is_empty() {
-        MetaCommand::Remove {
-            data_info_id,
-            version,
-        }
+        MetaCommand::Remove { data_info_id, version }
     } else {
-        MetaCommand::Put {
-            data_info_id,
-            version: version.saturating_add(1),
-            value: next.value(),
-        }
+        MetaCommand::Put { data_info_id, version: version.saturating_add(1), value: next.value() }
     })
 }

@@ -94,11 +94,7 @@ impl Planner {
         replicas: usize,
         is_paused: bool,
     ) -> Vec<TableChange> {
-        let refill = if is_paused {
-            Refill::LastOnly
-        } else {
-            self.refill(now)
-        };
+        let refill = if is_paused { Refill::LastOnly } else { self.refill(now) };
         let is_stable = now.since(self.same_since) >= limits::MEMBERSHIP_STABLE_AFTER;
         let is_planned = self.last.is_some_and(|last| {
             let is_lost = now.since(last.at) >= limits::PLAN_RETRY && !last.is_empty;
@@ -143,8 +139,7 @@ impl Planner {
     }
 
     fn refill(&mut self, now: Instant) -> Refill {
-        self.lost
-            .retain(|_, since| now.since(*since) < limits::REFILL_AFTER);
+        self.lost.retain(|_, since| now.since(*since) < limits::REFILL_AFTER);
         if self.has_stopping_node {
             Refill::LastDuringStop
         } else if self.lost.is_empty() {
@@ -260,19 +255,11 @@ mod tests {
                 let version = back.version().next();
                 back.apply(change, version);
             }
-            assert!(
-                now == end
-                    || back
-                        .rows()
-                        .any(|(_, row)| !row.previous_replicas.is_empty())
-            );
+            assert!(now == end || back.rows().any(|(_, row)| !row.previous_replicas.is_empty()));
             now = now + Duration::from_secs(1);
         }
 
-        assert!(
-            matches!(planned[..], [TableChange::Settled(_)]),
-            "{planned:?}"
-        );
+        assert!(matches!(planned[..], [TableChange::Settled(_)]), "{planned:?}");
     }
 
     #[test]

@@ -46,12 +46,10 @@ impl PendingReports {
     /// the table.
     pub fn on_table(&mut self, table: &SlotTable, me: NodeId) {
         let owned = || table.rows().filter(|(_, row)| row.owner == me);
-        let complete = owned()
-            .filter(|(_, row)| !row.is_complete)
-            .map(|(slot, row)| {
-                let epoch = row.epoch;
-                (slot, TakeoverReport { slot, epoch })
-            });
+        let complete = owned().filter(|(_, row)| !row.is_complete).map(|(slot, row)| {
+            let epoch = row.epoch;
+            (slot, TakeoverReport { slot, epoch })
+        });
         let in_sync = owned().filter_map(|(slot, row)| {
             let learner = row.learner()?;
             let report = InSyncReport {
@@ -73,9 +71,7 @@ impl PendingReports {
         let complete = complete.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let in_sync = in_sync.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let complete = complete.map(|some| TableChange::Complete(some.into()));
-        complete
-            .chain(in_sync.map(|some| TableChange::InSync(some.into())))
-            .collect()
+        complete.chain(in_sync.map(|some| TableChange::InSync(some.into()))).collect()
     }
 }
 
@@ -100,8 +96,7 @@ impl<R: Copy + PartialEq> ReportBatch<R> {
     }
 
     fn set_expected(&mut self, expected: BTreeMap<Slot, R>) {
-        self.received
-            .retain(|slot, report| expected.get(slot) == Some(report));
+        self.received.retain(|slot, report| expected.get(slot) == Some(report));
         self.expected = expected;
     }
 
@@ -176,10 +171,7 @@ mod tests {
     }
 
     fn incomplete() -> SlotRow {
-        SlotRow {
-            is_complete: false,
-            ..SlotRow::owned_by(ME)
-        }
+        SlotRow { is_complete: false, ..SlotRow::owned_by(ME) }
     }
 
     fn learning() -> SlotRow {
@@ -193,10 +185,7 @@ mod tests {
     }
 
     fn complete() -> TakeoverReport {
-        TakeoverReport {
-            slot: Slot(1),
-            epoch: SlotRow::owned_by(ME).epoch,
-        }
+        TakeoverReport { slot: Slot(1), epoch: SlotRow::owned_by(ME).epoch }
     }
 
     fn in_sync(incarnation: u64) -> InSyncReport {
@@ -227,14 +216,8 @@ mod tests {
     #[test]
     fn a_report_for_another_owner_or_epoch_is_discarded() {
         let rows = [
-            SlotRow {
-                owner: LEARNER,
-                ..incomplete()
-            },
-            SlotRow {
-                epoch: SlotRow::owned_by(ME).epoch.next(),
-                ..incomplete()
-            },
+            SlotRow { owner: LEARNER, ..incomplete() },
+            SlotRow { epoch: SlotRow::owned_by(ME).epoch.next(), ..incomplete() },
         ];
         for row in rows {
             let mut reports = waiting_for(&table(incomplete()));

@@ -33,16 +33,11 @@ mod tests {
             metadata: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
             checks: BTreeMap::from([(
                 "EAST".to_owned(),
-                InstanceCheck::Http {
-                    path: "/health".to_owned(),
-                },
+                InstanceCheck::Http { path: "/health".to_owned() },
             )]),
         };
         let mut operators = MetaState::default();
-        assert_eq!(
-            ServiceSettings::load(&service, &operators),
-            ServiceSettings::default()
-        );
+        assert_eq!(ServiceSettings::load(&service, &operators), ServiceSettings::default());
 
         let put = MetaCommand::Put {
             data_info_id: ServiceSettings::id(&service),

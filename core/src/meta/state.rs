@@ -75,29 +75,16 @@ impl MetaState {
     /// node acts on the effect.
     pub fn apply(&mut self, command: MetaCommand) -> Result<AppliedCommand, MetaRefusal> {
         match command {
-            MetaCommand::Put {
-                data_info_id,
-                version,
-                value,
-            } => self.put(data_info_id, version, value),
-            MetaCommand::Remove {
-                data_info_id,
-                version,
-            } => self.remove(data_info_id, version),
-            MetaCommand::SetSwitch {
-                switch,
-                on,
-                version,
-            } => self.set_switch(switch, on, version),
-            MetaCommand::Blacklist {
-                blacklist,
-                text,
-                version,
-            } => self.set_blacklist(blacklist, text, version),
+            MetaCommand::Put { data_info_id, version, value } => {
+                self.put(data_info_id, version, value)
+            }
+            MetaCommand::Remove { data_info_id, version } => self.remove(data_info_id, version),
+            MetaCommand::SetSwitch { switch, on, version } => self.set_switch(switch, on, version),
+            MetaCommand::Blacklist { blacklist, text, version } => {
+                self.set_blacklist(blacklist, text, version)
+            }
             MetaCommand::ClientsOff(clients) => {
-                let whole = clients
-                    .into_iter()
-                    .map(|client| OffApp { app: None, client });
+                let whole = clients.into_iter().map(|client| OffApp { app: None, client });
                 self.disable_clients(whole.collect())
             }
             MetaCommand::ClientsOpen(ips) => Ok(self.enable_addresses(ips)),
@@ -112,9 +99,9 @@ impl MetaState {
                 let changed = self.configs.apply(&command).map_err(MetaRefusal::Config)?;
                 Ok(AppliedCommand::of_configs(Arc::new([Ok(changed)])))
             }
-            MetaCommand::ConfigBatch(batch) => Ok(AppliedCommand::of_configs(
-                self.configs.apply_batch(&batch, None, &mut drop),
-            )),
+            MetaCommand::ConfigBatch(batch) => {
+                Ok(AppliedCommand::of_configs(self.configs.apply_batch(&batch, None, &mut drop)))
+            }
             MetaCommand::RecordedBatch(batch, context) => {
                 let results = self.configs.apply_batch(&batch, Some(&context), &mut drop);
                 Ok(AppliedCommand::of_configs(results))
@@ -131,9 +118,7 @@ impl MetaState {
     pub fn versions_of(&self, command: &MetaCommand) -> Vec<ConfigVersion> {
         let mut versions = Vec::new();
         if let MetaCommand::RecordedBatch(batch, context) = command {
-            self.configs
-                .clone()
-                .apply_batch(batch, Some(context), &mut |it| versions.push(it));
+            self.configs.clone().apply_batch(batch, Some(context), &mut |it| versions.push(it));
         }
         versions
     }
@@ -170,11 +155,7 @@ impl MetaState {
     /// Replaces the configuration entries, after both were decoded.
     #[must_use]
     pub fn with_configs(self, configs: ConfigStore) -> Self {
-        Self {
-            is_upgraded: self.is_upgraded || configs.cursor().is_some(),
-            configs,
-            ..self
-        }
+        Self { is_upgraded: self.is_upgraded || configs.cursor().is_some(), configs, ..self }
     }
 
     /// Returns whether pushes are stopped.
@@ -293,10 +274,7 @@ impl MetaState {
                 return Ok(unchanged(version));
             }
             Some(stored) if stored.version >= version => {
-                return Err(MetaRefusal::NotNewer {
-                    held: stored.version,
-                    given: version,
-                });
+                return Err(MetaRefusal::NotNewer { held: stored.version, given: version });
             }
             _ => (),
         }
@@ -317,10 +295,7 @@ impl MetaState {
             return Ok(unchanged(stored.version));
         }
         if stored.version > version {
-            return Err(MetaRefusal::NotNewer {
-                held: stored.version,
-                given: version,
-            });
+            return Err(MetaRefusal::NotNewer { held: stored.version, given: version });
         }
         // A client drops a value only for a newer version, but operators often pass the version
         // that they are removing.
@@ -380,10 +355,7 @@ impl MetaState {
         };
         for OffApp { app, client } in clients {
             let ip = client.ip.to_canonical();
-            let since = OffSince {
-                client: OffClient { ip, ..client },
-                version: self.off_version,
-            };
+            let since = OffSince { client: OffClient { ip, ..client }, version: self.off_version };
             match app {
                 None => self.off.insert(ip, since),
                 Some(app) => self.apps_off.entry(ip).or_default().insert(app, since),
@@ -415,11 +387,7 @@ impl MetaState {
 
     fn changed_clients(&mut self, effect: Effect) -> AppliedCommand {
         self.off_version = self.off_version.saturating_add(1);
-        AppliedCommand {
-            version: self.off_version,
-            provided: None,
-            effect,
-        }
+        AppliedCommand { version: self.off_version, provided: None, effect }
     }
 
     fn set_shutdown(&mut self, requested: bool) -> Result<AppliedCommand, MetaRefusal> {
@@ -427,16 +395,8 @@ impl MetaState {
             return Err(MetaRefusal::NotStopped);
         }
         self.shutdown = requested;
-        let effect = if requested {
-            Effect::Shutdown
-        } else {
-            Effect::Nothing
-        };
-        Ok(AppliedCommand {
-            version: 0,
-            provided: None,
-            effect,
-        })
+        let effect = if requested { Effect::Shutdown } else { Effect::Nothing };
+        Ok(AppliedCommand { version: 0, provided: None, effect })
     }
 
     /// Stores one of the registry's own settings. Its version comes from a clock, and is raised if
@@ -448,10 +408,8 @@ impl MetaState {
         value: Arc<str>,
         effect: Effect,
     ) -> AppliedCommand {
-        let least = self
-            .provided
-            .get(&id)
-            .map_or(i64::MIN, |stored| stored.version.saturating_add(1));
+        let least =
+            self.provided.get(&id).map_or(i64::MIN, |stored| stored.version.saturating_add(1));
         self.store(id, version.max(least), Some(value), effect)
     }
 
@@ -471,11 +429,7 @@ impl MetaState {
         if let Some(before) = before {
             self.provided_bytes = self.provided_bytes.saturating_sub(length(&before.value));
         }
-        AppliedCommand {
-            version,
-            provided: Some(id),
-            effect,
-        }
+        AppliedCommand { version, provided: Some(id), effect }
     }
 }
 
@@ -484,30 +438,18 @@ const ON: &str = "true";
 const OFF: &str = "false";
 
 fn unchanged(version: i64) -> AppliedCommand {
-    AppliedCommand {
-        version,
-        provided: None,
-        effect: Effect::Nothing,
-    }
+    AppliedCommand { version, provided: None, effect: Effect::Nothing }
 }
 
 /// Whether an id belongs to a setting that has its own command.
 pub fn is_reserved(id: &DataInfoId) -> bool {
     id.group() == "CONFIG"
-        && (Switch::ALL
-            .iter()
-            .any(|switch| switch.data_info_id() == *id)
+        && (Switch::ALL.iter().any(|switch| switch.data_info_id() == *id)
             || [Blacklist::data_info_id(), replicas_id()].contains(id))
 }
 
 fn check_not_reserved(id: &DataInfoId) -> Result<(), MetaRefusal> {
-    if is_reserved(id) {
-        Err(MetaRefusal::Reserved {
-            data_info_id: id.clone(),
-        })
-    } else {
-        Ok(())
-    }
+    if is_reserved(id) { Err(MetaRefusal::Reserved { data_info_id: id.clone() }) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -102,11 +102,9 @@ impl StopSequence {
                 self.drain + DRAIN_OVERRUN_MAX,
             ),
             StopStage::Draining => (progress.has_clients, StopStage::Leaving, LEAVE_TIMEOUT),
-            StopStage::Leaving => (
-                progress.is_member && can_commit,
-                StopStage::Finished,
-                Duration::ZERO,
-            ),
+            StopStage::Leaving => {
+                (progress.is_member && can_commit, StopStage::Finished, Duration::ZERO)
+            }
             StopStage::Finished => return None,
         };
         let extension = match self.stage {
@@ -181,12 +179,8 @@ mod tests {
 
     #[test]
     fn the_only_copy_of_a_slot_delays_the_drain_but_not_for_ever() {
-        let copied_at = |copied_ms| {
-            move |ms| StopProgress {
-                has_only_copy: ms < copied_ms,
-                ..STUCK
-            }
-        };
+        let copied_at =
+            |copied_ms| move |ms| StopProgress { has_only_copy: ms < copied_ms, ..STUCK };
 
         assert_eq!(stage_starts(stop(), copied_at(25_000))[0], 25_000);
         let stuck = stage_starts(stop(), copied_at(u64::MAX));
@@ -196,12 +190,8 @@ mod tests {
 
     #[test]
     fn a_stop_waits_for_an_election_but_not_for_a_lost_majority() {
-        let elected_at = |elected_ms| {
-            move |ms| StopProgress {
-                has_leader: ms >= elected_ms,
-                ..STUCK
-            }
-        };
+        let elected_at =
+            |elected_ms| move |ms| StopProgress { has_leader: ms >= elected_ms, ..STUCK };
 
         let elected = stage_starts(stop(), elected_at(1_000));
         let lost = stage_starts(stop(), elected_at(u64::MAX));

@@ -21,10 +21,7 @@ pub fn fingerprint(parts: &[&str]) -> u64 {
         hash.update(part);
     }
     let digest = hash.finalize();
-    digest
-        .iter()
-        .take(8)
-        .fold(0, |sum, &byte| sum << 8 | u64::from(byte))
+    digest.iter().take(8).fold(0, |sum, &byte| sum << 8 | u64::from(byte))
 }
 
 /// The versions that an item had when it was last the same in both registries.
@@ -73,10 +70,7 @@ impl ImportLedger {
     /// Adds a stored shard.
     pub fn load(&mut self, stored: &str) -> Result<(), serde_json::Error> {
         for (item, mark) in serde_json::from_str::<BTreeMap<u64, CopyMark>>(stored)? {
-            self.shards
-                .entry(shard_of(item))
-                .or_default()
-                .insert(item, mark);
+            self.shards.entry(shard_of(item)).or_default().insert(item, mark);
         }
         Ok(())
     }

@@ -144,9 +144,7 @@ impl MirroredService {
             let Some(address) = address_of(instance).filter(|it| !self.moved.contains(it)) else {
                 continue;
             };
-            let expiry = HeartbeatTimer::Removed
-                .of(instance)
-                .max(limits::NACOS_HEARTBEAT_EXPIRY);
+            let expiry = HeartbeatTimer::Removed.of(instance).max(limits::NACOS_HEARTBEAT_EXPIRY);
             let has_left = self.left.contains_key(&address);
             let is_stale =
                 |&at: &Instant| !instance.healthy || (!has_left && now.since(at) < expiry);
@@ -155,12 +153,8 @@ impl MirroredService {
                 continue;
             }
             self.lost.remove(&address);
-            let repeat = repeats
-                .entry((address.clone(), &instance.cluster))
-                .or_insert(0);
-            let entry = self
-                .placeholders
-                .entry(placeholder::name(instance, *repeat));
+            let repeat = repeats.entry((address.clone(), &instance.cluster)).or_insert(0);
+            let entry = self.placeholders.entry(placeholder::name(instance, *repeat));
             *repeat += 1;
             let entry = entry.or_insert_with(|| Placeholder::new(address, instance.clone()));
             entry.follow(now, grace, instance.clone());
@@ -180,8 +174,7 @@ impl MirroredService {
                 self.left.insert(address.clone(), now);
             }
         }
-        self.left
-            .retain(|_, at| now.since(*at) < limits::NACOS_HEARTBEAT_EXPIRY);
+        self.left.retain(|_, at| now.since(*at) < limits::NACOS_HEARTBEAT_EXPIRY);
     }
 
     fn mark_replaced(&mut self) {
@@ -198,10 +191,7 @@ impl MirroredService {
     fn remove(&mut self, now: Instant, name: &str) {
         if let Some(ended) = self.placeholders.remove(name)
             && !ended.is_replaced
-            && self
-                .placeholders
-                .values()
-                .all(|it| it.address != ended.address)
+            && self.placeholders.values().all(|it| it.address != ended.address)
         {
             self.lost.insert(ended.address, now);
         }
@@ -219,10 +209,7 @@ impl MirroredService {
 impl Mirror {
     /// Creates a mirror without placeholders.
     pub fn new(grace: Duration) -> Self {
-        Self {
-            grace,
-            services: BTreeMap::new(),
-        }
+        Self { grace, services: BTreeMap::new() }
     }
 
     /// The number of placeholders.
@@ -244,11 +231,7 @@ impl Mirror {
             lost.extend(service.lost.keys().map(|it| (id.clone(), it.clone())));
         }
         waiting.sort();
-        MoveProgress {
-            moved: self.moved_count(),
-            waiting,
-            lost,
-        }
+        MoveProgress { moved: self.moved_count(), waiting, lost }
     }
 
     /// Takes all lists of Nacos.
@@ -280,9 +263,7 @@ impl Mirror {
         for it in listed {
             if let (Some(name), Some(address)) = (&it.placeholder, address_of(&it.instance)) {
                 let entry = service.placeholders.entry(name.clone());
-                entry
-                    .or_insert(Placeholder::new(address, it.instance.clone()))
-                    .was_offered = true;
+                entry.or_insert(Placeholder::new(address, it.instance.clone())).was_offered = true;
             }
         }
     }
@@ -298,15 +279,10 @@ impl Mirror {
         let own = listed.iter().filter(|it| it.placeholder.is_none());
         let ephemeral = own.clone().map(|it| &it.instance).filter(|it| it.ephemeral);
         service.ephemeral_count = BTreeSet::from_iter(ephemeral.filter_map(address_of)).len();
-        let weights: BTreeMap<_, _> = own
-            .filter_map(|it| Some((address_of(&it.instance)?, it.instance.weight)))
-            .collect();
+        let weights: BTreeMap<_, _> =
+            own.filter_map(|it| Some((address_of(&it.instance)?, it.instance.weight))).collect();
         let before = std::mem::replace(&mut service.moved, weights.keys().cloned().collect());
-        service.stopped.extend(
-            before
-                .difference(&service.moved)
-                .map(|it| (it.clone(), now)),
-        );
+        service.stopped.extend(before.difference(&service.moved).map(|it| (it.clone(), now)));
         for arrived in service.moved.difference(&before) {
             service.left.remove(arrived);
         }
@@ -315,9 +291,7 @@ impl Mirror {
         for (name, it) in &mut service.placeholders {
             it.sent_at = it.sent_at.filter(|_| names.contains(name));
             if !it.is_replaced
-                && weights
-                    .get(&it.address)
-                    .is_some_and(|&own| own != it.instance.weight)
+                && weights.get(&it.address).is_some_and(|&own| own != it.instance.weight)
             {
                 reweighted.push((it.address.clone(), it.instance.weight));
             }
@@ -345,11 +319,7 @@ impl Mirror {
                     unsent.push(name.clone());
                 } else if it.sent_at.is_none_or(|at| now.since(at) >= renewal) {
                     it.was_offered = true;
-                    let ttl = if has_ended {
-                        LAST_TTL
-                    } else {
-                        self.grace + renewal
-                    };
+                    let ttl = if has_ended { LAST_TTL } else { self.grace + renewal };
                     let lease = PlaceholderLease {
                         service: id.clone(),
                         name: name.clone(),
@@ -390,10 +360,7 @@ impl Mirror {
         let mut lost = Vec::new();
         for (id, service) in &self.services {
             lost.extend(
-                service
-                    .lost
-                    .iter()
-                    .map(|(address, &at)| (at, id.clone(), address.clone())),
+                service.lost.iter().map(|(address, &at)| (at, id.clone(), address.clone())),
             );
         }
         lost.sort();

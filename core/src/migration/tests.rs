@@ -8,10 +8,7 @@ use super::permissions::UserPatterns;
 
 #[test]
 fn only_what_is_unchanged_in_rollcall_follows_nacos() {
-    let mark = Some(CopyMark {
-        nacos: 1,
-        rollcall: 10,
-    });
+    let mark = Some(CopyMark { nacos: 1, rollcall: 10 });
     for (mark, nacos, rollcall, step) in [
         (None, Some(1), None, CopyStep::Follow),
         (None, Some(1), Some(10), CopyStep::Conflict),
@@ -30,10 +27,7 @@ fn only_what_is_unchanged_in_rollcall_follows_nacos() {
 #[test]
 fn a_failed_save_of_the_ledger_is_repeated() {
     let (mut ledger, mut loaded) = (ImportLedger::default(), ImportLedger::default());
-    let mark = Some(CopyMark {
-        nacos: 1,
-        rollcall: u64::MAX,
-    });
+    let mark = Some(CopyMark { nacos: 1, rollcall: u64::MAX });
     ledger.set(u64::MAX, mark);
     assert_eq!(ledger.save(|_, _| Err(())), Err(()));
 

@@ -41,10 +41,7 @@ struct StoredBoxes<'a> {
 
 impl Serialize for Boxes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let stored = StoredBoxes {
-            count: self.count,
-            bytes: Cow::Borrowed(&self.bytes),
-        };
+        let stored = StoredBoxes { count: self.count, bytes: Cow::Borrowed(&self.bytes) };
         stored.serialize(serializer)
     }
 }
@@ -100,10 +97,7 @@ impl Boxes {
 
     /// Creates boxes from bytes that passed [`Self::is_valid_encoding`].
     pub(crate) fn from_encoded(count: u32, bytes: &[u8]) -> Self {
-        debug_assert!(
-            Self::is_valid_encoding(count, bytes),
-            "invalid encoding of {count} boxes"
-        );
+        debug_assert!(Self::is_valid_encoding(count, bytes), "invalid encoding of {count} boxes");
         Self::new(count, bytes)
     }
 
@@ -220,9 +214,6 @@ mod tests {
     fn utf16_and_text_make_the_same_boxes() {
         let units: Vec<u16> = "\u{4e2d}\u{1f600}".encode_utf16().collect();
 
-        assert_eq!(
-            Boxes::from_utf16([&units[..]]),
-            ["\u{4e2d}\u{1f600}"].into_iter().collect()
-        );
+        assert_eq!(Boxes::from_utf16([&units[..]]), ["\u{4e2d}\u{1f600}"].into_iter().collect());
     }
 }

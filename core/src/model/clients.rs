@@ -34,10 +34,7 @@ impl ClientSelector {
 
     /// Selects the connections with these remote addresses. IPv4-mapped addresses are normalized.
     pub fn by_connections(peers: impl IntoIterator<Item = SocketAddr>) -> Self {
-        Self {
-            peers: peers.into_iter().map(canonical).collect(),
-            ..Self::default()
-        }
+        Self { peers: peers.into_iter().map(canonical).collect(), ..Self::default() }
     }
 
     /// Adds the entries of another selector.
@@ -140,16 +137,9 @@ mod tests {
         clients.add(ClientSelector::by_apps([(ip("10.0.0.2"), "shop".into())]));
         clients.add(ClientSelector::by_connections([peer("10.0.0.3:7")]));
 
-        let fits = [
-            ("10.0.0.1:1", ""),
-            ("10.0.0.2:1", "pay"),
-            ("10.0.0.2:1", "shop"),
-            ("10.0.0.3:7", ""),
-        ];
-        assert!(
-            fits.iter()
-                .all(|(address, app)| clients.matches(peer(address), app))
-        );
+        let fits =
+            [("10.0.0.1:1", ""), ("10.0.0.2:1", "pay"), ("10.0.0.2:1", "shop"), ("10.0.0.3:7", "")];
+        assert!(fits.iter().all(|(address, app)| clients.matches(peer(address), app)));
         assert!(
             !clients.matches(peer("10.0.0.2:1"), "") && !clients.matches(peer("10.0.0.3:8"), "")
         );

@@ -51,10 +51,7 @@ impl PublisherTotals {
     /// Creates totals that also count names. Adding or subtracting a list then visits its
     /// publishers.
     pub(crate) fn with_names() -> Self {
-        Self {
-            name_bytes: Some(0),
-            ..Self::default()
-        }
+        Self { name_bytes: Some(0), ..Self::default() }
     }
 
     /// Accounts for one publisher replacing another. Either may be absent.

@@ -131,10 +131,7 @@ impl DataInfoId {
     }
 
     /// Returns the total length of the three parts in bytes.
-    #[expect(
-        clippy::len_without_is_empty,
-        reason = "an id is never empty: it has a group"
-    )]
+    #[expect(clippy::len_without_is_empty, reason = "an id is never empty: it has a group")]
     pub fn len(&self) -> usize {
         let (written, own_instance_id) = (self.0.text.len(), self.0.instance_id_len as usize);
         let own_group = written - self.0.data_id_len as usize - own_instance_id;
@@ -204,13 +201,7 @@ impl Ord for DataInfoId {
 
 impl fmt::Display for DataInfoId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}#@#{}#@#{}",
-            self.data_id(),
-            self.instance_id(),
-            self.group()
-        )
+        write!(f, "{}#@#{}#@#{}", self.data_id(), self.instance_id(), self.group())
     }
 }
 

@@ -36,25 +36,14 @@ pub struct Precedence {
 
 impl Precedence {
     /// That of a removal which affects no other claim.
-    pub const LOWEST: Self = Self {
-        stamp: 1,
-        ..Self::UNCLAIMED
-    };
+    pub const LOWEST: Self = Self { stamp: 1, ..Self::UNCLAIMED };
 
     /// That of a deregistration on a connection that has not registered the instance.
-    pub const UNCLAIMED: Self = Self {
-        version: 1,
-        stamp: 0,
-        timestamp: 0,
-    };
+    pub const UNCLAIMED: Self = Self { version: 1, stamp: 0, timestamp: 0 };
 
     /// That of a registration without versions, on a connection that is accepted at this time.
     pub(crate) fn unversioned_at(wall_ms: u64) -> Self {
-        Self {
-            version: 1,
-            timestamp: wall_ms.cast_signed(),
-            stamp: wall_ms << 16,
-        }
+        Self { version: 1, timestamp: wall_ms.cast_signed(), stamp: wall_ms << 16 }
     }
 
     /// Returns the key that orders claims among one session's connections. It omits the client's
@@ -112,18 +101,11 @@ impl Holder {
     pub const RESTORED: Self = Self {
         node: NodeId(0),
         incarnation: 0,
-        connect_id: ConnectId {
-            core: CoreId(0),
-            slot: 0,
-            generation: 0,
-        },
+        connect_id: ConnectId { core: CoreId(0), slot: 0, generation: 0 },
     };
 
     /// The holder of a listed publisher whose connection no live node can identify.
-    pub const UNKNOWN: Self = Self {
-        incarnation: 1,
-        ..Self::RESTORED
-    };
+    pub const UNKNOWN: Self = Self { incarnation: 1, ..Self::RESTORED };
 
     /// The holder of a persistent instance, which the owner of its slot lists without a session.
     /// Earlier releases take it for a gateway connection of a session that is down.
@@ -183,13 +165,7 @@ impl Publisher {
     /// Returns a clone with another connection stamp.
     #[must_use]
     pub fn restamped(&self, stamp: u64) -> Self {
-        Self {
-            precedence: Precedence {
-                stamp,
-                ..self.precedence
-            },
-            ..self.clone()
-        }
+        Self { precedence: Precedence { stamp, ..self.precedence }, ..self.clone() }
     }
 
     /// Returns a clone with other strings.
@@ -223,11 +199,7 @@ impl Publisher {
 
     /// Like [`Self::digest`], with another hash of the strings.
     pub(crate) fn digest_with(&self, fingerprint: u32) -> u64 {
-        let Precedence {
-            version,
-            timestamp,
-            stamp,
-        } = self.precedence;
+        let Precedence { version, timestamp, stamp } = self.precedence;
         let parts = [
             self.register_id.digest(),
             version.cast_unsigned(),
@@ -291,10 +263,7 @@ struct ZoneEntry {
 impl ZoneEntry {
     fn new(publisher: Arc<Publisher>) -> Self {
         let sort_prefix = publisher.register_id.sort_prefix();
-        Self {
-            sort_prefix,
-            publisher,
-        }
+        Self { sort_prefix, publisher }
     }
 
     #[inline]
@@ -302,11 +271,7 @@ impl ZoneEntry {
         if self.sort_prefix == prefix {
             return self.publisher.register_id.cmp(id);
         }
-        if self.sort_prefix < prefix {
-            Ordering::Less
-        } else {
-            Ordering::Greater
-        }
+        if self.sort_prefix < prefix { Ordering::Less } else { Ordering::Greater }
     }
 
     /// Returns a function that compares an entry with this id.
@@ -374,10 +339,8 @@ impl Publishers {
         should_retain: impl FnOnce(&Publisher) -> bool,
     ) -> Result<Option<Arc<Publisher>>, NotReplaced> {
         let mut zones = self.zones.iter_mut();
-        let existing = zones.find_map(|zone| {
-            zone.entries
-                .get_mut(ZoneEntry::order_for(&publisher.register_id))
-        });
+        let existing = zones
+            .find_map(|zone| zone.entries.get_mut(ZoneEntry::order_for(&publisher.register_id)));
         let moved = match existing.map(|found| &mut found.publisher) {
             Some(existing) if should_retain(existing) => return Err(NotReplaced),
             Some(existing) if existing.zone == publisher.zone => {
@@ -500,11 +463,7 @@ mod tests {
             Self {
                 register_id: RegisterId::new("sample"),
                 holder: Holder::UNKNOWN,
-                precedence: Precedence {
-                    version: 1,
-                    timestamp: 1,
-                    stamp: 1,
-                },
+                precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
                 address: SocketAddr::from(([10, 0, 0, 1], 4_000)).into(),
                 registered_ms: 1,
                 boxes: texts.iter().copied().collect(),

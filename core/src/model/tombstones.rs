@@ -59,21 +59,14 @@ impl Tombstones {
     ) -> Precedence {
         let key = (data_info_id.clone(), register_id.clone());
         let until = now + limits::TOMBSTONE_TTL;
-        let (newest, expires_at) = self
-            .by_key
-            .entry(key.clone())
-            .or_insert((precedence, until));
+        let (newest, expires_at) = self.by_key.entry(key.clone()).or_insert((precedence, until));
         *newest = precedence.max(*newest);
         *expires_at = until;
         let newest = *newest;
         let number = self.evicted + self.by_age.len() as u64;
         let previous = self.last.insert(data_info_id.clone(), number);
         self.name_bytes += name_bytes(&key);
-        self.by_age.push_back(TombstoneEntry {
-            until,
-            key,
-            previous,
-        });
+        self.by_age.push_back(TombstoneEntry { until, key, previous });
         while self.by_age.len() > limits::TOMBSTONES_MAX
             || self.name_bytes > limits::TOMBSTONES_NAME_BYTES_MAX
         {
@@ -109,12 +102,10 @@ impl Tombstones {
 
     /// Iterates over all tombstones, in the order of their latest removal.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&DataInfoId, &RegisterId, Precedence)> {
-        self.by_age
-            .iter()
-            .filter_map(|TombstoneEntry { until, key, .. }| {
-                let (precedence, expires_at) = self.by_key.get(key)?;
-                (expires_at == until).then_some((&key.0, &key.1, *precedence))
-            })
+        self.by_age.iter().filter_map(|TombstoneEntry { until, key, .. }| {
+            let (precedence, expires_at) = self.by_key.get(key)?;
+            (expires_at == until).then_some((&key.0, &key.1, *precedence))
+        })
     }
 
     /// Returns the memory use, counting names as if they were not shared.
@@ -153,11 +144,7 @@ impl Tombstones {
         }
         self.evicted += 1;
         // If the id was removed again since, the later queue entry evicts it.
-        if self
-            .by_key
-            .get(&key)
-            .is_some_and(|&(_, expires_at)| expires_at == until)
-        {
+        if self.by_key.get(&key).is_some_and(|&(_, expires_at)| expires_at == until) {
             self.by_key.remove(&key);
         }
     }
@@ -179,11 +166,7 @@ mod tests {
     }
 
     fn precedence(version: i64) -> Precedence {
-        Precedence {
-            version,
-            timestamp: 0,
-            stamp: 0,
-        }
+        Precedence { version, timestamp: 0, stamp: 0 }
     }
 
     #[test]
@@ -208,9 +191,8 @@ mod tests {
     fn removals_of_a_service_are_found_until_they_expire() {
         let mut tombstones = Tombstones::new(SEED);
         let at = |seconds| Instant::default() + std::time::Duration::from_secs(seconds);
-        for (number, (of, id)) in [("a", "1"), ("b", "1"), ("a", "2"), ("a", "1")]
-            .into_iter()
-            .enumerate()
+        for (number, (of, id)) in
+            [("a", "1"), ("b", "1"), ("a", "2"), ("a", "1")].into_iter().enumerate()
         {
             let number = number as u64;
             tombstones.insert(
@@ -221,10 +203,7 @@ mod tests {
             );
         }
         let of = |tombstones: &Tombstones, name| -> Vec<String> {
-            tombstones
-                .ids_of(&service(name))
-                .map(ToString::to_string)
-                .collect()
+            tombstones.ids_of(&service(name)).map(ToString::to_string).collect()
         };
 
         assert_eq!(of(&tombstones, "a"), ["1", "2", "1"]);
@@ -232,14 +211,7 @@ mod tests {
             .all()
             .map(|(_, id, precedence)| (id.to_string(), precedence.version))
             .collect();
-        assert_eq!(
-            all,
-            [
-                ("1".to_owned(), 1),
-                ("2".to_owned(), 2),
-                ("1".to_owned(), 3)
-            ]
-        );
+        assert_eq!(all, [("1".to_owned(), 1), ("2".to_owned(), 2), ("1".to_owned(), 3)]);
 
         tombstones.expire(at(1) + limits::TOMBSTONE_TTL);
         assert_eq!(of(&tombstones, "a"), ["1", "2"]);

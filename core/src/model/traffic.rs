@@ -14,18 +14,12 @@ pub struct ClientTraffic {
 impl ClientTraffic {
     /// The traffic of a request.
     pub fn received(bytes: usize) -> Self {
-        Self {
-            received_bytes: bytes as u64,
-            sent_bytes: 0,
-        }
+        Self { received_bytes: bytes as u64, sent_bytes: 0 }
     }
 
     /// The traffic of a response or a push.
     pub fn sent(bytes: usize) -> Self {
-        Self {
-            received_bytes: 0,
-            sent_bytes: bytes as u64,
-        }
+        Self { received_bytes: 0, sent_bytes: bytes as u64 }
     }
 }
 

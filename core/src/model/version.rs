@@ -125,11 +125,7 @@ struct Punctuality {
 impl VersionClock {
     /// Creates a clock that issues only versions above `floor`, for this ownership epoch.
     pub fn new(floor: DatumVersion, ownership: u64) -> Self {
-        Self {
-            highest: floor.0,
-            ownership: ownership & OWNERSHIP_MASK,
-            punctuality: None,
-        }
+        Self { highest: floor.0, ownership: ownership & OWNERSHIP_MASK, punctuality: None }
     }
 
     /// Makes the clock punctual: it reserves only seconds ahead, and does so at intervals.
@@ -172,11 +168,7 @@ impl VersionClock {
         if DatumVersion(by_sequence).is_degraded() {
             by_sequence = (by_sequence | SEQUENCE_MASK).saturating_add(1);
         }
-        let mut next = if by_clock < clock_max.0 {
-            by_clock.max(by_sequence)
-        } else {
-            by_sequence
-        };
+        let mut next = if by_clock < clock_max.0 { by_clock.max(by_sequence) } else { by_sequence };
         // Versions that are ahead advance slower than the clock, so that it catches up.
         if let Some(punctuality) = &mut self.punctuality
             && next > by_clock | SEQUENCE_MASK
@@ -246,9 +238,7 @@ impl DegradedIssuer {
         let node = node.0 % (1 << NODE_BITS);
         // Neither the previous owner nor the next five have these bits.
         let ownership = ownership.wrapping_sub(2) & OWNERSHIP_MASK;
-        Self {
-            sequence: DEGRADED_MARK | node << OWNERSHIP_BITS | ownership,
-        }
+        Self { sequence: DEGRADED_MARK | node << OWNERSHIP_BITS | ownership }
     }
 
     /// The version of a list with local changes. It follows the clock, so that it exceeds the
@@ -284,10 +274,7 @@ mod tests {
     use super::*;
 
     fn at(wall_ms: u64) -> Now {
-        Now {
-            monotonic: Instant(0),
-            wall_ms,
-        }
+        Now { monotonic: Instant(0), wall_ms }
     }
 
     #[test]
@@ -315,9 +302,8 @@ mod tests {
         let mut one = VersionClock::new(DatumVersion::UNKNOWN, 1);
         let mut two = VersionClock::new(DatumVersion::UNKNOWN, 2);
 
-        let ones: Vec<_> = (0..100)
-            .map(|_| one.next(at(BASE_TIME_MS + 5), DatumVersion::MAX))
-            .collect();
+        let ones: Vec<_> =
+            (0..100).map(|_| one.next(at(BASE_TIME_MS + 5), DatumVersion::MAX)).collect();
 
         assert!(
             (0..100).all(|_| !ones.contains(&two.next(at(BASE_TIME_MS + 5), DatumVersion::MAX)))
@@ -328,16 +314,12 @@ mod tests {
     fn reserved_versions_last_whether_the_clock_is_ahead_or_behind() {
         let mut on_time = VersionClock::new(DatumVersion::UNKNOWN, 0);
         on_time.next(at(BASE_TIME_MS + 1_000_000), DatumVersion::MAX);
-        let mut ahead = VersionClock::new(
-            on_time.reserve(at(BASE_TIME_MS + 1_000_000)).version_limit,
-            0,
-        );
+        let mut ahead =
+            VersionClock::new(on_time.reserve(at(BASE_TIME_MS + 1_000_000)).version_limit, 0);
 
         for clock in [&mut on_time, &mut ahead] {
-            let Reservation {
-                version_limit,
-                renew_at,
-            } = clock.reserve(at(BASE_TIME_MS + 1_000_000));
+            let Reservation { version_limit, renew_at } =
+                clock.reserve(at(BASE_TIME_MS + 1_000_000));
             for _ in 0..1_000_000 {
                 assert!(clock.next(at(BASE_TIME_MS + 1_000_001), renew_at) < renew_at);
             }
@@ -378,9 +360,7 @@ mod tests {
 
     #[test]
     fn after_a_restart_a_punctual_clock_is_seconds_ahead_and_its_time_still_advances() {
-        let floor = punctual(DatumVersion::UNKNOWN)
-            .reserve(after_ms(0))
-            .version_limit;
+        let floor = punctual(DatumVersion::UNKNOWN).reserve(after_ms(0)).version_limit;
         assert_eq!(floor.issued_ms(), Some(after_ms(10_000).wall_ms));
         let (mut clock, mut previous) = (punctual(floor), floor);
 
@@ -442,9 +422,6 @@ mod tests {
     fn versions_do_not_wrap_around_after_the_largest_floor() {
         let mut clock = VersionClock::new(DatumVersion::MAX, 0);
 
-        assert_eq!(
-            clock.next(at(BASE_TIME_MS), DatumVersion::MAX),
-            DatumVersion::MAX
-        );
+        assert_eq!(clock.next(at(BASE_TIME_MS), DatumVersion::MAX), DatumVersion::MAX);
     }
 }

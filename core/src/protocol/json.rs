@@ -115,9 +115,7 @@ pub(crate) fn assemble<'a>(
 /// The registration id for a provider name. Every node derives the same one.
 pub fn register_id(provider: &str) -> RegisterId {
     let digest: [u8; 32] = Sha256::digest(provider).into();
-    let (first, _) = digest
-        .split_first_chunk()
-        .expect("the digest is longer than its prefix");
+    let (first, _) = digest.split_first_chunk().expect("the digest is longer than its prefix");
     RegisterId::Uuid(Uuid::from_bytes(*first))
 }
 

@@ -47,16 +47,12 @@ impl ListScale {
     pub(crate) fn new(service: &DataInfoId) -> Self {
         let names = [service.data_id(), service.group(), service.instance_id()];
         let bytes: usize = names.into_iter().map(json_bytes).sum();
-        Self {
-            name_bytes: u16::try_from(bytes).unwrap_or(u16::MAX),
-        }
+        Self { name_bytes: u16::try_from(bytes).unwrap_or(u16::MAX) }
     }
 
     /// A scale for estimates, which assumes that every byte of the names is escaped.
     fn rough(service: &DataInfoId) -> Self {
-        Self {
-            name_bytes: u16::try_from(service.len() * ESCAPE_BYTES).unwrap_or(u16::MAX),
-        }
+        Self { name_bytes: u16::try_from(service.len() * ESCAPE_BYTES).unwrap_or(u16::MAX) }
     }
 
     /// What remains of the limit for the publishers.
@@ -232,11 +228,7 @@ pub(crate) fn json_bytes(text: &str) -> usize {
 }
 
 fn decoded_json_bytes(text: &str) -> usize {
-    if text.contains('%') {
-        json_bytes(&decoded(text))
-    } else {
-        json_bytes(text)
-    }
+    if text.contains('%') { json_bytes(&decoded(text)) } else { json_bytes(text) }
 }
 
 #[cfg(test)]
@@ -248,15 +240,9 @@ mod tests {
 
     fn built_bytes(encoding: Encoding, service: &DataInfoId, publisher: &Publisher) -> usize {
         let (version, publishers) = (DatumVersion::MAX, std::iter::once(publisher));
-        let filter = InstanceFilter {
-            clusters: "".into(),
-            only_healthy: false,
-            is_grouped: true,
-        };
-        let visibility = Visibility {
-            is_isolated: false,
-            clusters_are_zones: publisher.zone.len() > 10,
-        };
+        let filter = InstanceFilter { clusters: "".into(), only_healthy: false, is_grouped: true };
+        let visibility =
+            Visibility { is_isolated: false, clusters_are_zones: publisher.zone.len() > 10 };
         match encoding {
             Encoding::Bolt => publisher.pushed_bytes(),
             Encoding::Json => json::encode(service, version, publishers).len(),
@@ -293,10 +279,7 @@ mod tests {
                 for encoding in [Encoding::Bolt, Encoding::Json, Encoding::Nacos] {
                     let built = built_bytes(encoding, &service, &publisher);
                     let measured = scale.encoded(encoding, &publisher);
-                    assert!(
-                        scale.room(built) <= measured,
-                        "{encoding:?} {name:?} {fill:?}"
-                    );
+                    assert!(scale.room(built) <= measured, "{encoding:?} {name:?} {fill:?}");
                     assert!(measured <= scale.size(&publisher));
                 }
                 assert!(scale.size(&publisher) <= scale.estimate(&publisher));

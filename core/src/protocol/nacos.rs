@@ -81,9 +81,7 @@ impl Visibility {
 
 /// The registration id of an instance: `ip#port#cluster`.
 pub fn register_id(instance: &Instance) -> RegisterId {
-    let Instance {
-        ip, port, cluster, ..
-    } = instance;
+    let Instance { ip, port, cluster, .. } = instance;
     // `format!` would grow its string several times.
     let mut id = String::with_capacity(ip.len() + "#65535#".len() + cluster.len());
     id.extend([ip.as_str(), "#", &port.to_string(), "#", cluster]);

@@ -96,8 +96,7 @@ impl NamePage {
         self.names.extend(other.names);
         self.names.sort();
         if let Some(end) = &self.end {
-            self.names
-                .truncate(self.names.partition_point(|it| it <= end));
+            self.names.truncate(self.names.partition_point(|it| it <= end));
         }
     }
 

@@ -19,11 +19,7 @@ pub(crate) struct PageBuilder<T> {
 
 impl<T> Default for PageBuilder<T> {
     fn default() -> Self {
-        Self {
-            rows: Vec::new(),
-            bytes: 0,
-            scanned: 0,
-        }
+        Self { rows: Vec::new(), bytes: 0, scanned: 0 }
     }
 }
 

@@ -104,10 +104,7 @@ impl ConnectionSide {
     }
 
     pub(super) fn queries(&self) -> ConnectionQueries<'_> {
-        ConnectionQueries {
-            connections: &self.connections,
-            pushes: &self.pushes,
-        }
+        ConnectionQueries { connections: &self.connections, pushes: &self.pushes }
     }
 
     pub(super) fn connection(&self, connect_id: ConnectId) -> Option<&ClientConnection> {
@@ -129,8 +126,7 @@ impl ConnectionSide {
         peer: SocketAddr,
         local: SocketAddr,
     ) {
-        self.connections
-            .open(now.wall_ms, connect_id, stamp, peer, local);
+        self.connections.open(now.wall_ms, connect_id, stamp, peer, local);
     }
 
     /// Removes a connection with its subscribers and pushes.
@@ -229,11 +225,7 @@ impl ConnectionSide {
         stats: &mut Stats,
         request: SubscriptionRequest,
     ) -> ClientResponse {
-        let SubscriptionRequest {
-            group,
-            info,
-            registers,
-        } = request;
+        let SubscriptionRequest { group, info, registers } = request;
         let kind = if group.topic.projection == Projection::Config {
             RegistrationKind::Configurator
         } else {
@@ -272,27 +264,14 @@ impl ConnectionSide {
         let others = others
             .filter(|_| context.is_allowed(RegistrationSide::Subscriber, client.peer.ip(), app));
         let local = std::iter::once(&context.options.data_center);
-        ClientResponse::SyncConfig {
-            segments: local.chain(others).map(Name::clone).collect(),
-        }
+        ClientResponse::SyncConfig { segments: local.chain(others).map(Name::clone).collect() }
     }
 
     /// Builds the request for the bodies of a topic that has its first subscriber.
     pub(super) fn watch(&mut self, context: &SessionContext, key: TopicKey) -> HomeMessage {
-        let TopicKey {
-            data_info_id,
-            projection,
-        } = key;
+        let TopicKey { data_info_id, projection } = key;
         let home = context.identity.home(&data_info_id);
-        self.charge(
-            context,
-            home,
-            1,
-            ToHome::Watch {
-                data_info_id,
-                projection,
-            },
-        )
+        self.charge(context, home, 1, ToHome::Watch { data_info_id, projection })
     }
 
     /// Handles a message from the service side of the core `home`, which may be this core.
@@ -305,12 +284,7 @@ impl ConnectionSide {
         out: &mut Vec<Effect>,
     ) {
         match message {
-            ToSocket::Registered {
-                origin,
-                register_id,
-                version,
-                outcome,
-            } => {
+            ToSocket::Registered { origin, register_id, version, outcome } => {
                 self.end_request(context, home, origin);
                 let response = match outcome {
                     Ok(change) => {
@@ -336,28 +310,16 @@ impl ConnectionSide {
                 };
                 out.push(Effect::respond(origin, response));
             }
-            ToSocket::Body {
-                data_info_id,
-                projection,
-                version,
-                released,
-                body,
-            } => {
-                let key = TopicKey {
-                    data_info_id,
-                    projection,
-                };
-                self.pushes
-                    .on_paced_body(now.monotonic, &key, version, released, body);
+            ToSocket::Body { data_info_id, projection, version, released, body } => {
+                let key = TopicKey { data_info_id, projection };
+                self.pushes.on_paced_body(now.monotonic, &key, version, released, body);
             }
-            ToSocket::PublishersDropped {
-                connect_id,
-                publishers,
-            } => self.on_publishers_dropped(connect_id, publishers),
-            ToSocket::PublishersRevoked {
-                connect_id,
-                publishers,
-            } => self.on_publishers_revoked(connect_id, publishers, out),
+            ToSocket::PublishersDropped { connect_id, publishers } => {
+                self.on_publishers_dropped(connect_id, publishers)
+            }
+            ToSocket::PublishersRevoked { connect_id, publishers } => {
+                self.on_publishers_revoked(connect_id, publishers, out)
+            }
             ToSocket::BarrierPassed { number, result } => {
                 out.push(Effect::BarrierPassed(number, result))
             }
@@ -450,8 +412,7 @@ impl ConnectionSide {
     ) {
         let connections = &mut self.connections;
         if let Some(index) = connections.find(connect_id) {
-            self.pushes
-                .on_sent(now.monotonic, connections, index, request_id, stats);
+            self.pushes.on_sent(now.monotonic, connections, index, request_id, stats);
         }
     }
 
@@ -465,15 +426,13 @@ impl ConnectionSide {
     ) {
         let connections = &mut self.connections;
         if let Some(index) = connections.find(connect_id) {
-            self.pushes
-                .on_acknowledged(now, connections, index, request_id, is_delivered, stats);
+            self.pushes.on_acknowledged(now, connections, index, request_id, is_delivered, stats);
         }
     }
 
     pub(super) fn on_blocked(&mut self, connect_id: ConnectId, request_id: u32) {
         if let Some(index) = self.connections.find(connect_id) {
-            self.pushes
-                .on_blocked(&mut self.connections, index, request_id);
+            self.pushes.on_blocked(&mut self.connections, index, request_id);
         }
     }
 
@@ -519,9 +478,7 @@ impl ConnectionSide {
     pub(super) fn reload_centers(&mut self, context: &SessionContext) {
         let names = Center::all(&context.meta).into_iter().map(|it| it.name);
         // The lists of a center with the local name would replace the local lists.
-        self.centers = names
-            .filter(|name| *name != context.options.data_center)
-            .collect();
+        self.centers = names.filter(|name| *name != context.options.data_center).collect();
     }
 
     pub(super) fn remember_unblocked(&mut self, clients: ClientSelector) {
@@ -548,8 +505,7 @@ impl ConnectionSide {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Now, stats: &mut Stats) {
-        self.pushes
-            .handle_timeout(now, &mut self.connections, stats, &mut self.actions);
+        self.pushes.handle_timeout(now, &mut self.connections, stats, &mut self.actions);
     }
 
     /// Sets this side's gauges. The service side then adds its share to those that both have.

@@ -40,11 +40,7 @@ impl SessionContext {
 
     /// The cluster-wide identity of a connection to this node.
     pub(super) fn holder(&self, connect_id: ConnectId) -> Holder {
-        Holder {
-            node: self.identity.me.node,
-            incarnation: self.identity.incarnation,
-            connect_id,
-        }
+        Holder { node: self.identity.me.node, incarnation: self.identity.incarnation, connect_id }
     }
 
     /// Sends a message to another core, and counts it.

@@ -273,11 +273,7 @@ pub struct ServiceRefusal {
 impl ServiceRefusal {
     /// A refusal of a request that has no effect.
     pub(super) fn new(data_info_id: DataInfoId, refusal: RefusalReason) -> Self {
-        Self {
-            data_info_id,
-            refusal,
-            count_change: CountChange::Unchanged,
-        }
+        Self { data_info_id, refusal, count_change: CountChange::Unchanged }
     }
 }
 

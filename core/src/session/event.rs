@@ -134,9 +134,7 @@ impl CenterList {
     /// The bytes of memory that the other data center controls: zone names and data.
     pub fn memory_bytes(&self) -> usize {
         let zones = self.zones.iter();
-        zones
-            .map(|(zone, boxes)| zone.len() + boxes.bytes().len())
-            .sum()
+        zones.map(|(zone, boxes)| zone.len() + boxes.bytes().len()).sum()
     }
 }
 
@@ -233,10 +231,6 @@ pub enum Effect {
 impl Effect {
     /// The response to a request.
     pub(super) fn respond(request: RequestOrigin, response: ClientResponse) -> Self {
-        Self::Response {
-            connect_id: request.connect_id,
-            reply_to: request.reply_to,
-            response,
-        }
+        Self::Response { connect_id: request.connect_id, reply_to: request.reply_to, response }
     }
 }

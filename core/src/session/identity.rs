@@ -19,12 +19,7 @@ impl SessionIdentity {
     /// Creates an identity with the default slot count, which holds until the session joins a
     /// cluster.
     pub fn new(me: NodeCore, incarnation: u64, cores: u16) -> Self {
-        Self {
-            me,
-            incarnation,
-            cores,
-            slots: SlotCount::DEFAULT,
-        }
+        Self { me, incarnation, cores, slots: SlotCount::DEFAULT }
     }
 
     /// Adopts the slot count of the cluster, which decides the home core of every service.
@@ -76,9 +71,7 @@ mod tests {
     fn cores_share_the_services_about_evenly() {
         let identity = SessionIdentity::new(NodeCore::default(), 7, 2);
 
-        let on_first = services()
-            .filter(|id| identity.home(id) == CoreId(0))
-            .count();
+        let on_first = services().filter(|id| identity.home(id) == CoreId(0)).count();
 
         assert!((430..570).contains(&on_first), "{on_first}");
     }

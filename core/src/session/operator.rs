@@ -27,8 +27,7 @@ impl Session {
     /// Sets the operator settings known at startup. Must be called before any client connects.
     #[must_use]
     pub fn with_settings(mut self, meta: MetaState) -> Self {
-        self.connection_side
-            .set_push_stopped(meta.is_push_stopped());
+        self.connection_side.set_push_stopped(meta.is_push_stopped());
         self.context.meta = meta;
         self.service_side.load_settings(&self.context);
         self.reload_centers();
@@ -58,11 +57,8 @@ impl Session {
     /// Counts the connections of these clients. If the clients are being disabled, adds their
     /// publishers that are in a grace period.
     pub fn count_affected(&self, clients: &ClientSelector, is_disabling: bool) -> u64 {
-        let in_grace = if is_disabling {
-            self.service_side.queries().count_in_grace(clients)
-        } else {
-            0
-        };
+        let in_grace =
+            if is_disabling { self.service_side.queries().count_in_grace(clients) } else { 0 };
         (self.connection_side.connections_of(clients).count() + in_grace) as u64
     }
 
@@ -141,10 +137,7 @@ impl Session {
     ) {
         if addresses.is_empty() {
             let reason = "Request connectIds cannot be null or empty!";
-            return out.push(Effect::respond(
-                origin,
-                ClientResponse::CancelRejected(reason),
-            ));
+            return out.push(Effect::respond(origin, ClientResponse::CancelRejected(reason)));
         }
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
         let addresses: Arc<[SocketAddr]> = addresses.collect();
@@ -189,14 +182,11 @@ impl Session {
             Some(version) => version,
             None => self.next_empty_version(now, out),
         };
-        self.connection_side
-            .subscriptions()
-            .set_empty_body(now, &key, version);
+        self.connection_side.subscriptions().set_empty_body(now, &key, version);
     }
 
     fn on_config_changed(&mut self, now: Now, data_info_id: DataInfoId, out: &mut Vec<Effect>) {
-        self.service_side
-            .on_stored_change(&self.context, &data_info_id);
+        self.service_side.on_stored_change(&self.context, &data_info_id);
         if Center::is_center_id(&data_info_id) {
             self.reload_centers();
             self.connection_side.subscriptions().follow_centers();
@@ -205,9 +195,7 @@ impl Session {
         if data_info_id == AddressList::GrayOpen.id() {
             self.connection_side.reload_gray_open(&self.context);
         }
-        self.connection_side
-            .subscriptions()
-            .set_config_body(now, &self.context.meta, data_info_id);
+        self.connection_side.subscriptions().set_config_body(now, &self.context.meta, data_info_id);
     }
 
     fn reload_centers(&mut self) {
@@ -238,10 +226,7 @@ impl Session {
                     out,
                 );
             }
-            meta::Effect::ClientsOff {
-                publishers,
-                subscribers,
-            } => {
+            meta::Effect::ClientsOff { publishers, subscribers } => {
                 let mut either = publishers.clone();
                 either.add(subscribers.clone());
                 self.report_dropped(&either, out);
@@ -290,9 +275,7 @@ impl Session {
         }
         let version = self.next_empty_version(now, out);
         for key in topics {
-            self.connection_side
-                .subscriptions()
-                .set_empty_body(now, &key, version);
+            self.connection_side.subscriptions().set_empty_body(now, &key, version);
         }
     }
 
@@ -334,15 +317,7 @@ impl Session {
             self.connection_side.disable(connect_id);
             for home in homes {
                 let clients = Arc::clone(&shared);
-                self.send_to_home(
-                    now,
-                    home,
-                    ToHome::DropPublishers {
-                        connect_id,
-                        clients,
-                    },
-                    out,
-                );
+                self.send_to_home(now, home, ToHome::DropPublishers { connect_id, clients }, out);
             }
         }
         self.services(now, out).expel(clients);

@@ -59,10 +59,7 @@ pub struct Pacing {
 impl Pacing {
     /// Pacing with this interval.
     pub fn every(interval: Duration) -> Self {
-        Self {
-            interval,
-            bytes_min: limits::PACED_LIST_BYTES_MIN,
-        }
+        Self { interval, bytes_min: limits::PACED_LIST_BYTES_MIN }
     }
 
     pub(super) fn applies_to(self, list_bytes: usize) -> bool {

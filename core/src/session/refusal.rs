@@ -33,13 +33,7 @@ impl RefusedRegistration {
         service: &str,
         app: &str,
     ) -> Box<Self> {
-        Box::new(Self {
-            kind,
-            version,
-            refusal,
-            service: excerpt(service),
-            app: excerpt(app),
-        })
+        Box::new(Self { kind, version, refusal, service: excerpt(service), app: excerpt(app) })
     }
 }
 

@@ -161,9 +161,7 @@ impl ClientRequest {
         let version = base.version.unwrap_or(0);
         let [service, app] =
             [&base.data_id, &base.app_name].map(|name| name.as_deref().unwrap_or(""));
-        Self::Refused(RefusedRegistration::new(
-            kind, version, refusal, service, app,
-        ))
+        Self::Refused(RefusedRegistration::new(kind, version, refusal, service, app))
     }
 
     /// The permission that the request requires, and for which service. Ending a subscription or
@@ -171,24 +169,12 @@ impl ClientRequest {
     pub fn required_permission(&self) -> Option<(Permission, &DataInfoId)> {
         match self {
             Self::Publisher { info, .. } => Some((Permission::Publish, &info.data_info_id)),
-            Self::Subscriber {
-                info,
-                registers: true,
-                ..
+            Self::Subscriber { info, registers: true, .. }
+            | Self::Instances { info, registers: true, .. }
+            | Self::Json { info, registers: true }
+            | Self::Configurator { info, registers: true } => {
+                Some((Permission::Subscribe, &info.data_info_id))
             }
-            | Self::Instances {
-                info,
-                registers: true,
-                ..
-            }
-            | Self::Json {
-                info,
-                registers: true,
-            }
-            | Self::Configurator {
-                info,
-                registers: true,
-            } => Some((Permission::Subscribe, &info.data_info_id)),
             _ => None,
         }
     }
@@ -250,10 +236,7 @@ fn validate(
         EventType::Unregister => false,
         other => return Err(RefusalReason::UnknownEventType(other.as_str().to_owned())),
     };
-    Ok((
-        registration_info(&base.registration(), names, default_zone)?,
-        registers,
-    ))
+    Ok((registration_info(&base.registration(), names, default_zone)?, registers))
 }
 
 #[inline]
@@ -275,9 +258,5 @@ fn registration_info(
 }
 
 fn required<'a>(field: &'static str, value: &'a str) -> Result<&'a str, RefusalReason> {
-    if is_blank(value) {
-        Err(RefusalReason::Missing(field))
-    } else {
-        Ok(value)
-    }
+    if is_blank(value) { Err(RefusalReason::Missing(field)) } else { Ok(value) }
 }

@@ -28,12 +28,7 @@ pub struct ReplyTo {
 impl ReplyTo {
     /// For a request that did not arrive over Bolt. Only its id is used.
     pub fn from_id(request_id: u32) -> Self {
-        Self {
-            protocol: Protocol::V1,
-            codec: bolt::CODEC_HESSIAN,
-            request_id,
-            one_way: false,
-        }
+        Self { protocol: Protocol::V1, codec: bolt::CODEC_HESSIAN, request_id, one_way: false }
     }
 }
 
@@ -101,11 +96,7 @@ impl ClientResponse {
         stats: &mut Stats,
     ) -> Self {
         stats.responses_success += 1;
-        Self::Registered {
-            kind,
-            register_id,
-            version,
-        }
+        Self::Registered { kind, register_id, version }
     }
 
     /// A refusal, which is counted in `stats`.
@@ -119,11 +110,9 @@ impl ClientResponse {
     /// end must put the client's own id in its place.
     pub fn publisher_id_mut(&mut self) -> Option<&mut RegisterId> {
         match self {
-            Self::Registered {
-                kind: RegistrationKind::Publisher,
-                register_id,
-                ..
-            } => Some(register_id),
+            Self::Registered { kind: RegistrationKind::Publisher, register_id, .. } => {
+                Some(register_id)
+            }
             _ => None,
         }
     }
@@ -134,13 +123,16 @@ impl ClientResponse {
             return;
         }
         match self {
-            Self::Registered {
-                kind,
-                register_id,
-                version,
-            } => write(reply_to, register_response::CLASS, out, |out| {
-                register_response::write_success(register_id, *version, kind.success_message(), out)
-            }),
+            Self::Registered { kind, register_id, version } => {
+                write(reply_to, register_response::CLASS, out, |out| {
+                    register_response::write_success(
+                        register_id,
+                        *version,
+                        kind.success_message(),
+                        out,
+                    )
+                })
+            }
             Self::Refused(refused) => {
                 let is_permanent = refused.refusal.is_permanent();
                 let (kind, refusal) = (refused.kind.wire_name(), &refused.refusal);
@@ -151,9 +143,7 @@ impl ClientResponse {
                     refused: is_permanent,
                     message: Some(Cow::Owned(format!("{kind} register failed! {refusal}"))),
                 };
-                write(reply_to, register_response::CLASS, out, |out| {
-                    response.encode(out)
-                });
+                write(reply_to, register_response::CLASS, out, |out| response.encode(out));
             }
             Self::SyncConfig { segments } => {
                 write(reply_to, sync_config_response::CLASS, out, |out| {
@@ -181,9 +171,7 @@ fn write_result(
 fn write(reply_to: ReplyTo, class: &str, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
     let head = Head {
         protocol: reply_to.protocol,
-        kind: bolt::Kind::Response {
-            status: Status::Success,
-        },
+        kind: bolt::Kind::Response { status: Status::Success },
         codec: reply_to.codec,
         request_id: reply_to.request_id,
         class,

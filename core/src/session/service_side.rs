@@ -63,61 +63,37 @@ impl ServiceHandler<'_> {
     pub(super) fn on_message(&mut self, core: CoreId, message: ToHome) {
         let now = self.now.monotonic;
         match message {
-            ToHome::Register {
-                origin,
-                data_info_id,
-                publisher,
-            } => self.on_register(origin, data_info_id, publisher),
+            ToHome::Register { origin, data_info_id, publisher } => {
+                self.on_register(origin, data_info_id, publisher)
+            }
             ToHome::CheckLease(origin, id, lease) => self.on_lease_check(origin, id, lease),
-            ToHome::Unregister {
-                origin,
-                data_info_id,
-                register_id,
-                precedence,
-            } => self.on_unregister(origin, data_info_id, register_id, precedence),
-            ToHome::Withdraw {
-                origin,
-                data_info_id,
-                register_id,
-                cause,
-            } => self.on_withdraw(origin, data_info_id, register_id, cause),
+            ToHome::Unregister { origin, data_info_id, register_id, precedence } => {
+                self.on_unregister(origin, data_info_id, register_id, precedence)
+            }
+            ToHome::Withdraw { origin, data_info_id, register_id, cause } => {
+                self.on_withdraw(origin, data_info_id, register_id, cause)
+            }
             ToHome::Barrier(barrier) => self.on_barrier(core, barrier),
             ToHome::Cause(service, hint) => self.send_cause(&service, hint),
-            ToHome::Deregistering {
-                connect_id,
-                data_info_id,
-                register_id,
-            } => self.on_deregistering(connect_id, &data_info_id, &register_id),
-            ToHome::DropPublishers {
-                connect_id,
-                clients,
-            } => self.on_drop_publishers(connect_id, &clients),
+            ToHome::Deregistering { connect_id, data_info_id, register_id } => {
+                self.on_deregistering(connect_id, &data_info_id, &register_id)
+            }
+            ToHome::DropPublishers { connect_id, clients } => {
+                self.on_drop_publishers(connect_id, &clients)
+            }
             ToHome::Revoke(revocation) => self.on_revoke(core, &revocation),
-            ToHome::Closed {
-                connect_id,
-                closed_by,
-            } => self.on_closed(connect_id, closed_by),
-            ToHome::Watch {
-                data_info_id,
-                projection,
-            } => self.on_watch(core, data_info_id, projection),
-            ToHome::Unwatch {
-                data_info_id,
-                projection,
-            } => self.interests_in(projection.center()).0.unwatch(
-                now,
-                core,
-                data_info_id,
-                projection,
-            ),
-            ToHome::RequestBody {
-                data_info_id,
-                projection,
-            } => self.interests_in(projection.center()).0.request_body(
-                core,
-                data_info_id,
-                projection,
-            ),
+            ToHome::Closed { connect_id, closed_by } => self.on_closed(connect_id, closed_by),
+            ToHome::Watch { data_info_id, projection } => {
+                self.on_watch(core, data_info_id, projection)
+            }
+            ToHome::Unwatch { data_info_id, projection } => self
+                .interests_in(projection.center())
+                .0
+                .unwatch(now, core, data_info_id, projection),
+            ToHome::RequestBody { data_info_id, projection } => self
+                .interests_in(projection.center())
+                .0
+                .request_body(core, data_info_id, projection),
             ToHome::EmptyListPushed { version } => {
                 self.side.empty_version = self.side.empty_version.max(version);
             }
@@ -134,37 +110,22 @@ impl ServiceHandler<'_> {
         }
         match message {
             ToSession::Done { token, refused } => return self.on_done(token, refused),
-            ToSession::Version {
-                data_info_id,
-                token,
-                version,
-            } => return self.on_version(&data_info_id, token, version),
-            ToSession::Deregistered {
-                data_info_id,
-                register_id,
-                precedence,
-            } => return self.on_deregistered(&data_info_id, &register_id, precedence),
-            ToSession::Notice {
-                data_info_id,
-                from,
-                to,
-                changes,
-            } => {
+            ToSession::Version { data_info_id, token, version } => {
+                return self.on_version(&data_info_id, token, version);
+            }
+            ToSession::Deregistered { data_info_id, register_id, precedence } => {
+                return self.on_deregistered(&data_info_id, &register_id, precedence);
+            }
+            ToSession::Notice { data_info_id, from, to, changes } => {
                 if let Some(mut cluster) = self.cluster() {
                     cluster.record_removals(&data_info_id, from, &changes);
                 }
                 let stats = &mut self.context.stats;
-                self.side
-                    .interests
-                    .sample_notice(self.now, &data_info_id, to, stats);
+                self.side.interests.sample_notice(self.now, &data_info_id, to, stats);
                 let (interests, actions) = self.interests_in(None);
                 interests.on_notice(now, data_info_id, from, to, &changes, actions);
             }
-            ToSession::Snapshot {
-                data_info_id,
-                version,
-                publishers,
-            } => {
+            ToSession::Snapshot { data_info_id, version, publishers } => {
                 if let Some(mut cluster) = self.cluster() {
                     cluster.on_list_answer(&data_info_id);
                     cluster.record_missing(&data_info_id, version, &publishers);
@@ -176,8 +137,7 @@ impl ServiceHandler<'_> {
                     cluster.on_list_answer(&data_info_id);
                 }
                 let side = &mut *self.side;
-                side.interests
-                    .on_unchanged(data_info_id, &mut side.interest_actions);
+                side.interests.on_unchanged(data_info_id, &mut side.interest_actions);
             }
         }
         self.perform_interest_actions(None);
@@ -220,9 +180,7 @@ impl ServiceHandler<'_> {
 
     /// Removes the publishers of these clients that wait for a reconnect, here and in the shard.
     pub(super) fn expel(&mut self, clients: &ClientSelector) {
-        self.side
-            .registrations
-            .expel(clients, &mut self.side.registration_actions);
+        self.side.registrations.expel(clients, &mut self.side.registration_actions);
         self.perform_registration_actions();
         self.out.push(Effect::Expel(clients.clone()));
     }
@@ -246,9 +204,7 @@ impl ServiceHandler<'_> {
             return;
         };
         if let Some(previous) = self.side.degraded.slots.table.replace(Arc::clone(&table)) {
-            self.side
-                .arrivals
-                .on_table(self.now.monotonic, &previous, &table);
+            self.side.arrivals.on_table(self.now.monotonic, &previous, &table);
         }
         installed.restarted.extend(self.update_degraded_slots());
         self.resume_streams(&installed.restarted);
@@ -260,8 +216,7 @@ impl ServiceHandler<'_> {
     pub(super) fn set_unreachable(&mut self, nodes: &[NodeId]) {
         let side = &mut *self.side;
         side.degraded.slots.unreachable = nodes.iter().copied().collect();
-        side.arrivals
-            .set_isolated(self.now.monotonic, !nodes.is_empty());
+        side.arrivals.set_isolated(self.now.monotonic, !nodes.is_empty());
         let healed = self.update_degraded_slots();
         self.resume_streams(&healed);
     }
@@ -271,8 +226,7 @@ impl ServiceHandler<'_> {
         let (now, side) = (self.now.monotonic, &mut *self.side);
         let has_joined = side.cluster.is_some() || !self.context.options.is_cluster_node;
         let shard = has_joined.then_some(shard);
-        side.overrides
-            .handle_timeout(now, self.context, shard, self.out);
+        side.overrides.handle_timeout(now, self.context, shard, self.out);
         side.refreshes.handle_timeout(RefreshHandler {
             now,
             shard,
@@ -348,11 +302,7 @@ impl ServiceHandler<'_> {
         let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
         let (context, overrides) = (&mut *self.context, Some(&side.overrides));
-        let rules = ListRules {
-            options: &context.options,
-            meta: &context.meta,
-            overrides,
-        };
+        let rules = ListRules { options: &context.options, meta: &context.meta, overrides };
         side.interests.handle_timeout(
             now,
             is_degraded,
@@ -361,29 +311,13 @@ impl ServiceHandler<'_> {
             &mut side.interest_actions,
         );
         let (degraded, actions) = (&mut side.degraded, &mut side.interest_actions);
-        side.arrivals
-            .renew_due(now.monotonic, &side.interests, degraded, actions);
+        side.arrivals.renew_due(now.monotonic, &side.interests, degraded, actions);
         self.perform_interest_actions(None);
         for center in self.side.centers.due(now.monotonic) {
-            let SessionContext {
-                options,
-                meta,
-                stats,
-                ..
-            } = &mut *self.context;
+            let SessionContext { options, meta, stats, .. } = &mut *self.context;
             let interests = self.side.centers.interests(&center, options);
-            let rules = ListRules {
-                options,
-                meta,
-                overrides: None,
-            };
-            interests.handle_timeout(
-                now,
-                |_| false,
-                rules,
-                stats,
-                &mut self.side.interest_actions,
-            );
+            let rules = ListRules { options, meta, overrides: None };
+            interests.handle_timeout(now, |_| false, rules, stats, &mut self.side.interest_actions);
             self.perform_interest_actions(Some(&center));
         }
     }
@@ -422,9 +356,7 @@ impl ServiceHandler<'_> {
 
     fn on_arrival(&mut self, data_info_id: DataInfoId) {
         if self.side.interests.is_watched(&data_info_id) {
-            self.side
-                .arrivals
-                .on_arrival(self.now.monotonic, data_info_id);
+            self.side.arrivals.on_arrival(self.now.monotonic, data_info_id);
         }
     }
 
@@ -444,8 +376,7 @@ impl ServiceHandler<'_> {
     /// Starts to serve the slots that have become degraded, and returns those that have healed.
     fn update_degraded_slots(&mut self) -> BTreeSet<Slot> {
         let (side, identity) = (&mut *self.side, &self.context.identity);
-        side.degraded
-            .update_slots(identity, &mut side.registrations, &side.interests)
+        side.degraded.update_slots(identity, &mut side.registrations, &side.interests)
     }
 
     /// Sends what follows the resync in the streams of these slots: the unconfirmed changes, then
@@ -476,8 +407,7 @@ impl ServiceHandler<'_> {
         if let Some(cluster) = &mut side.cluster {
             cluster.list_requests.forget(is_selected);
         }
-        side.registrations
-            .resend_unconfirmed(is_selected, &mut side.registration_actions);
+        side.registrations.resend_unconfirmed(is_selected, &mut side.registration_actions);
         self.perform_registration_actions();
     }
 
@@ -490,26 +420,12 @@ impl ServiceHandler<'_> {
                 registrations::RegistrationAction::ReturnCredit { core, credit } => {
                     self.side.credit_owed[core.index()] += u32::from(credit);
                 }
-                registrations::RegistrationAction::AnswerWhenVisible {
-                    data_info_id,
-                    token,
-                } => self.side.degraded.answer_when_visible(&data_info_id, token),
-                registrations::RegistrationAction::Respond {
-                    pending: request,
-                    outcome,
-                } => {
-                    let PendingResponse {
-                        origin,
-                        register_id,
-                        version,
-                        ..
-                    } = request;
-                    let message = ToSocket::Registered {
-                        origin,
-                        register_id,
-                        version,
-                        outcome,
-                    };
+                registrations::RegistrationAction::AnswerWhenVisible { data_info_id, token } => {
+                    self.side.degraded.answer_when_visible(&data_info_id, token)
+                }
+                registrations::RegistrationAction::Respond { pending: request, outcome } => {
+                    let PendingResponse { origin, register_id, version, .. } = request;
+                    let message = ToSocket::Registered { origin, register_id, version, outcome };
                     self.send_to_socket(origin.connect_id.core, message);
                 }
             }
@@ -559,17 +475,11 @@ impl ServiceHandler<'_> {
                 // No retry is needed: the link to the center resubscribes after every reconnect.
                 let (interests, actions) = self.interests_in(Some(&center));
                 interests.on_unchanged(data_info_id.clone(), actions);
-                self.out.push(Effect::Follow {
-                    center,
-                    data_info_id,
-                });
+                self.out.push(Effect::Follow { center, data_info_id });
             }
             ToData::NoInterest { data_info_id } => {
                 self.side.centers.release(&center, &data_info_id);
-                self.out.push(Effect::Unfollow {
-                    center,
-                    data_info_id,
-                });
+                self.out.push(Effect::Unfollow { center, data_info_id });
             }
             publishes => unreachable!("unexpected {publishes:?} from an interest"),
         }
@@ -577,11 +487,9 @@ impl ServiceHandler<'_> {
 
     fn send_to_socket(&mut self, core: CoreId, message: ToSocket) {
         if self.context.is_local(core) {
-            self.connection_side
-                .on_message(self.now, self.context, core, message, self.out);
+            self.connection_side.on_message(self.now, self.context, core, message, self.out);
         } else {
-            self.context
-                .send_to_core(core, CoreMessage::ToSocket(message), self.out);
+            self.context.send_to_core(core, CoreMessage::ToSocket(message), self.out);
         }
     }
 }

@@ -16,10 +16,7 @@ pub struct AddressKey {
 impl AddressKey {
     /// The key of this address alone.
     pub fn exact(address: IpAddr) -> Self {
-        Self {
-            first: address.to_canonical(),
-            is_network: false,
-        }
+        Self { first: address.to_canonical(), is_network: false }
     }
 
     /// The key that an IPv6 address shares with its /64 network. IPv4 addresses are not grouped.
@@ -61,11 +58,7 @@ mod tests {
             ("10.0.0.7", "10.0.0.7", "10.0.0.7"),
             ("::ffff:10.0.0.7", "10.0.0.7", "10.0.0.7"),
             ("2001:db8::", "2001:db8::", "2001:db8::/64"),
-            (
-                "2001:db8:0:1:8000::7",
-                "2001:db8:0:1:8000::7",
-                "2001:db8:0:1::/64",
-            ),
+            ("2001:db8:0:1:8000::7", "2001:db8:0:1:8000::7", "2001:db8:0:1::/64"),
         ] {
             let address = address.parse().expect("an address");
             let keys = [AddressKey::exact(address), AddressKey::grouped(address)];

@@ -105,8 +105,7 @@ impl MemoryBudget {
 
     /// Returns what all shares and charges leave of the limit.
     pub fn free_bytes(&self) -> usize {
-        self.limit
-            .saturating_sub(self.reserved.load(Relaxed) + self.charged_bytes())
+        self.limit.saturating_sub(self.reserved.load(Relaxed) + self.charged_bytes())
     }
 
     /// From here on, a share is refused only if the shares alone exceed the limit.
@@ -186,9 +185,7 @@ impl BudgetShare {
         }
         // Other cores hold little unused memory. Near the limit, reserve only the bytes needed.
         let chunks = missing.next_multiple_of(self.chunk_bytes);
-        let reserved = [chunks, missing]
-            .into_iter()
-            .find(|&bytes| self.node.reserve(bytes));
+        let reserved = [chunks, missing].into_iter().find(|&bytes| self.node.reserve(bytes));
         self.reserved += reserved.unwrap_or(0);
         reserved.is_some()
     }

@@ -85,17 +85,12 @@ impl ListingMemory {
     /// Begins a listing whose size is not known yet. If it runs alone, it may also use the free part of
     /// the budget, and on a full node as much as half of the budget, so that such a node can be monitored.
     pub fn begin(self: &Arc<Self>) -> ListingReservation {
-        let room = self
-            .transfers
-            .limit()
-            .saturating_add(self.budget.free_bytes());
+        let room = self.transfers.limit().saturating_add(self.budget.free_bytes());
         ListingReservation {
             node: Arc::clone(self),
             reserved: TransferReservation::default(),
             bytes: 0,
-            bytes_max: room
-                .max(self.budget.limit() / 2)
-                .min(limits::CATALOG_RESPONSE_BYTES_MAX),
+            bytes_max: room.max(self.budget.limit() / 2).min(limits::CATALOG_RESPONSE_BYTES_MAX),
         }
     }
 
@@ -122,14 +117,8 @@ impl ListingMemory {
         reserved: &mut TransferReservation,
         bytes: usize,
     ) -> Result<(), ListingMemoryError> {
-        while !self
-            .transfers
-            .try_grow(TransferKind::Listing, reserved, bytes)
-        {
-            drop(
-                self.take_from_slow_reader(now)
-                    .ok_or(ListingMemoryError::Busy)?,
-            );
+        while !self.transfers.try_grow(TransferKind::Listing, reserved, bytes) {
+            drop(self.take_from_slow_reader(now).ok_or(ListingMemoryError::Busy)?);
         }
         Ok(())
     }
@@ -152,10 +141,7 @@ impl ListingMemory {
             // Bounded by the HTTP connections, each of which holds one response.
             lock(&self.unread).push(Arc::downgrade(&unread));
         }
-        UnreadListing {
-            node: Arc::clone(self),
-            unread,
-        }
+        UnreadListing { node: Arc::clone(self), unread }
     }
 }
 
@@ -198,15 +184,7 @@ impl UnreadListing {
     /// Takes all of a listing that is too short for a reservation. Its connection must account for it.
     pub fn take_if_short(&self) -> Option<Vec<Bytes>> {
         let unread = lock(&self.unread).take_if(|it| it.listing.is_short)?;
-        Some(
-            unread
-                .listing
-                .pieces
-                .iter()
-                .skip(unread.next)
-                .cloned()
-                .collect(),
-        )
+        Some(unread.listing.pieces.iter().skip(unread.next).cloned().collect())
     }
 
     /// Takes the next piece. Returns `None` after the last one.
@@ -255,10 +233,7 @@ mod tests {
 
             let unread: Vec<_> = (0..30).filter_map(|_| build(&node, 0, 10).ok()).collect();
 
-            assert_eq!(
-                (unread.len(), node.budget.charged_bytes()),
-                (count, count * 10 * MIB)
-            );
+            assert_eq!((unread.len(), node.budget.charged_bytes()), (count, count * 10 * MIB));
             assert!(build(&node, 0, 1).is_ok());
             assert_eq!(node.reserve(Instant(0), 10 * MIB).err(), Some(Busy));
             drop(unread);
@@ -290,11 +265,8 @@ mod tests {
         let node = node(320);
         let fast = build(&node, 0, 30).expect("room");
         let slow = vec![fast.clone(); 100];
-        let read = |count| {
-            (0..count)
-                .filter_map(|_| fast.next_piece().expect("it is kept"))
-                .count()
-        };
+        let read =
+            |count| (0..count).filter_map(|_| fast.next_piece().expect("it is kept")).count();
         assert_eq!((read(10), node.reserved_bytes()), (10, 30 * MIB));
 
         assert_eq!(build(&node, 5, 30).err(), Some(Busy));

@@ -21,10 +21,7 @@ pub struct SmallSet<T> {
 
 impl<T> Default for SmallSet<T> {
     fn default() -> Self {
-        Self {
-            runs: SmallVec::new(),
-            len: 0,
-        }
+        Self { runs: SmallVec::new(), len: 0 }
     }
 }
 
@@ -120,10 +117,7 @@ impl<T: Ord> FromIterator<T> for SmallSet<T> {
         let items: Vec<_> = items.into_iter().collect();
         let (mut set, len) = (Self::default(), items.len());
         if (1..RUN_MAX).contains(&len) && items.is_sorted_by(|one, next| one < next) {
-            return Self {
-                runs: [items].into(),
-                len,
-            };
+            return Self { runs: [items].into(), len };
         }
         for item in items {
             set.replace(item);
@@ -172,13 +166,7 @@ mod tests {
 
     #[test]
     fn it_is_made_of_items_in_any_order() {
-        for items in [
-            vec![],
-            vec![1, 2, 3],
-            vec![1, 1, 2],
-            vec![3, 1],
-            (0..500).collect(),
-        ] {
+        for items in [vec![], vec![1, 2, 3], vec![1, 1, 2], vec![3, 1], (0..500).collect()] {
             let set: SmallSet<u32> = items.iter().copied().collect();
 
             let expected = BTreeSet::from_iter(items);

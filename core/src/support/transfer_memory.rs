@@ -54,10 +54,7 @@ impl TransferMemory {
         Arc::new(Self {
             limit: (budget.limit() / 8).max(limits::TRANSFER_MEMORY_BYTES_MIN),
             charge_max: budget.limit() / 4,
-            totals: Mutex::new(TransferTotals {
-                by_kind: [0; 4],
-                charge: budget.charge(),
-            }),
+            totals: Mutex::new(TransferTotals { by_kind: [0; 4], charge: budget.charge() }),
         })
     }
 
@@ -73,8 +70,7 @@ impl TransferMemory {
         bytes: usize,
     ) -> Option<TransferReservation> {
         let mut reservation = TransferReservation::default();
-        self.try_grow(kind, &mut reservation, bytes)
-            .then_some(reservation)
+        self.try_grow(kind, &mut reservation, bytes).then_some(reservation)
     }
 
     /// Raises a reservation of this kind to `bytes`, if there is room.
@@ -101,9 +97,7 @@ impl TransferMemory {
         let has_room = others + bytes <= limit || is_nearly_alone;
         if has_room {
             totals.set(kind, others + bytes, self.charge_max);
-            reservation
-                .source
-                .get_or_insert_with(|| (Arc::clone(self), kind));
+            reservation.source.get_or_insert_with(|| (Arc::clone(self), kind));
             reservation.bytes = bytes;
         }
         has_room
@@ -121,8 +115,7 @@ impl TransferMemory {
 impl TransferTotals {
     fn set(&mut self, kind: TransferKind, bytes: usize, charge_max: usize) {
         self.by_kind[kind as usize] = bytes;
-        self.charge
-            .set(self.by_kind.iter().sum::<usize>().min(charge_max));
+        self.charge.set(self.by_kind.iter().sum::<usize>().min(charge_max));
     }
 }
 
@@ -163,9 +156,7 @@ mod tests {
         let huge = memory.try_reserve(Body, usize::MAX).expect("it is alone");
         let buffer = huge.attach(Vec::new());
         assert!(!fits(Body, 3 << 20) && fits(Response, 8 << 20));
-        let small: Vec<_> = (0..100)
-            .map_while(|_| memory.try_reserve(Body, 1 << 20))
-            .collect();
+        let small: Vec<_> = (0..100).map_while(|_| memory.try_reserve(Body, 1 << 20)).collect();
         assert_eq!((small.len(), budget.charged_bytes()), (7, 16 << 20));
         assert!(fits(Body, 100));
         drop((buffer, small));

@@ -23,10 +23,7 @@ pub struct BufferLimit {
 impl BufferLimit {
     /// A share that clients which make progress may exceed up to `message_bytes`.
     pub fn new(share_bytes: usize, message_bytes: usize) -> Self {
-        Self {
-            share_bytes,
-            peak_bytes: share_bytes.max(message_bytes),
-        }
+        Self { share_bytes, peak_bytes: share_bytes.max(message_bytes) }
     }
 }
 
@@ -64,8 +61,7 @@ struct LedgerEntry {
 impl LedgerEntry {
     /// An upper bound, so an outdated review makes the other servers wait for the next one.
     fn longest_stall(&self, now: Instant) -> Duration {
-        self.reviewed
-            .map_or(Duration::MAX, |(at, stall)| stall + now.since(at))
+        self.reviewed.map_or(Duration::MAX, |(at, stall)| stall + now.since(at))
     }
 }
 
@@ -116,10 +112,8 @@ impl BufferLedger {
         };
         let stall_min = stall_min.max(self.stall_to_go_first(key, now)?);
         let keep_bytes = limit.saturating_sub(self.total_bytes - bytes);
-        (bytes > keep_bytes && longest_stall >= stall_min).then_some(Eviction {
-            keep_bytes,
-            stall_min,
-        })
+        (bytes > keep_bytes && longest_stall >= stall_min)
+            .then_some(Eviction { keep_bytes, stall_min })
     }
 
     /// How long a connection of this account must be stalled to be closed before those of the others.
@@ -143,10 +137,8 @@ mod tests {
     /// Reviews servers that have the given bytes and stalls, with a share of 100 bytes. Returns the
     /// bytes that they keep.
     fn kept(peak_bytes: usize, mut bytes: [usize; 3], stalls_ms: [u64; 3]) -> [usize; 3] {
-        let mut ledger = BufferLedger {
-            limit: BufferLimit::new(100, peak_bytes),
-            ..BufferLedger::default()
-        };
+        let mut ledger =
+            BufferLedger { limit: BufferLimit::new(100, peak_bytes), ..BufferLedger::default() };
         for held in bytes {
             let key = ledger.open();
             ledger.charge(key, held);

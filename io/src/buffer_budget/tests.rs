@@ -18,10 +18,7 @@ impl OtherServer {
         let [unsent, partial] = [BufferLimit::new(200_000, 0); 2];
         BufferBudget { unsent, partial }.install(None);
         let account = BufferAccount::open();
-        account.charge(BufferUse {
-            unsent: bytes,
-            partial: bytes,
-        });
+        account.charge(BufferUse { unsent: bytes, partial: bytes });
         Self(account)
     }
 

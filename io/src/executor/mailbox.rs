@@ -27,11 +27,7 @@ impl<T> Mailbox<T> {
     pub fn new(max: usize) -> io::Result<Self> {
         let items = Mutex::default();
         let eventfd = sys::eventfd()?;
-        Ok(Self(Arc::new(MailboxState {
-            items,
-            max,
-            eventfd,
-        })))
+        Ok(Self(Arc::new(MailboxState { items, max, eventfd })))
     }
 
     /// Queues an item, or returns it if the mailbox is full.

@@ -56,12 +56,7 @@ impl Wakeup {
         let (timer, turns) = (TimerFd::new()?, Rc::default());
         let fired = Readable::new(timer.file().try_clone()?)?;
         runtime::set_event_loop(wake_handle);
-        rt::spawn(wake_periodically(
-            timer,
-            fired,
-            Rc::clone(&turns),
-            wake_handle.clone(),
-        ));
+        rt::spawn(wake_periodically(timer, fired, Rc::clone(&turns), wake_handle.clone()));
         let eventfd = wake_handle.descriptor().try_clone_to_owned()?;
         Ok(Self {
             wake_handle: wake_handle.clone(),
@@ -159,11 +154,7 @@ async fn wake_periodically(
     loop {
         // The turn that a pulse causes does not count as work.
         let worked = turns.take() > 1;
-        let next = if worked {
-            WAKE_INTERVAL_BUSY
-        } else {
-            WAKE_INTERVAL_IDLE
-        };
+        let next = if worked { WAKE_INTERVAL_BUSY } else { WAKE_INTERVAL_IDLE };
         if std::mem::replace(&mut interval, next) != next {
             let set = timer.set(next, next);
             set.expect("the timer and the duration are valid");

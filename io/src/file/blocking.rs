@@ -62,13 +62,7 @@ impl BlockingJob {
                 closed.extend(gone.iter().filter_map(|file| files.remove(file)));
             }
         }
-        Self {
-            folder: folder.clone(),
-            directory: Arc::clone(directory),
-            open,
-            closed,
-            operation,
-        }
+        Self { folder: folder.clone(), directory: Arc::clone(directory), open, closed, operation }
     }
 
     pub(super) fn run(mut self) -> BlockingOutcome {
@@ -97,11 +91,7 @@ impl BlockingJob {
                 }
                 DiskOperation::Remove { files } => self.folder.remove(&files),
             };
-        BlockingOutcome {
-            result,
-            buffer,
-            opened,
-        }
+        BlockingOutcome { result, buffer, opened }
     }
 
     fn open(

@@ -34,9 +34,6 @@ impl DiskError {
             (_, Some(libc::EIO)) => DiskErrorKind::Io,
             _ => DiskErrorKind::Other,
         };
-        Self {
-            kind,
-            message: format!("{action} {}: {error}", path.display()),
-        }
+        Self { kind, message: format!("{action} {}: {error}", path.display()) }
     }
 }

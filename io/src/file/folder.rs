@@ -235,11 +235,7 @@ fn create_directories(path: &Path) -> io::Result<()> {
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
-    let path = if path == Path::new("") {
-        Path::new(".")
-    } else {
-        path
-    };
+    let path = if path == Path::new("") { Path::new(".") } else { path };
     OsFile::open(path)?.sync_all()
 }
 

@@ -51,36 +51,21 @@ pub enum LockError {
 }
 
 fn lock_holder(pid: Option<u32>) -> String {
-    pid.map_or_else(
-        || "another process".to_owned(),
-        |pid| format!("process {pid}"),
-    )
+    pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
 }
 
 impl DataDirectory {
     /// Locks the directory, creating it if needed. Blocks up to 1.5 s while another process holds
     /// the lock.
     pub fn lock(path: &Path) -> Result<Self, LockError> {
-        let unusable = |reason: String| LockError::Unusable {
-            path: path.to_owned(),
-            reason,
-        };
-        JournalFolder::new(path)
-            .create()
-            .map_err(|error| unusable(error.to_string()))?;
+        let unusable = |reason: String| LockError::Unusable { path: path.to_owned(), reason };
+        JournalFolder::new(path).create().map_err(|error| unusable(error.to_string()))?;
         let file = path.join(LOCK);
         let was_used = file.exists();
         let lock = acquire(&file)
             .map_err(|error| unusable(format!("{}: {error}", file.display())))?
-            .ok_or_else(|| LockError::InUse {
-                path: path.to_owned(),
-                pid: pid_in(&file),
-            })?;
-        Ok(Self {
-            path: path.to_owned(),
-            was_used,
-            _lock: lock,
-        })
+            .ok_or_else(|| LockError::InUse { path: path.to_owned(), pid: pid_in(&file) })?;
+        Ok(Self { path: path.to_owned(), was_used, _lock: lock })
     }
 
     /// Whether a process has locked the directory.
@@ -167,10 +152,7 @@ mod tests {
         let test = "file::lock::tests::a_second_process_is_told_who_has_it_and_a_killed_one_has_it_no_longer";
         let mut other = child(test, &path);
         let output = BufReader::new(other.stdout.take().expect("piped"));
-        let is_held = output
-            .lines()
-            .map_while(Result::ok)
-            .any(|line| line == "held");
+        let is_held = output.lines().map_while(Result::ok).any(|line| line == "held");
         assert!(is_held, "the other process has it");
 
         let refused = DataDirectory::lock(&path).expect_err("the other has it");

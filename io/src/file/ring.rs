@@ -41,19 +41,12 @@ pub(super) struct FileRing {
 
 impl FileRing {
     pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
-        Ok(Self {
-            lane: open_lane(eventfd)?,
-            completions: VecDeque::new(),
-            in_flight: None,
-        })
+        Ok(Self { lane: open_lane(eventfd)?, completions: VecDeque::new(), in_flight: None })
     }
 
     #[expect(unsafe_code, reason = "the kernel dereferences the entry's pointers")]
     fn start(&mut self, entry: squeue::Entry, in_flight: InFlightStep) {
-        assert!(
-            self.in_flight.is_none(),
-            "only one operation may be in flight"
-        );
+        assert!(self.in_flight.is_none(), "only one operation may be in flight");
         // SAFETY: the entry points to heap memory owned by `in_flight`, which is kept until the
         // completion arrives, or else leaked.
         unsafe { self.lane.push(entry) };

@@ -74,31 +74,21 @@ fn a_file_that_grows_has_room_ahead_and_is_as_long_as_what_was_written() {
             let mut allocated = Vec::new();
             for number in 0..4 {
                 let at = number * bytes.len() as u64;
-                let end = disk
-                    .run(DiskQueue::Foreground, write(SEGMENT, at, &bytes))
-                    .await;
+                let end = disk.run(DiskQueue::Foreground, write(SEGMENT, at, &bytes)).await;
                 assert!(end.result.is_ok(), "{end:?}");
-                let end = disk
-                    .run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT })
-                    .await;
+                let end =
+                    disk.run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT }).await;
                 assert!(end.result.is_ok(), "{end:?}");
                 let metadata = fs::metadata(&file).expect("a segment");
                 assert_eq!(metadata.len(), at + bytes.len() as u64);
                 allocated.push(metadata.blocks() * 512);
             }
-            assert!(
-                fs::read(&file)
-                    .expect("a segment")
-                    .iter()
-                    .all(|byte| *byte == 7)
-            );
+            assert!(fs::read(&file).expect("a segment").iter().all(|byte| *byte == 7));
             allocated
         }
     });
 
-    let [small, large, ..] = allocated[..] else {
-        panic!("{allocated:?}")
-    };
+    let [small, large, ..] = allocated[..] else { panic!("{allocated:?}") };
     assert!(small < 1 << 20, "{allocated:?}");
     assert!(large >= (1200 << 10) + AHEAD, "{allocated:?}");
     assert_eq!(allocated[1..], [large; 3], "there was room");
@@ -120,10 +110,7 @@ fn what_was_written_is_in_the_file_and_its_buffer_comes_back() {
             }
         });
 
-        assert!(
-            ends.iter()
-                .all(|end| end.queue == queue && end.result.is_ok())
-        );
+        assert!(ends.iter().all(|end| end.queue == queue && end.result.is_ok()));
         let lengths = ends.map(|end| end.buffer.len());
         assert_eq!(lengths, [10, large.len(), 0]);
         let segment = fs::read(path.join("0000000007.segment")).expect("a segment");
@@ -148,9 +135,7 @@ fn each_queue_supports_every_operation() {
                 DiskOperation::Replace { file, bytes },
                 DiskOperation::Sync { file },
                 write(file, 0, b"W"),
-                DiskOperation::Remove {
-                    files: vec![SEGMENT, JournalFile::Segment(8)],
-                },
+                DiskOperation::Remove { files: vec![SEGMENT, JournalFile::Segment(8)] },
             ];
             let mut results = Vec::new();
             for operation in operations {
@@ -176,17 +161,10 @@ fn a_turn_does_not_wait_for_what_the_background_does() {
             let waited = rt::spawn_blocking(move || stuck.recv()).await;
             assert!(matches!(waited, Ok(Ok(()))));
         });
-        disk.directory.begin(
-            DiskQueue::Background,
-            write(JournalFile::Segment(1), 0, b"slow"),
-        );
+        disk.directory.begin(DiskQueue::Background, write(JournalFile::Segment(1), 0, b"slow"));
 
-        let first = disk
-            .run(DiskQueue::Foreground, write(SEGMENT, 0, b"a"))
-            .await;
-        let second = disk
-            .run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT })
-            .await;
+        let first = disk.run(DiskQueue::Foreground, write(SEGMENT, 0, b"a")).await;
+        let second = disk.run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT }).await;
         release.send(()).expect("it waits");
         let third = disk.end().await;
 
@@ -205,9 +183,7 @@ fn a_completion_wakes_the_core() {
     let mut took = on_a_core(path, async move |mut disk| {
         let mut took = Vec::new();
         for turn in 0..writes {
-            let end = disk
-                .run(DiskQueue::Foreground, write(SEGMENT, turn, b"a"))
-                .await;
+            let end = disk.run(DiskQueue::Foreground, write(SEGMENT, turn, b"a")).await;
             end.result.expect("written");
             took.push(end.duration);
         }
@@ -232,10 +208,7 @@ fn what_cannot_be_done_names_the_file_and_the_reason() {
             (DiskQueue::Foreground, write(SEGMENT, 0, b"a")),
             (DiskQueue::Background, write(SEGMENT, 0, b"a")),
             (DiskQueue::Background, DiskOperation::Sync { file: SEGMENT }),
-            (
-                DiskQueue::Background,
-                DiskOperation::Replace { file, bytes },
-            ),
+            (DiskQueue::Background, DiskOperation::Replace { file, bytes }),
         ];
         let mut errors = Vec::new();
         for (queue, operation) in operations {
@@ -244,16 +217,10 @@ fn what_cannot_be_done_names_the_file_and_the_reason() {
         errors
     });
 
-    for (error, action) in errors
-        .iter()
-        .zip(["writing", "opening", "opening", "replacing"])
-    {
+    for (error, action) in errors.iter().zip(["writing", "opening", "opening", "replacing"]) {
         let message = error.to_string();
         assert_eq!(error.kind, DiskErrorKind::Other);
-        assert!(
-            message.starts_with(action) && message.contains("No such file"),
-            "{message}"
-        );
+        assert!(message.starts_with(action) && message.contains("No such file"), "{message}");
     }
     assert!(errors[0].to_string().contains("0000000007.segment"));
 }
@@ -265,10 +232,7 @@ impl TinyFileSystem {
     fn mount() -> Self {
         let tiny = Self(tempfile::tempdir().expect("a temporary directory"));
         let is_mounted = tiny.call("mount", &["-t", "tmpfs", "-o", "size=1m", "tmpfs"]);
-        assert!(
-            is_mounted,
-            "cannot mount a tmpfs: run `.ci/run system` as root"
-        );
+        assert!(is_mounted, "cannot mount a tmpfs: run `.ci/run system` as root");
         tiny
     }
 
@@ -319,14 +283,9 @@ fn a_read_only_disk_is_reported() {
     assert!(tiny.call("mount", &["-o", "remount,ro"]));
 
     let errors = on_a_core(path, async |mut disk| {
-        let turn = disk
-            .run(DiskQueue::Foreground, write(SEGMENT, 0, b"a"))
-            .await;
+        let turn = disk.run(DiskQueue::Foreground, write(SEGMENT, 0, b"a")).await;
         let (file, bytes) = (JournalFile::Manifest, b"x".to_vec());
-        let replace = disk.run(
-            DiskQueue::Background,
-            DiskOperation::Replace { file, bytes },
-        );
+        let replace = disk.run(DiskQueue::Background, DiskOperation::Replace { file, bytes });
         [turn.result, replace.await.result]
     });
 
@@ -342,37 +301,22 @@ fn a_folder_is_read_in_chunks_and_cut() {
     assert_eq!(folder.list(), Ok(vec![]), "no directory is an empty one");
     folder.create().expect("room");
     let content: Vec<u8> = (0..600_000_u32).map(|index| index as u8).collect();
-    folder
-        .replace(JournalFile::Segment(12), &content)
-        .expect("room");
-    folder
-        .replace(JournalFile::Manifest, b"names")
-        .expect("room");
+    folder.replace(JournalFile::Segment(12), &content).expect("room");
+    folder.replace(JournalFile::Manifest, b"names").expect("room");
     for other_name in ["manifest.next", "12.segment", "00000000012.segment", "x"] {
         fs::write(path.join(other_name), "").expect("room");
     }
 
     let mut chunks = Vec::new();
-    let read = folder.read(JournalFile::Segment(12), |chunk| {
-        chunks.push(chunk.to_vec())
-    });
-    folder
-        .truncate(JournalFile::Segment(12), 1_000)
-        .expect("there");
+    let read = folder.read(JournalFile::Segment(12), |chunk| chunks.push(chunk.to_vec()));
+    folder.truncate(JournalFile::Segment(12), 1_000).expect("there");
 
     assert_eq!(read, Ok(()));
-    assert!(
-        chunks[..chunks.len() - 1]
-            .iter()
-            .all(|chunk| chunk.len() % (32 << 10) == 0)
-    );
+    assert!(chunks[..chunks.len() - 1].iter().all(|chunk| chunk.len() % (32 << 10) == 0));
     assert_eq!(chunks.concat(), content);
     assert_eq!(folder.len(JournalFile::Segment(12)), Ok(1_000));
     assert_eq!(folder.len(JournalFile::Segment(13)), Ok(0));
-    assert_eq!(
-        folder.list(),
-        Ok(vec![JournalFile::Manifest, JournalFile::Segment(12)])
-    );
+    assert_eq!(folder.list(), Ok(vec![JournalFile::Manifest, JournalFile::Segment(12)]));
     folder
         .remove(&[JournalFile::Manifest, JournalFile::Segment(13)])
         .expect("what is not there is no error");

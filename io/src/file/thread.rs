@@ -30,20 +30,14 @@ impl FileThread {
         let (jobs, queued) = sync_channel::<Job>(1);
         let (done, results) = sync_channel(1);
         let wake_handle = wake_handle.clone();
-        thread::Builder::new()
-            .name("journal".to_owned())
-            .spawn(move || {
-                for job in queued {
-                    // It fails only when the core has stopped.
-                    let _ = done.send(job());
-                    wake_handle.wake_if_asleep();
-                }
-            })?;
-        Ok(Self {
-            jobs,
-            results,
-            ended: None,
-        })
+        thread::Builder::new().name("journal".to_owned()).spawn(move || {
+            for job in queued {
+                // It fails only when the core has stopped.
+                let _ = done.send(job());
+                wake_handle.wake_if_asleep();
+            }
+        })?;
+        Ok(Self { jobs, results, ended: None })
     }
 
     fn start(&self, job: impl FnOnce() -> StepResult + Send + 'static) {

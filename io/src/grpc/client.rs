@@ -57,12 +57,8 @@ impl<S: GrpcService> GrpcClient<S> {
             }
         }
         let has_written = http2.write(now, &mut out);
-        self.queue
-            .update_blocked(self.http2.has_output(), has_written);
-        if self.queue.on_written(
-            self.http2.queued_bytes(),
-            self.http2.queued_response_bytes(),
-        ) {
+        self.queue.update_blocked(self.http2.has_output(), has_written);
+        if self.queue.on_written(self.http2.queued_bytes(), self.http2.queued_response_bytes()) {
             self.service.on_writable(&self.connection);
         }
         match self.queue.closed_by() {
@@ -148,8 +144,7 @@ impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
                 self.service.on_stream_message(self.connection, message);
             }
             GrpcEvent::Refused(error) => {
-                self.service
-                    .on_refused(self.connection, &closing::refusal(error));
+                self.service.on_refused(self.connection, &closing::refusal(error));
             }
         }
     }

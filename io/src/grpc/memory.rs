@@ -51,9 +51,7 @@ impl<S: GrpcService> GrpcServer<S> {
         let longest = stalls.fold(Duration::ZERO, Duration::max);
         if let Some(eviction) = self.account.review(kind, now, longest) {
             holders.retain(|(held, _)| stall(held) >= eviction.stall_min);
-            self.evict(kind, holders, |it| {
-                it.message_bytes(kind) > eviction.keep_bytes
-            });
+            self.evict(kind, holders, |it| it.message_bytes(kind) > eviction.keep_bytes);
             self.charge();
         }
     }

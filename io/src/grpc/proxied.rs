@@ -65,10 +65,7 @@ impl ProxiedGrpc {
         match self.admission.acquire_forwarded(client.ip()) {
             Ok(permit) => self.client_permit = Some(permit),
             Err(error) => {
-                service.on_refused(
-                    connection,
-                    &Refusal::new(RefusalKind::Busy, error.to_string()),
-                );
+                service.on_refused(connection, &Refusal::new(RefusalKind::Busy, error.to_string()));
                 self.is_refused = true;
             }
         }

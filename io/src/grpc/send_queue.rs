@@ -20,10 +20,7 @@ pub(super) struct FlushList {
 
 impl FlushList {
     pub(super) fn new(wake_handle: WakeHandle) -> Self {
-        Self {
-            wake_handle,
-            connections: RefCell::default(),
-        }
+        Self { wake_handle, connections: RefCell::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -112,10 +109,7 @@ impl GrpcSendQueue {
     pub(super) fn schedule_flush(&self) {
         if !self.is_scheduled.replace(true) {
             // Bounded by the connections: each is in it once.
-            self.flush_list
-                .connections
-                .borrow_mut()
-                .push(self.connection);
+            self.flush_list.connections.borrow_mut().push(self.connection);
             self.flush_list.wake_handle.wake_if_asleep();
         }
     }
@@ -161,8 +155,7 @@ impl GrpcSendQueue {
 
     /// Restarts the stall timer, if it runs.
     pub(super) fn restart_timer(&self) {
-        self.blocked_since
-            .update(|since| since.map(|_| Instant::now()));
+        self.blocked_since.update(|since| since.map(|_| Instant::now()));
     }
 
     /// Records how much of what was taken is still unwritten. Returns true if a sender was waiting

@@ -14,10 +14,7 @@ use rollcall_core::protocol::nacos::GrpcMessage;
 use super::*;
 
 const LIMIT: usize = 100_000;
-const NOW: Now = Now {
-    monotonic: Instant(1),
-    wall_ms: 0,
-};
+const NOW: Now = Now { monotonic: Instant(1), wall_ms: 0 };
 /// The preface, settings that close the window of every call, and the headers of a call.
 const CALL: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0\0\x04\0\0\0\0\
     \0\0\x14\x01\x04\0\0\0\x01\x83\x86\x04\x10/Request/request";
@@ -95,11 +92,7 @@ impl Core {
                 Admission::new(ConnectionLimits::default()),
                 Rc::clone(&service),
             );
-            test(Self {
-                server: server.expect("a server"),
-                service,
-                address,
-            });
+            test(Self { server: server.expect("a server"), service, address });
         };
         executor::run_control(&control, main).expect("an executor");
     }
@@ -189,10 +182,7 @@ fn a_stalled_client_makes_room_for_the_healthy_clients_of_another_protocol() {
         core.turn();
         let monotonic = NOW.monotonic + Duration::from_secs(2);
 
-        for (kind, client) in [
-            (BufferKind::Unsent, &reader),
-            (BufferKind::Partial, &sender),
-        ] {
+        for (kind, client) in [(BufferKind::Unsent, &reader), (BufferKind::Partial, &sender)] {
             assert!(!other.review(kind, monotonic, Duration::ZERO));
             core.server.poll(Now { monotonic, ..NOW });
             core.server.flush();

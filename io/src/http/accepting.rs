@@ -48,12 +48,7 @@ impl HttpListener {
         // Accepted sockets inherit this limit. It keeps kernel buffering from counting as progress
         // of a client that reads nothing.
         SockRef::from(&socket).set_send_buffer_size(limits::HTTP_SEND_BUFFER_BYTES)?;
-        Ok(Self {
-            address: socket.local_addr()?,
-            socket,
-            tls: None,
-            admission: None,
-        })
+        Ok(Self { address: socket.local_addr()?, socket, tls: None, admission: None })
     }
 
     /// Allows or requires TLS on this port.

@@ -60,14 +60,7 @@ impl Sink {
     /// Waits until the connection has sent the previous piece and asks for another.
     pub async fn flush(&mut self) {
         // No waker is kept: the body that takes a piece polls its producer right after.
-        poll_fn(|_| {
-            if self.0.borrow().is_none() {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        })
-        .await;
+        poll_fn(|_| if self.0.borrow().is_none() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 }
 
@@ -93,11 +86,7 @@ impl HttpBody {
         let mut producer: Producer = Some(Box::pin(produce(Sink(Rc::clone(&slot)))));
         poll_fn(|context| poll_producer(&mut producer, &slot, context)).await?;
         if producer.is_some() {
-            return Ok(Self(BodyKind::Produced {
-                slot,
-                producer,
-                is_endless: false,
-            }));
+            return Ok(Self(BodyKind::Produced { slot, producer, is_endless: false }));
         }
         let only = slot.take().unwrap_or_default();
         Ok(Self::whole(only))
@@ -163,11 +152,7 @@ fn poll_producer(
         *producer = None;
         end?;
     }
-    if producer.is_none() || slot.borrow().is_some() {
-        Poll::Ready(Ok(()))
-    } else {
-        Poll::Pending
-    }
+    if producer.is_none() || slot.borrow().is_some() { Poll::Ready(Ok(())) } else { Poll::Pending }
 }
 
 impl hyper::body::Body for HttpBody {
@@ -179,13 +164,9 @@ impl hyper::body::Body for HttpBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Interrupted>>> {
         match &mut self.0 {
-            BodyKind::Whole(bytes) => Poll::Ready(
-                bytes
-                    .take()
-                    .filter(|bytes| !bytes.is_empty())
-                    .map(Frame::data)
-                    .map(Ok),
-            ),
+            BodyKind::Whole(bytes) => {
+                Poll::Ready(bytes.take().filter(|bytes| !bytes.is_empty()).map(Frame::data).map(Ok))
+            }
             BodyKind::Deferred(_) => Poll::Ready(None),
             BodyKind::Produced { slot, producer, .. } => {
                 match poll_producer(producer, slot, context) {

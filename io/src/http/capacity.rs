@@ -171,11 +171,7 @@ impl HttpCapacity {
         let connections = self.connections();
         let of_address = connections.by_address.get(&address).map_or(0, |it| it.open);
         let in_port = self.limits.connections.saturating_sub(connections.open);
-        in_port.min(
-            self.limits
-                .connections_per_address
-                .saturating_sub(of_address),
-        )
+        in_port.min(self.limits.connections_per_address.saturating_sub(of_address))
     }
 
     pub(super) fn leave(&self, address: AddressKey) {

@@ -94,10 +94,7 @@ async fn serve_stream<S: HttpService>(
         unread: Rc::new(unread.into()),
         progress: Rc::clone(&permit.progress),
         head_bytes_max: permit.limits().head_bytes,
-        long_target: permit
-            .limits()
-            .long_target_bytes
-            .map(|it| Rc::new(LongTarget::new(it))),
+        long_target: permit.limits().long_target_bytes.map(|it| Rc::new(LongTarget::new(it))),
     };
     let ended = match run_hyper(&transport, &permit, &origin, &*service).await {
         ConnectionOutcome::Http2(unread) => {
@@ -153,11 +150,7 @@ fn pass_http2(
         && let Ok(socket) = duplicate_socket(stream)
     {
         let forwarded = matches!(origin.kind, PeerKind::Forwarded { .. }).then_some(origin.peer);
-        service.take_over(Http2Connection {
-            socket,
-            unread,
-            forwarded,
-        });
+        service.take_over(Http2Connection { socket, unread, forwarded });
     }
 }
 
@@ -204,9 +197,7 @@ async fn negotiate_tls(
     }
     if first[0] != FIRST_BYTE {
         return if tls.is_required {
-            Err(denied(
-                "the client sent plaintext where TLS is required".into(),
-            ))
+            Err(denied("the client sent plaintext where TLS is required".into()))
         } else {
             Ok(HttpStream::Plain(stream))
         };
@@ -297,13 +288,7 @@ async fn run_hyper<S: HttpService>(
     service: &S,
 ) -> ConnectionOutcome {
     let (permits, progress) = (permit.permits(), &permit.progress);
-    let exchanges = Exchanges {
-        origin,
-        permit,
-        transport,
-        service,
-        departure: Cell::default(),
-    };
+    let exchanges = Exchanges { origin, permit, transport, service, departure: Cell::default() };
     // hyper reserves space for the response future for the connection's lifetime. Boxed, it takes
     // memory only during a request.
     let respond = service_fn(|request| Box::pin(exchanges.respond(request)));
@@ -322,10 +307,7 @@ async fn run_hyper<S: HttpService>(
             Pin::new(&mut connection).graceful_shutdown();
         }
         if let Poll::Ready(result) = Pin::new(&mut connection).poll(context) {
-            if result
-                .as_ref()
-                .is_err_and(hyper::Error::is_parse_version_h2)
-            {
+            if result.as_ref().is_err_and(hyper::Error::is_parse_version_h2) {
                 return Poll::Ready(ConnectionOutcome::Http2(Bytes::new()));
             }
             if let Some(refusal) = result.err().as_ref().and_then(refusal_by_hyper) {

@@ -116,13 +116,7 @@ impl<S: HttpService> Exchanges<'_, S> {
         if !progress.begin_request(urgency, self.permit.limits()) {
             return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));
         }
-        let request = HttpRequest {
-            head,
-            body,
-            peer,
-            local: self.origin.local,
-            is_tls,
-        };
+        let request = HttpRequest { head, body, peer, local: self.origin.local, is_tls };
         let has_waited = match self.service.queue(&context, &request) {
             Some(queued) => match queued.await {
                 Ok(()) => true,
@@ -139,12 +133,7 @@ impl<S: HttpService> Exchanges<'_, S> {
     }
 
     fn restore_target(&self, head: &mut RequestHead) -> Result<(), Cutoff> {
-        if !self
-            .transport
-            .long_target
-            .as_ref()
-            .is_some_and(|it| it.end())
-        {
+        if !self.transport.long_target.as_ref().is_some_and(|it| it.end()) {
             return Ok(());
         }
         let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
@@ -193,10 +182,7 @@ impl<S: HttpService> Exchanges<'_, S> {
             Some(declared) => (declared as usize, limits::TRANSFER_COUNTED_BYTES_MIN),
             None => (limit, limits.body_bytes),
         };
-        let memory = self
-            .service
-            .transfer_memory()
-            .filter(|_| bytes_max > limits.body_bytes);
+        let memory = self.service.transfer_memory().filter(|_| bytes_max > limits.body_bytes);
         while let Some(piece) = next_piece(&mut body).await? {
             if !buffers.append_body(&piece, bytes_max) {
                 return Err(too_long(limit));
@@ -223,12 +209,8 @@ impl<S: HttpService> Exchanges<'_, S> {
     ) -> Result<Bytes, HttpRefusal> {
         let progress = &self.permit.progress;
         progress.restart_timer();
-        let reserved = reserve_transfer(
-            memory,
-            TransferKind::Body,
-            limits::TRANSFER_COPIES * bytes_max,
-        )
-        .await;
+        let reserved =
+            reserve_transfer(memory, TransferKind::Body, limits::TRANSFER_COPIES * bytes_max).await;
         progress.restart_timer();
         let mut bytes = Vec::from(progress.buffers.take_request());
         let (mut received, mut timed_from) = (bytes.len(), 0);
@@ -251,9 +233,7 @@ impl<S: HttpService> Exchanges<'_, S> {
                 bytes.extend_from_slice(&piece);
             }
         }
-        Ok(Bytes::from_owner(
-            reserved.ok_or(Cutoff::RequestMemory)?.attach(bytes),
-        ))
+        Ok(Bytes::from_owner(reserved.ok_or(Cutoff::RequestMemory)?.attach(bytes)))
     }
 }
 

@@ -44,11 +44,7 @@ impl HandoffChannel {
     /// Creates one end, and `count` ends opposite it.
     pub fn new(count: usize) -> io::Result<(Self, Vec<Self>)> {
         let mailbox = || Mailbox::new(limits::HTTP_HANDOFFS_MAX);
-        let end = |incoming, outgoing| Self {
-            incoming,
-            outgoing,
-            turn: Arc::default(),
-        };
+        let end = |incoming, outgoing| Self { incoming, outgoing, turn: Arc::default() };
         let single = mailbox()?;
         let several: Arc<[_]> = (0..count).map(|_| mailbox()).collect::<io::Result<_>>()?;
         let opposite = several.iter().cloned();
@@ -136,11 +132,7 @@ impl Handoff {
                 parts.iter().for_each(|it| unread.extend_from_slice(it));
             }
         }
-        Self {
-            channel,
-            unread,
-            body: None,
-        }
+        Self { channel, unread, body: None }
     }
 
     /// Appends the start of the body, which hyper decodes without being asked. Call this after the
@@ -200,19 +192,13 @@ impl TransferredConnection {
 
     /// Registers the connection with this executor.
     pub(super) async fn attach(self) -> io::Result<(HttpStream, Bytes, ConnectionOrigin)> {
-        let Self {
-            socket,
-            tls_session,
-            unread,
-            origin,
-        } = self;
+        let Self { socket, tls_session, unread, origin } = self;
         let socket = runtime::TcpStream::from_std(socket)?;
         let stream = match (tls_session, &origin.tls) {
             (Some(tls_session), Some(tls)) => {
                 // Replace the new TLS session with the established one before it sends anything.
-                let accepted = tls
-                    .acceptor()
-                    .accept_with(socket, |session| *session = *tls_session);
+                let accepted =
+                    tls.acceptor().accept_with(socket, |session| *session = *tls_session);
                 HttpStream::Tls(Box::new(accepted.await?))
             }
             _ => HttpStream::Plain(socket),
@@ -238,8 +224,6 @@ impl TransferredConnection {
 
 impl fmt::Debug for TransferredConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Moving")
-            .field("peer", &self.origin.peer)
-            .finish_non_exhaustive()
+        f.debug_struct("Moving").field("peer", &self.origin.peer).finish_non_exhaustive()
     }
 }

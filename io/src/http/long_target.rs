@@ -27,11 +27,7 @@ pub(super) struct LongTarget {
 
 impl LongTarget {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes_max,
-            passed_bytes: Cell::default(),
-            has_diverted: Cell::default(),
-        }
+        Self { bytes_max, passed_bytes: Cell::default(), has_diverted: Cell::default() }
     }
 
     /// The next bytes begin a request.
@@ -46,10 +42,8 @@ impl LongTarget {
             return Some(bytes.len());
         };
         self.has_diverted.set(true);
-        let fits = buffers.append_body(
-            &bytes[excess.clone()],
-            self.bytes_max.saturating_sub(PASSED_BYTES),
-        );
+        let fits = buffers
+            .append_body(&bytes[excess.clone()], self.bytes_max.saturating_sub(PASSED_BYTES));
         bytes.copy_within(excess.end.., excess.start);
         fits.then_some(bytes.len() - excess.len())
     }
@@ -57,13 +51,10 @@ impl LongTarget {
     fn find_excess(&self, bytes: &[u8]) -> Option<Range<usize>> {
         let passed = self.passed_bytes.get()?;
         let end = bytes.iter().zip(passed..).position(|(byte, at)| {
-            LINE_START
-                .get(at)
-                .map_or(*byte <= b' ', |expected| byte != expected)
+            LINE_START.get(at).map_or(*byte <= b' ', |expected| byte != expected)
         });
         let start = bytes.len().min(PASSED_BYTES - passed);
-        self.passed_bytes
-            .set(end.is_none().then_some(passed + start));
+        self.passed_bytes.set(end.is_none().then_some(passed + start));
         Some(start..end.unwrap_or(bytes.len()))
     }
 
@@ -107,10 +98,8 @@ mod tests {
         let (long, rest) = ("x".repeat(9_000), " HTTP/1.1\r\nA: b\r\n\r\n");
         for (start, is_diverted) in [("POST /?a=", true), ("GET /?a=", false), ("POST / ", false)] {
             for piece_bytes in [1, 7, PASSED_BYTES, 20_000] {
-                let (target, buffers) = (
-                    LongTarget::new(10_000),
-                    ConnectionBuffers::new(Rc::default()),
-                );
+                let (target, buffers) =
+                    (LongTarget::new(10_000), ConnectionBuffers::new(Rc::default()));
                 let (line, mut passed) = (format!("{start}{long}"), Vec::new());
                 target.begin();
 
@@ -119,11 +108,8 @@ mod tests {
                     passed.extend_from_slice(&piece[..length]);
                 }
 
-                let (seen, unseen) = line.split_at(if is_diverted {
-                    PASSED_BYTES
-                } else {
-                    line.len()
-                });
+                let (seen, unseen) =
+                    line.split_at(if is_diverted { PASSED_BYTES } else { line.len() });
                 assert_eq!(passed, format!("{seen}{rest}").into_bytes());
                 assert_eq!(
                     (target.end(), &*buffers.take_request()),

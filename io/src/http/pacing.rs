@@ -92,11 +92,7 @@ impl HttpPacer {
                 Duration::ZERO
             }
             state => {
-                self.enqueue(
-                    ticket,
-                    is_idle || matches!(state, TicketState::New),
-                    context,
-                );
+                self.enqueue(ticket, is_idle || matches!(state, TicketState::New), context);
                 return Poll::Pending;
             }
         };
@@ -115,9 +111,7 @@ impl HttpPacer {
 
     /// How many connections run before the other tasks do.
     pub(super) fn batch_size(&self) -> usize {
-        self.batch_size
-            .get()
-            .clamp(limits::HTTP_BATCH_MIN, limits::HTTP_BATCH_MAX)
+        self.batch_size.get().clamp(limits::HTTP_BATCH_MIN, limits::HTTP_BATCH_MAX)
     }
 
     /// Records that a connection has only been closed, so that the next batch takes one more.
@@ -128,11 +122,7 @@ impl HttpPacer {
     fn enqueue(self: &Rc<Self>, ticket: &PacingTicket, is_unread: bool, context: &Context<'_>) {
         ticket.0.set(TicketState::Queued);
         let queues = &mut *self.queues.borrow_mut();
-        let queue = if is_unread {
-            &mut queues.unread
-        } else {
-            &mut queues.begun
-        };
+        let queue = if is_unread { &mut queues.unread } else { &mut queues.begun };
         // Bounded by the connections: each is queued once.
         queue.push_back(ReadyConnection {
             ticket: Rc::downgrade(&ticket.0),
@@ -199,9 +189,7 @@ fn release(count_max: usize, mut next: impl FnMut() -> Option<ReadyConnection>) 
 }
 
 fn longest_wait(queue: &VecDeque<ReadyConnection>, now: Instant) -> Duration {
-    queue
-        .front()
-        .map_or(Duration::ZERO, |it| now.duration_since(it.queued_at))
+    queue.front().map_or(Duration::ZERO, |it| now.duration_since(it.queued_at))
 }
 
 impl BatchSample {
@@ -271,12 +259,7 @@ mod tests {
     fn a_batch_gets_as_much_time_as_the_other_tasks_up_to_a_turn() {
         let turn = limits::ADMISSION_TURN;
         let next_size = |batch_time, round_time| {
-            let sample = BatchSample {
-                rounds: 2,
-                connections: 200,
-                batch_time,
-                round_time,
-            };
+            let sample = BatchSample { rounds: 2, connections: 200, batch_time, round_time };
             sample.next_size()
         };
 
@@ -313,9 +296,7 @@ mod tests {
         let wake_handle = WakeHandle::new().expect("a descriptor");
 
         let on_default = run_control(&wake_handle, |_| count_rounds()).expect("an executor");
-        let on_epoll = RuntimeBackend::Epoll
-            .run("test", None, count_rounds)
-            .expect("an executor");
+        let on_epoll = RuntimeBackend::Epoll.run("test", None, count_rounds).expect("an executor");
 
         // A batch at most doubles, however the thread is scheduled.
         assert!(on_default >= 7 && on_epoll >= 7, "{on_default}, {on_epoll}");

@@ -159,12 +159,7 @@ impl HttpPermits {
             waker: None,
             is_evicted: false,
         });
-        Ok(HttpPermit {
-            permits: Rc::clone(self),
-            key,
-            ticket: PacingTicket::default(),
-            progress,
-        })
+        Ok(HttpPermit { permits: Rc::clone(self), key, ticket: PacingTicket::default(), progress })
     }
 
     /// Whether a batch of further connections from `peer` would evict none.
@@ -341,10 +336,7 @@ impl HttpPermit {
     /// Registers the waker to call when the connection must end.
     pub(super) fn register_waker(&self, waker: &Waker) {
         let registered = &mut self.permits.open.borrow_mut()[self.key].waker;
-        if !registered
-            .as_ref()
-            .is_some_and(|registered| registered.will_wake(waker))
-        {
+        if !registered.as_ref().is_some_and(|registered| registered.will_wake(waker)) {
             *registered = Some(waker.clone());
         }
     }
@@ -381,11 +373,7 @@ mod tests {
 
     /// One connection from each of the addresses `10.0.0.N`, the oldest first.
     fn connect<const N: usize>(permits: &Rc<HttpPermits>, addresses: [u8; N]) -> [HttpPermit; N] {
-        addresses.map(|last| {
-            permits
-                .acquire([10, 0, 0, last].into(), false)
-                .expect("room")
-        })
+        addresses.map(|last| permits.acquire([10, 0, 0, last].into(), false).expect("room"))
     }
 
     fn cut_off<const N: usize>(connections: &[HttpPermit; N]) -> [bool; N] {
@@ -403,9 +391,7 @@ mod tests {
             [(); 3].map(|()| permits.acquire([10, 0, 0, 1].into(), true).expect("room"));
 
         for (connection, last) in connections.iter().zip([2_u8, 3, 3]) {
-            connection
-                .count_toward([10, 0, 0, last].into(), false)
-                .expect("room");
+            connection.count_toward([10, 0, 0, last].into(), false).expect("room");
         }
 
         assert_eq!(cut_off(&connections), [false, true, false]);

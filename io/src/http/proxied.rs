@@ -78,17 +78,12 @@ pub(super) fn admit_request(
         PeerKind::Client => Ok(None),
         PeerKind::Forwarded { .. } => {
             // Services never take a request with this header for a local one.
-            head.headers
-                .insert(FORWARDED, HeaderValue::from_static("by=unknown"));
+            head.headers.insert(FORWARDED, HeaderValue::from_static("by=unknown"));
             head.extensions.insert(ViaProxy);
             Ok(None)
         }
         PeerKind::Proxy(admission) => {
-            let lines = head
-                .headers
-                .get_all(FORWARDED_FOR)
-                .iter()
-                .map(HeaderValue::as_bytes);
+            let lines = head.headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes);
             let client = proxy::forwarded_client(admission.trusted_proxies(), origin.peer, lines);
             let Some(client) = client else {
                 return permit.count_toward(origin.peer.ip(), true).map(|()| None);

@@ -53,11 +53,7 @@ impl TestHttpServer {
             });
             ran.expect("an executor")
         });
-        Self {
-            address,
-            running,
-            thread,
-        }
+        Self { address, running, thread }
     }
 
     fn connect(&self) -> TcpStream {
@@ -70,14 +66,10 @@ impl TestHttpServer {
         let from = SocketAddr::from((ip, 0));
         socket.bind(&from.into()).expect("a loopback address");
         // A small buffer, so that writes to a client that reads nothing soon block.
-        socket
-            .set_recv_buffer_size(4 << 10)
-            .expect("a small buffer");
+        socket.set_recv_buffer_size(4 << 10).expect("a small buffer");
         socket.connect(&self.address.into()).expect("a connection");
         let stream = TcpStream::from(socket);
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .expect("a time-out");
+        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a time-out");
         stream
     }
 
@@ -112,10 +104,7 @@ impl HttpService for Echo {
             "/vital" => Urgency::Vital,
             _ => Urgency::Ordinary,
         };
-        Ok(Admitted::Here {
-            context: (),
-            urgency,
-        })
+        Ok(Admitted::Here { context: (), urgency })
     }
 
     async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
@@ -180,11 +169,7 @@ async fn echo(request: HttpRequest) -> HttpResponse {
 }
 
 fn quick() -> HttpLimits {
-    HttpLimits {
-        receive: SHORT_TIMER,
-        idle: 2 * SHORT_TIMER,
-        ..HttpLimits::default()
-    }
+    HttpLimits { receive: SHORT_TIMER, idle: 2 * SHORT_TIMER, ..HttpLimits::default() }
 }
 
 #[test]
@@ -198,10 +183,7 @@ fn pipelined_requests_are_answered_in_order_on_one_connection() {
 
     let positions =
         ["GET /a 0 true", "POST /b 3 true", "GET /c 0 true"].map(|answer| text.find(answer));
-    assert!(
-        positions.iter().all(Option::is_some) && positions.is_sorted(),
-        "{text}"
-    );
+    assert!(positions.iter().all(Option::is_some) && positions.is_sorted(), "{text}");
     assert_eq!(server.stop(), 0);
 }
 
@@ -222,19 +204,15 @@ fn a_half_closed_client_gets_its_response() {
 #[test]
 fn a_change_is_refused_only_if_its_client_has_closed_during_a_stall() {
     let server = TestHttpServer::start(HttpLimits::default());
-    for (first, closes, is_refused) in [
-        ("/stall", true, true),
-        ("/stall", false, false),
-        ("/a", true, false),
-    ] {
+    for (first, closes, is_refused) in
+        [("/stall", true, true), ("/stall", false, false), ("/a", true, false)]
+    {
         let mut stream = server.connect();
         let requests = format!(
             "GET {first} HTTP/1.1\r\nHost: a\r\n\r\nDELETE /b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
         );
 
-        stream
-            .write_all(requests.as_bytes())
-            .expect("room in the socket");
+        stream.write_all(requests.as_bytes()).expect("room in the socket");
         if closes {
             stream.shutdown(Shutdown::Write).expect("a half close");
         }
@@ -282,10 +260,7 @@ fn a_produced_body_arrives_whole() {
 
 #[test]
 fn an_endless_response_is_exempt_from_the_request_limit_and_lasts_while_read() {
-    let server = TestHttpServer::start(HttpLimits {
-        ordinary: 1,
-        ..quick()
-    });
+    let server = TestHttpServer::start(HttpLimits { ordinary: 1, ..quick() });
     let ask = || {
         let mut stream = server.connect();
         let request = b"GET /endless HTTP/1.1\r\nhost: x\r\n\r\n";
@@ -333,10 +308,7 @@ fn a_producer_that_fails_at_once_still_gets_an_answer_of_its_own() {
 #[test]
 fn an_oversize_head_is_answered_431() {
     let server = TestHttpServer::start(HttpLimits::default());
-    let head = format!(
-        "GET / HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n",
-        "a".repeat(20_000)
-    );
+    let head = format!("GET / HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n", "a".repeat(20_000));
 
     let text = server.exchange(head.as_bytes());
 
@@ -345,24 +317,16 @@ fn an_oversize_head_is_answered_431() {
 
 #[test]
 fn an_oversize_body_is_answered_413_and_the_answer_arrives() {
-    let server = TestHttpServer::start(HttpLimits {
-        body_bytes: 1000,
-        ..HttpLimits::default()
-    });
+    let server = TestHttpServer::start(HttpLimits { body_bytes: 1000, ..HttpLimits::default() });
     let body = "a".repeat(100_000);
-    let declared = format!(
-        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
+    let declared =
+        format!("POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     let chunked = format!(
         "POST / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n",
         body.len()
     );
 
-    let answers = [
-        server.exchange(declared.as_bytes()),
-        server.exchange(chunked.as_bytes()),
-    ];
+    let answers = [server.exchange(declared.as_bytes()), server.exchange(chunked.as_bytes())];
 
     for text in answers {
         assert!(text.starts_with("HTTP/1.1 413 "), "{text}");
@@ -423,9 +387,7 @@ fn idle_from(server: &TestHttpServer, ip: [u8; 4]) -> TcpStream {
 
 fn send_get(stream: &mut TcpStream, path: &str) {
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .expect("room in the socket");
+    stream.write_all(request.as_bytes()).expect("room in the socket");
 }
 
 fn get_from(server: &TestHttpServer, ip: [u8; 4], path: &str) -> String {
@@ -458,10 +420,7 @@ fn closes_within(stream: &mut TcpStream, wait: Duration) -> bool {
 
 #[test]
 fn a_new_connection_evicts_the_longest_waiting() {
-    let server = TestHttpServer::start(HttpLimits {
-        connections: 3,
-        ..HttpLimits::default()
-    });
+    let server = TestHttpServer::start(HttpLimits { connections: 3, ..HttpLimits::default() });
     let mut mute = server.connect_from([127, 0, 1, 1]);
     let mut idle = idle_from(&server, [127, 0, 1, 2]);
     let mut started = server.connect_from([127, 0, 1, 3]);
@@ -472,18 +431,14 @@ fn a_new_connection_evicts_the_longest_waiting() {
     let _fourth = idle_from(&server, [127, 0, 1, 5]);
     assert!(is_closed(&mut idle));
 
-    started
-        .write_all(b"TP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
-        .expect("room");
+    started.write_all(b"TP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("room");
     assert!(read_all(&mut started).ends_with("GET /a 0 true"));
 }
 
 #[test]
 fn an_address_at_its_limit_evicts_its_own_connection() {
-    let server = TestHttpServer::start(HttpLimits {
-        connections_per_address: 2,
-        ..HttpLimits::default()
-    });
+    let server =
+        TestHttpServer::start(HttpLimits { connections_per_address: 2, ..HttpLimits::default() });
     let mut other = idle_from(&server, [127, 0, 1, 9]);
     let mut first = idle_from(&server, [127, 0, 1, 1]);
     let mut second = idle_from(&server, [127, 0, 1, 1]);
@@ -496,11 +451,8 @@ fn an_address_at_its_limit_evicts_its_own_connection() {
 
 #[test]
 fn an_excess_request_gets_503_and_a_vital_one_is_served() {
-    let server = TestHttpServer::start(HttpLimits {
-        connections: 4,
-        ordinary: 2,
-        ..HttpLimits::default()
-    });
+    let server =
+        TestHttpServer::start(HttpLimits { connections: 4, ordinary: 2, ..HttpLimits::default() });
     let held = [1, 2].map(|number| {
         let mut stream = server.connect_from([127, 0, 1, number]);
         send_get(&mut stream, "/never");
@@ -519,10 +471,8 @@ fn an_excess_request_gets_503_and_a_vital_one_is_served() {
 
 #[test]
 fn concurrent_requests_are_limited_per_address() {
-    let server = TestHttpServer::start(HttpLimits {
-        ordinary_per_address: 1,
-        ..HttpLimits::default()
-    });
+    let server =
+        TestHttpServer::start(HttpLimits { ordinary_per_address: 1, ..HttpLimits::default() });
     let mut held = server.connect_from([127, 0, 1, 1]);
     send_get(&mut held, "/never");
 
@@ -535,10 +485,7 @@ fn concurrent_requests_are_limited_per_address() {
 
 #[test]
 fn a_connection_is_refused_when_all_are_at_work() {
-    let server = TestHttpServer::start(HttpLimits {
-        connections: 1,
-        ..HttpLimits::default()
-    });
+    let server = TestHttpServer::start(HttpLimits { connections: 1, ..HttpLimits::default() });
     let mut held = server.connect();
     send_get(&mut held, "/never");
     // The server starts a request it has read before it accepts, so a second connection finds the
@@ -569,10 +516,7 @@ fn a_refusal_is_sent_before_the_body_is_read() {
     );
 
     assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
-    assert!(
-        text.contains("connection: close") && text.ends_with("not you"),
-        "{text}"
-    );
+    assert!(text.contains("connection: close") && text.ends_with("not you"), "{text}");
 }
 
 #[test]
@@ -612,10 +556,8 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
 
 #[test]
 fn one_of_two_stalled_readers_is_cut_when_unread_responses_exceed_their_limit() {
-    let server = TestHttpServer::start(HttpLimits {
-        unsent_bytes: 100 << 20,
-        ..HttpLimits::default()
-    });
+    let server =
+        TestHttpServer::start(HttpLimits { unsent_bytes: 100 << 20, ..HttpLimits::default() });
     let [mut first, mut second] = [(); 2].map(|()| {
         let mut stream = server.connect();
         let request = b"GET /huge HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
@@ -660,8 +602,7 @@ fn a_stop_closes_idle_and_silent_connections_and_the_port() {
     let address = server.address;
     let mut silent = server.connect();
     let mut idle = server.connect();
-    idle.write_all(b"GET /a HTTP/1.1\r\nhost: x\r\n\r\n")
-        .expect("room");
+    idle.write_all(b"GET /a HTTP/1.1\r\nhost: x\r\n\r\n").expect("room");
     let mut started = [0; 8];
     idle.read_exact(&mut started).expect("an answer");
 
@@ -687,9 +628,7 @@ fn a_port_in_use_is_an_error() {
 fn a_stop_cuts_what_is_not_answered_in_time() {
     let server = TestHttpServer::start(HttpLimits::default());
     let mut waiting = server.connect();
-    waiting
-        .write_all(b"GET /never HTTP/1.1\r\nhost: x\r\n\r\n")
-        .expect("room");
+    waiting.write_all(b"GET /never HTTP/1.1\r\nhost: x\r\n\r\n").expect("room");
     // The second connection is accepted after the first, so the first is being served.
     server.exchange(b"GET /a HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
 

@@ -28,10 +28,7 @@ pub(super) struct TimeoutWatch<'a> {
 
 impl<'a> TimeoutWatch<'a> {
     pub(super) fn new(permit: &'a HttpPermit) -> Self {
-        Self {
-            permit,
-            timer: None,
-        }
+        Self { permit, timer: None }
     }
 
     /// Called whenever the connection has to wait. Ready when it is over a memory limit or has
@@ -64,10 +61,7 @@ impl<'a> TimeoutWatch<'a> {
         let (progress, limits) = (&self.permit.progress, self.permit.limits());
         let since = progress.stalled_since()?;
         let left = limits.write_stall.saturating_sub(progress.waited(since));
-        Some((
-            since.checked_add(left)?,
-            Ending::Refused(Cutoff::SlowReader),
-        ))
+        Some((since.checked_add(left)?, Ending::Refused(Cutoff::SlowReader)))
     }
 
     fn read_deadline(&self) -> Option<(Instant, Ending)> {

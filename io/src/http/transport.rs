@@ -140,8 +140,7 @@ impl HttpProgress {
     /// Leaves a wait for this executor out of the client's timeouts.
     pub(super) fn excuse(&self, wait: Duration) {
         self.since.update(|since| since + wait);
-        self.stalled
-            .update(|stalled| stalled.map(|since| since + wait));
+        self.stalled.update(|stalled| stalled.map(|since| since + wait));
     }
 
     /// Whether the last response is sent, and no byte of the next request has been read.

@@ -149,12 +149,7 @@ async fn negotiate_tls(
         if let Some(is_tls) = PeerSocket::is_tls_handshake(unread) {
             break is_tls;
         }
-        if socket
-            .read(unread)
-            .await
-            .map_err(HandshakeFailure::from_io)?
-            == 0
-        {
+        if socket.read(unread).await.map_err(HandshakeFailure::from_io)? == 0 {
             return Err(HandshakeFailure::Disconnected);
         }
     };
@@ -206,12 +201,7 @@ fn admit(local: &LinkEndpoint, socket: &PeerSocket, peer: Peer, unread: Vec<u8>,
     let Ok(socket) = socket.detach() else {
         return socket.end();
     };
-    let accepted = AcceptedLink {
-        socket,
-        peer,
-        unread,
-        from,
-    };
+    let accepted = AcceptedLink { socket, peer, unread, from };
     if let Err((accepted, reason)) = local.hand_over(Box::new(accepted)) {
         let why = format!("link purpose {}: {reason}", accepted.peer.hello.purpose);
         local.report_refusal(from, reason, &why);
@@ -295,12 +285,7 @@ async fn drive_handshake(
                 None => Ok(peer),
             };
         }
-        if socket
-            .read(unread)
-            .await
-            .map_err(HandshakeFailure::from_io)?
-            == 0
-        {
+        if socket.read(unread).await.map_err(HandshakeFailure::from_io)? == 0 {
             return Err(HandshakeFailure::Disconnected);
         }
     }
@@ -309,10 +294,7 @@ async fn drive_handshake(
 async fn send(socket: &PeerSocket, out: &mut Vec<u8>) -> Result<(), HandshakeFailure> {
     let mut sent = 0;
     while sent < out.len() {
-        sent += socket
-            .write(&out[sent..])
-            .await
-            .map_err(HandshakeFailure::from_io)?;
+        sent += socket.write(&out[sent..]).await.map_err(HandshakeFailure::from_io)?;
     }
     out.clear();
     Ok(())

@@ -102,11 +102,7 @@ pub(super) fn suspect(link: &NodeLink, now: Instant) {
 
 /// Closes the direct links of all executors to `peer`, and makes their dialers ask `relay` first.
 pub(super) fn on_path_cut(local: &LinkEndpoint, peer: &NodeIdentity, relay: Box<str>) {
-    let cut = Cut {
-        peer: peer.clone(),
-        relay: relay.clone(),
-        at: Clock::monotonic(),
-    };
+    let cut = Cut { peer: peer.clone(), relay: relay.clone(), at: Clock::monotonic() };
     if !local.recent_cuts().insert(cut) {
         return;
     }
@@ -160,10 +156,7 @@ impl PathProbe {
     }
 
     fn target(&self) -> DialTarget {
-        DialTarget::Node {
-            node: self.link.hello.identity.node,
-            incarnation: None,
-        }
+        DialTarget::Node { node: self.link.hello.identity.node, incarnation: None }
     }
 
     fn is_suspected(&self) -> bool {

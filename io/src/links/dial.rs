@@ -245,10 +245,7 @@ impl Dialer {
     /// known to be cut.
     async fn establish(self: &Rc<Self>, links: &Links) -> Result<Rc<NodeLink>, DialError> {
         let target = match self.alias_of.get() {
-            Some(node) => DialTarget::Node {
-                node,
-                incarnation: None,
-            },
+            Some(node) => DialTarget::Node { node, incarnation: None },
             None => self.target.clone(),
         };
         if links.0.local.relay_to(&target).is_some()
@@ -345,13 +342,8 @@ impl Dialer {
     async fn handshake(&self, links: &Links, route: PeerRoute) -> Result<Rc<NodeLink>, DialError> {
         let local = &links.0.local;
         let (target, purpose) = (self.target.clone(), links.0.purpose);
-        let outcome = dial_handshake(
-            local,
-            &route.socket,
-            target,
-            purpose,
-            self.is_plaintext.get(),
-        );
+        let outcome =
+            dial_handshake(local, &route.socket, target, purpose, self.is_plaintext.get());
         let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
         let why = match outcome.unwrap_or(Err(HandshakeFailure::TimedOut)) {
             Ok((peer, unread)) => {
@@ -381,11 +373,7 @@ pub(super) async fn connect(address: SocketAddr) -> Result<PeerRoute, DialError>
     let stream = stream.await.map_err(classify_connect_error)?;
     let socket = PeerSocket::new(stream);
     socket.tune();
-    Ok(PeerRoute {
-        socket,
-        address,
-        relay: None,
-    })
+    Ok(PeerRoute { socket, address, relay: None })
 }
 
 /// Connects to the first address of `name` that accepts.

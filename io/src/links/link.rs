@@ -74,12 +74,7 @@ impl NodeLink {
         accepted: AcceptedLink,
         links: &LinksState,
     ) -> Result<Rc<Self>, HandshakeError> {
-        let AcceptedLink {
-            socket,
-            peer,
-            unread,
-            from,
-        } = accepted;
+        let AcceptedLink { socket, peer, unread, from } = accepted;
         let route = PeerRoute {
             // The reactor refuses a socket only when the host is out of memory or epoll watches.
             socket: socket
@@ -113,11 +108,7 @@ impl NodeLink {
         direction: Direction,
         links: &LinksState,
     ) -> Result<Rc<Self>, HandshakeError> {
-        let PeerRoute {
-            socket,
-            address,
-            relay,
-        } = route;
+        let PeerRoute { socket, address, relay } = route;
         let entry = links.local.link_table().insert(LinkInfo {
             number: 0,
             hello: peer.hello.clone(),
@@ -213,10 +204,7 @@ impl NodeLink {
         let Some(entry) = entry.as_ref().filter(|_| !self.has_ended()) else {
             return;
         };
-        match self
-            .service
-            .check_stream(&self.peer, self.number, self.sent_bytes.get())
-        {
+        match self.service.check_stream(&self.peer, self.number, self.sent_bytes.get()) {
             Ok(backlog) => entry.set_backlog(backlog),
             Err(overload) => {
                 entry.count_overload();
@@ -295,8 +283,7 @@ impl NodeLink {
         if let Some(refusal) = self.cluster_ids.conflict()
             && let Some(info) = self.info().filter(|_| !self.has_ended())
         {
-            self.local
-                .report_failed_handshake(info.address, &refusal.into());
+            self.local.report_failed_handshake(info.address, &refusal.into());
             self.end(LinkEnd::ForeignCluster);
         }
     }
@@ -369,13 +356,7 @@ impl NodeLink {
             self.liveness.on_queue_full(Clock::monotonic());
             return Err(SendError::Full);
         }
-        let frame = LinkFrame {
-            version: self.peer.protocol,
-            kind,
-            topic,
-            number,
-            body,
-        };
+        let frame = LinkFrame { version: self.peer.protocol, kind, topic, number, body };
         frame.encode(&mut queue);
         self.report_queue(queued + HEADER_BYTES + bytes);
         drop(queue);
@@ -437,9 +418,7 @@ impl NodeLink {
     fn append_stream(&self, batch: &mut Vec<u8>) {
         batch.resize(HEADER_BYTES, 0);
         let encoder = &mut *self.encoder.borrow_mut();
-        let messages = self
-            .service
-            .write_stream(&self.peer, self.number, encoder, batch);
+        let messages = self.service.write_stream(&self.peer, self.number, encoder, batch);
         self.check_backlog();
         if batch.len() == HEADER_BYTES {
             return batch.clear();
@@ -535,8 +514,7 @@ impl NodeLink {
                 self.on_link_notice(&LinkNotice::decode(frame.body).ok_or(malformed)?);
             }
             LinkFrameKind::Notice => {
-                self.service
-                    .on_notice(&self.peer, frame.topic, frame.body.to_vec())
+                self.service.on_notice(&self.peer, frame.topic, frame.body.to_vec())
             }
             LinkFrameKind::Stream => {
                 let (service, decoder) = (&self.service, &mut *self.decoder.borrow_mut());
@@ -551,9 +529,8 @@ impl NodeLink {
             LinkFrameKind::Refusal => {
                 let byte = frame.body.first().copied();
                 let reason = byte.and_then(LinkRefusalReason::from_byte);
-                let reason = reason.ok_or(LinkEnd::InvalidFrame(LinkFrameError::Body(
-                    LinkFrameKind::Refusal,
-                )))?;
+                let reason = reason
+                    .ok_or(LinkEnd::InvalidFrame(LinkFrameError::Body(LinkFrameKind::Refusal)))?;
                 return Err(LinkEnd::Refused(reason));
             }
             kind => return Err(LinkEnd::InvalidFrame(LinkFrameError::Unexpected(kind))),

@@ -87,9 +87,7 @@ impl Liveness {
 
     /// The peer's silence. On a healthy link of any protocol it stays within a check interval.
     pub(super) fn silence(&self, now: Instant) -> Duration {
-        let allowance = self
-            .peer_interval
-            .saturating_sub(limits::LINK_CHECK_INTERVAL);
+        let allowance = self.peer_interval.saturating_sub(limits::LINK_CHECK_INTERVAL);
         self.full_silence(now).saturating_sub(allowance)
     }
 
@@ -116,11 +114,7 @@ impl Liveness {
     pub(super) fn next_deadline(&self, now: Instant) -> Duration {
         let silence = self.full_silence(now);
         let overdue = self.overdue_after();
-        let deadline = if silence < overdue {
-            overdue
-        } else {
-            self.timeout
-        };
+        let deadline = if silence < overdue { overdue } else { self.timeout };
         deadline.saturating_sub(silence)
     }
 

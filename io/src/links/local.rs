@@ -102,8 +102,7 @@ impl LinkEndpoint {
     /// Lets peers be silent for this much longer, on all executors.
     pub fn set_timeout_extension(&self, extension: Duration) {
         let extension_ms = u64::try_from(extension.as_millis()).unwrap_or(u64::MAX);
-        self.timeout_extension_ms
-            .store(extension_ms, Ordering::Relaxed);
+        self.timeout_extension_ms.store(extension_ms, Ordering::Relaxed);
     }
 
     /// How much longer peers may be silent, because a node is starved of CPU.
@@ -229,8 +228,7 @@ impl LinkEndpoint {
         match failed {
             HandshakeError::Refused(refusal) => {
                 let is_superseded = matches!(refusal, LinkRefusal::LaterGeneration { .. });
-                self.is_superseded
-                    .fetch_or(is_superseded, Ordering::Relaxed);
+                self.is_superseded.fetch_or(is_superseded, Ordering::Relaxed);
                 self.link_table.count_refused(refusal.reason());
                 refusal.reason()
             }
@@ -258,8 +256,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl fmt::Debug for LinkEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Local")
-            .field("identity", &self.identity())
-            .finish_non_exhaustive()
+        f.debug_struct("Local").field("identity", &self.identity()).finish_non_exhaustive()
     }
 }

@@ -115,11 +115,7 @@ impl PeerMessenger {
             let other = u16::try_from(other).expect("core numbers fit in u16");
             links.accept_also(LinkPurpose::data(CoreId(other)));
         }
-        Ok(Self {
-            links,
-            queues,
-            peers: BTreeMap::new(),
-        })
+        Ok(Self { links, queues, peers: BTreeMap::new() })
     }
 
     /// Maintains links to exactly these nodes, each given with its address and incarnation.
@@ -130,11 +126,7 @@ impl PeerMessenger {
             let is_same = |it: &ListedPeer| it.address == address && it.incarnation == incarnation;
             let kept = self.peers.get(&node).is_some_and(is_same);
             let kept = kept.then(|| self.peers.remove(&node)).flatten();
-            let listed = ListedPeer {
-                address,
-                incarnation,
-                since: now,
-            };
+            let listed = ListedPeer { address, incarnation, since: now };
             peers.insert(node, kept.unwrap_or(listed));
         }
         for (node, outdated) in &self.peers {
@@ -142,15 +134,12 @@ impl PeerMessenger {
             self.links.release(&outdated.address);
         }
         let mut inbox = self.queues.inbox.borrow_mut();
-        inbox
-            .newest
-            .retain(|(node, ..), _| peers.contains_key(node));
+        inbox.newest.retain(|(node, ..), _| peers.contains_key(node));
         let mut protocols = self.queues.protocols.borrow_mut();
         protocols.retain(|node, _| peers.contains_key(node));
         for (&node, peer) in &peers {
             let incarnation = Some(peer.incarnation);
-            self.links
-                .maintain_to(&peer.address, DialTarget::Node { node, incarnation });
+            self.links.maintain_to(&peer.address, DialTarget::Node { node, incarnation });
         }
         self.peers = peers;
     }
@@ -218,18 +207,13 @@ impl PeerMessenger {
     pub fn send_lease(&self, node: NodeId, message: &LeaseMessage) -> bool {
         let protocol = self.links.protocol(node).unwrap_or_default();
         protocol >= LeaseMessage::PROTOCOL
-            && self
-                .links
-                .notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol))
-                .is_ok()
+            && self.links.notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol)).is_ok()
     }
 
     /// Whether a node supported no protocol with lease messages when it was last dialed.
     pub fn is_older(&self, node: NodeId) -> bool {
         let protocols = self.queues.protocols.borrow();
-        protocols
-            .get(&node)
-            .is_some_and(|&it| it < LeaseMessage::PROTOCOL)
+        protocols.get(&node).is_some_and(|&it| it < LeaseMessage::PROTOCOL)
     }
 
     /// Whether nothing has arrived.
@@ -262,10 +246,7 @@ impl PeerInbox {
         let Some(sender) = sender_key(&from.hello) else {
             return false;
         };
-        let next = NewestLink {
-            number: link,
-            is_superseded: false,
-        };
+        let next = NewestLink { number: link, is_superseded: false };
         let newest = self.newest.entry(sender).or_insert(next);
         if link > newest.number {
             *newest = next;
@@ -340,10 +321,7 @@ impl LinkService for PeerQueues {
 
     fn check_stream(&self, to: &Peer, link: u64, sent_bytes: u64) -> Result<Backlog, Overload> {
         let (mut outboxes, identity) = (self.outboxes.borrow_mut(), &to.hello.identity);
-        let Some(outbox) = outboxes
-            .get_mut(&identity.node)
-            .filter(|it| it.link == link)
-        else {
+        let Some(outbox) = outboxes.get_mut(&identity.node).filter(|it| it.link == link) else {
             return Ok(Backlog::default());
         };
         let checked = outbox.messages.check(Clock::monotonic(), sent_bytes);
@@ -391,22 +369,15 @@ impl LinkObserver for Rc<PeerQueues> {
         if link.direction == Direction::Out {
             let highest = link.hello.identity.protocols.highest;
             self.protocols.borrow_mut().insert(node, highest);
-            let outbox = PeerOutbox {
-                link: link.number,
-                messages: SendQueue::default(),
-            };
+            let outbox = PeerOutbox { link: link.number, messages: SendQueue::default() };
             self.outboxes.borrow_mut().insert(node, outbox);
         }
         let mut inbox = self.inbox.borrow_mut();
         if link.direction == Direction::Out {
-            inbox
-                .arrivals
-                .push(PeerArrival::Linked(node, link.protocol));
+            inbox.arrivals.push(PeerArrival::Linked(node, link.protocol));
         } else if let Some(core) = link.hello.purpose.data_core() {
             inbox.supersede_previous(&link.hello);
-            inbox
-                .arrivals
-                .push(PeerArrival::LinkedFrom(NodeCore { node, core }));
+            inbox.arrivals.push(PeerArrival::LinkedFrom(NodeCore { node, core }));
         }
         self.wake_handle.wake_if_asleep();
     }

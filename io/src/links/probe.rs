@@ -41,11 +41,7 @@ impl PeerPort {
     /// that it advertises.
     pub async fn find(local: &LinkEndpoint, link: &LinkInfo) -> Option<Self> {
         let peer = &link.hello.identity;
-        let at = |address| Self {
-            node: peer.node,
-            address,
-            is_tls: link.is_tls,
-        };
+        let at = |address| Self { node: peer.node, address, is_tls: link.is_tls };
         if link.direction == Direction::Out && link.relay.is_none() {
             return Some(at(link.address));
         }

@@ -72,13 +72,8 @@ pub(super) async fn request_relay(
     target: &DialTarget,
 ) -> Option<PeerRoute> {
     let relay = &link.hello.identity;
-    let PeerRoute {
-        socket, address, ..
-    } = connect_to_any(&relay.advertised.links).await?;
-    let relay_node = DialTarget::Node {
-        node: relay.node,
-        incarnation: None,
-    };
+    let PeerRoute { socket, address, .. } = connect_to_any(&relay.advertised.links).await?;
+    let relay_node = DialTarget::Node { node: relay.node, incarnation: None };
     let handshake = dial_handshake(local, &socket, relay_node, LinkPurpose::RELAY, !link.is_tls);
     let (peer, mut unread) = handshake.await.ok()?;
     let mut request = Vec::new();
@@ -152,9 +147,7 @@ async fn on_first_frame(
     }
     let target = DialTarget::decode(&body).filter(|_| kind == LinkFrameKind::Request)?;
     let links = local.link_table().direct_links();
-    let direct = links
-        .iter()
-        .find(|link| target.matches(&link.hello.identity))?;
+    let direct = links.iter().find(|link| target.matches(&link.hello.identity))?;
     let route = connect_to_any(&direct.hello.identity.advertised.links).await?;
     Some(route.socket)
 }

@@ -150,8 +150,7 @@ impl LinkTable {
     pub(super) fn relay_to(&self, target: &DialTarget) -> Option<Box<str>> {
         let links = self.lock();
         let info = links.up.values().map(|record| &record.info);
-        info.filter(|info| target.matches(&info.hello.identity))
-            .find_map(|info| info.relay.clone())
+        info.filter(|info| target.matches(&info.hello.identity)).find_map(|info| info.relay.clone())
     }
 
     /// Whether any executor has a link to `node`.
@@ -179,11 +178,7 @@ impl LinkTable {
     pub fn counts(&self) -> LinkCounts {
         let by_reason = |counts: &[AtomicU64; LinkRefusalReason::ALL.len()]| {
             let counts = counts.iter().map(|count| count.load(Ordering::Relaxed));
-            LinkRefusalReason::ALL
-                .iter()
-                .map(|reason| reason.as_str())
-                .zip(counts)
-                .collect()
+            LinkRefusalReason::ALL.iter().map(|reason| reason.as_str()).zip(counts).collect()
         };
         let links = self.lock();
         let mut traffic = links.ended.clone();
@@ -213,9 +208,7 @@ impl LinkTable {
             let is_other_process = other.incarnation != identity.incarnation
                 && other.advertised.links != identity.advertised.links;
             if other.node == identity.node && is_other_process {
-                return Err(LinkRejected::Twin(LinkRefusal::duplicate_node_id(
-                    other, identity,
-                )));
+                return Err(LinkRejected::Twin(LinkRefusal::duplicate_node_id(other, identity)));
             }
         }
         links.remember(identity);
@@ -236,10 +229,7 @@ impl LinkTable {
             backlog_since: AtomicU64::new(u64::MAX),
         });
         links.up.insert(number, Arc::clone(&record));
-        Ok(LinkTableEntry {
-            table: Arc::clone(self),
-            record,
-        })
+        Ok(LinkTableEntry { table: Arc::clone(self), record })
     }
 
     pub(super) fn count_reconnect(&self) {
@@ -260,9 +250,7 @@ impl LinkTable {
 }
 
 fn count(counts: &[AtomicU64; LinkRefusalReason::ALL.len()], reason: LinkRefusalReason) {
-    let index = LinkRefusalReason::ALL
-        .iter()
-        .position(|candidate| *candidate == reason);
+    let index = LinkRefusalReason::ALL.iter().position(|candidate| *candidate == reason);
     let index = index.expect("the list contains every reason");
     counts[index].fetch_add(1, Ordering::Relaxed);
 }
@@ -338,10 +326,7 @@ impl LinkTableEntry {
     /// Whether this link is direct although the peer is currently reached through a relay.
     pub(super) fn is_bypassed(&self) -> bool {
         let info = &self.record.info;
-        let node = DialTarget::Node {
-            node: info.hello.identity.node,
-            incarnation: None,
-        };
+        let node = DialTarget::Node { node: info.hello.identity.node, incarnation: None };
         self.is_direct() && self.table.relay_to(&node).is_some()
     }
 
@@ -377,9 +362,7 @@ impl LinkTableEntry {
     }
 
     pub(super) fn count_sent_messages(&self, messages: u64) {
-        self.record
-            .sent_messages
-            .fetch_add(messages, Ordering::Relaxed);
+        self.record.sent_messages.fetch_add(messages, Ordering::Relaxed);
     }
 
     pub(super) fn count_received(&self, bytes: usize, now: Instant) {

@@ -60,10 +60,7 @@ pub(super) fn identity(node: u64, address: SocketAddr) -> NodeIdentity {
         incarnation: NEXT_INCARNATION.fetch_add(1, Ordering::Relaxed),
         roles: Roles::ALL,
         protocols: ProtocolRange::SUPPORTED,
-        advertised: Advertised {
-            links: address.to_string().into(),
-            clients: None,
-        },
+        advertised: Advertised { links: address.to_string().into(), clients: None },
     }
 }
 
@@ -109,12 +106,7 @@ impl TestLinkNode {
         let service = Rc::new(Echo::default());
         let links = Links::start(&local, purpose, Rc::clone(&service) as _, Vec::new());
         PeerListener::open(&local, bound.listeners).expect("a listener");
-        Self {
-            local,
-            links: links.expect("a descriptor"),
-            service,
-            address: bound.address,
-        }
+        Self { local, links: links.expect("a descriptor"), service, address: bound.address }
     }
 
     fn connect_to(&self, other: &Self) {
@@ -155,19 +147,13 @@ fn a_request_gets_its_reply_or_an_error() {
 
         let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;
         let unserved = one.links.request(NodeId(2), LinkTopic(9), b"", SOON).await;
-        let slow = one
-            .links
-            .request(NodeId(2), SLOW, b"", Duration::from_millis(20))
-            .await;
+        let slow = one.links.request(NodeId(2), SLOW, b"", Duration::from_millis(20)).await;
         let long = vec![0; limits::LINK_FRAME_BYTES_MAX + 1];
         let long = one.links.notify(NodeId(2), ECHO, &long);
         one.links.notify(NodeId(2), ECHO, b"heard").expect("room");
         until(|| other.service.0.get() == 1).await;
 
-        assert_eq!(
-            early,
-            Err(LinkRequestError::Unsent(SendError::NotConnected))
-        );
+        assert_eq!(early, Err(LinkRequestError::Unsent(SendError::NotConnected)));
         assert_eq!(reply, Ok(large));
         assert_eq!(unserved, Err(LinkRequestError::Unserved));
         assert_eq!(slow, Err(LinkRequestError::TimedOut));
@@ -224,19 +210,13 @@ fn refusing_address() -> (Socket, SocketAddr) {
 #[test]
 fn an_unreachable_node_is_reached_through_a_relay() {
     run(|| async {
-        let (one, relay, other) = (
-            TestLinkNode::start(1),
-            TestLinkNode::start(3),
-            TestLinkNode::start(2),
-        );
+        let (one, relay, other) =
+            (TestLinkNode::start(1), TestLinkNode::start(3), TestLinkNode::start(2));
         one.connect_to(&relay);
         relay.connect_to(&other);
         one.reaches(3).await;
         relay.reaches(2).await;
-        let target = |node| DialTarget::Node {
-            node: NodeId(node),
-            incarnation: None,
-        };
+        let target = |node| DialTarget::Node { node: NodeId(node), incarnation: None };
 
         let silent = silent_address();
         let address = silent.1.to_string();
@@ -316,14 +296,7 @@ fn an_immediately_refused_link_is_not_a_reconnect() {
         PeerListener::open(&local, bound.listeners).expect("a listener");
 
         one.links.maintain(&bound.address.to_string());
-        let refused = || {
-            local
-                .link_table()
-                .counts()
-                .refused
-                .into_values()
-                .sum::<u64>()
-        };
+        let refused = || local.link_table().counts().refused.into_values().sum::<u64>();
         until(|| refused() >= 4).await;
 
         assert_eq!(one.local.link_table().counts().reconnects, 0);
@@ -343,12 +316,8 @@ fn a_link_lands_on_the_executor_of_its_purpose() {
             executor::plan_cores(Some(1), &executor::available_cpus()).expect("a CPU");
         let core = executor::start_core(&assignments[0], move |mut wakeup| async move {
             let service = Rc::new(Echo::default());
-            let started = Links::start(
-                &on_core,
-                LinkPurpose::RAFT,
-                Rc::clone(&service) as _,
-                vec![],
-            );
+            let started =
+                Links::start(&on_core, LinkPurpose::RAFT, Rc::clone(&service) as _, vec![]);
             let _links = started.expect("a descriptor");
             ready.send(()).expect("the test waits");
             while service.0.get() == 0 {
@@ -384,10 +353,7 @@ fn a_wrong_secret_and_garbage_are_counted_and_other_links_stay() {
             let mut rubbish = TcpStream::connect(other.address).expect("it listens");
             rubbish.write_all(bytes).expect("a fresh socket");
             let response = rt::spawn_blocking(move || rubbish.read(&mut [0; 64])).await;
-            assert!(
-                matches!(response.expect("no panic"), Ok(0) | Err(_)),
-                "nothing is told"
-            );
+            assert!(matches!(response.expect("no panic"), Ok(0) | Err(_)), "nothing is told");
         }
 
         until(|| {
@@ -407,9 +373,7 @@ fn silent_connections_cannot_lock_out_a_node() {
     run(|| async {
         let (one, two) = (TestLinkNode::start(1), TestLinkNode::start(2));
         let connect = || TcpStream::connect(two.address).expect("it listens");
-        let silent: Vec<_> = (0..limits::LINK_HANDSHAKES_MAX + 16)
-            .map(|_| connect())
-            .collect();
+        let silent: Vec<_> = (0..limits::LINK_HANDSHAKES_MAX + 16).map(|_| connect()).collect();
         until(|| two.refused(LinkRefusalReason::Full) >= 16).await;
 
         one.connect_to(&two);
@@ -423,11 +387,8 @@ fn silent_connections_cannot_lock_out_a_node() {
 #[test]
 fn two_nodes_with_one_id_are_not_both_taken() {
     run(|| async {
-        let (one, first, second) = (
-            TestLinkNode::start(1),
-            TestLinkNode::start(2),
-            TestLinkNode::start(2),
-        );
+        let (one, first, second) =
+            (TestLinkNode::start(1), TestLinkNode::start(2), TestLinkNode::start(2));
         one.connect_to(&first);
         one.reaches(2).await;
 
@@ -449,12 +410,8 @@ fn a_node_that_finds_itself_dials_again_and_a_purpose_that_nobody_serves_is_refu
     run(|| async {
         let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
         one.connect_to(&one);
-        let presence = Links::start(
-            &one.local,
-            LinkPurpose(77),
-            Rc::new(NullLinkService),
-            Vec::new(),
-        );
+        let presence =
+            Links::start(&one.local, LinkPurpose(77), Rc::new(NullLinkService), Vec::new());
         let presence = presence.expect("a descriptor");
         presence.maintain(&other.address.to_string());
 
@@ -475,11 +432,7 @@ fn a_peer_has_exited_only_if_its_port_refuses_and_no_link_is_left() {
         linked.connect_to(&one);
         one.reaches(2).await;
         let (_bound, refusing) = refusing_address();
-        let port = |node, address| PeerPort {
-            node: NodeId(node),
-            address,
-            is_tls: false,
-        };
+        let port = |node, address| PeerPort { node: NodeId(node), address, is_tls: false };
 
         assert!(port(3, refusing).has_exited(&one.local).await);
         assert!(!port(3, unlinked.address).has_exited(&one.local).await);
@@ -525,9 +478,7 @@ fn deaf(address: SocketAddr) -> TcpStream {
         let length = socket.read(&mut some).expect("it answers");
         received.extend_from_slice(&some[..length]);
         let wall_ms = Clock::now().wall_ms;
-        let progress = handshake
-            .receive(wall_ms, &received, &mut out)
-            .expect("no refusal");
+        let progress = handshake.receive(wall_ms, &received, &mut out).expect("no refusal");
         received.drain(..progress.used);
         if progress.peer.is_some() {
             socket.write_all(&out).expect("it reads");
@@ -541,9 +492,7 @@ fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
     run(|| async {
         let one = TestLinkNode::start(1);
         let address = one.address;
-        let socket = rt::spawn_blocking(move || deaf(address))
-            .await
-            .expect("no panic");
+        let socket = rt::spawn_blocking(move || deaf(address)).await.expect("no panic");
         one.reaches(3).await;
         let body = vec![0; 8 << 20];
 
@@ -572,9 +521,7 @@ fn a_frame_that_is_too_long_or_broken_ends_its_link_alone() {
         other.connect_to(&one);
         let address = one.address;
         for flipped in [3, 8] {
-            let mut socket = rt::spawn_blocking(move || deaf(address))
-                .await
-                .expect("no panic");
+            let mut socket = rt::spawn_blocking(move || deaf(address)).await.expect("no panic");
             one.reaches(3).await;
             let mut frame = Vec::new();
             LinkFrame::bare(1, LinkFrameKind::Heartbeat).encode(&mut frame);

@@ -120,19 +120,11 @@ impl<F: Framing> Net<F> {
         if self.settings.tls.is_some() {
             connection.tls_mode = ConnectionTls::Undetected;
         }
-        let is_proxy = self
-            .accepting
-            .admission
-            .trusted_proxies()
-            .contains(peer.ip());
+        let is_proxy = self.accepting.admission.trusted_proxies().contains(peer.ip());
         connection.proxied = is_proxy.then(|| ProxiedSocket::new(peer.ip()));
         let is_announced_later = is_proxy || self.settings.tls.is_some();
-        connection.announcement = is_announced_later.then(|| {
-            Box::new(Announcement {
-                local,
-                is_forwarded: false,
-            })
-        });
+        connection.announcement =
+            is_announced_later.then(|| Box::new(Announcement { local, is_forwarded: false }));
         let key = self.slots.insert(connection);
         // This fails only for a dead socket, whose end is reported soon.
         let _ = listener::spread_keepalive(&socket, key.slot as usize);
@@ -200,9 +192,8 @@ impl<F: Framing> Net<F> {
             return;
         }
         tracing::warn!(target: "rollcall_io::net::accepting", %error, connections = self.slots.len(), "accepting stopped: raise the limit of open files");
-        self.accepting.state = AcceptState::OutOfResources {
-            retry_at: self.now + self.settings.accept_retry,
-        };
+        self.accepting.state =
+            AcceptState::OutOfResources { retry_at: self.now + self.settings.accept_retry };
         self.finish_stall_recovery();
     }
 
@@ -226,9 +217,7 @@ impl<F: Framing> Net<F> {
         };
         self.traffic.closed += 1;
         let proxy = connection.proxied.as_ref().map(|it| it.proxy);
-        self.accepting
-            .admission
-            .leave(proxy.unwrap_or(connection.peer.ip()));
+        self.accepting.admission.leave(proxy.unwrap_or(connection.peer.ip()));
         self.partial_bytes -= connection.partial_bytes();
         let NetConnection { out, partial, .. } = *connection;
         self.pool.recycle_partial(partial);

@@ -135,8 +135,7 @@ impl Admission {
 
     pub(crate) fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
         take(&self.sockets, self.limits.sockets)?;
-        self.enter_without_socket(address)
-            .inspect_err(|_| give_back(&self.sockets))
+        self.enter_without_socket(address).inspect_err(|_| give_back(&self.sockets))
     }
 
     fn enter_without_socket(&self, address: IpAddr) -> Result<(), AdmissionError> {
@@ -215,12 +214,7 @@ impl Admission {
     }
 
     fn limit_of(&self, key: &LimitKey) -> Option<usize> {
-        let ConnectionLimits {
-            per_address,
-            per_app,
-            overrides,
-            ..
-        } = &self.limits;
+        let ConnectionLimits { per_address, per_app, overrides, .. } = &self.limits;
         let own = |name: &str| overrides.get(name).copied();
         let limit = match key {
             LimitKey::Address(_) if overrides.is_empty() => *per_address,
@@ -284,11 +278,7 @@ impl ConnectionPermit {
             admission.enter_without_socket(address)?;
         }
         let admission = Arc::clone(admission);
-        Ok(Self {
-            admission,
-            address,
-            holds_file,
-        })
+        Ok(Self { admission, address, holds_file })
     }
 }
 
@@ -326,12 +316,8 @@ impl ConnectionlessPermit {
                 holds_file,
             )?,
             _of_address: [
-                forwarded
-                    .map(|it| admission.acquire_forwarded(it))
-                    .transpose()?,
-                address
-                    .map(|it| admission.acquire_connectionless(it))
-                    .transpose()?,
+                forwarded.map(|it| admission.acquire_forwarded(it)).transpose()?,
+                address.map(|it| admission.acquire_connectionless(it)).transpose()?,
             ],
         })
     }
@@ -404,9 +390,7 @@ mod tests {
         }
 
         let first = admission.acquire_forwarded(loopback).expect("room");
-        let refusal = admission
-            .acquire_forwarded(loopback)
-            .expect_err("the limit");
+        let refusal = admission.acquire_forwarded(loopback).expect_err("the limit");
         assert!(refusal.to_string().ends_with("[access] trusted_proxies"));
         assert!(ConnectionlessPermit::acquire(&admission, Some(loopback), false).is_err());
         assert!(ConnectionlessPermit::acquire(&admission, None, false).is_ok());
@@ -416,34 +400,23 @@ mod tests {
 
     #[test]
     fn loopback_has_no_limit_per_address() {
-        let admission = Admission::new(ConnectionLimits {
-            per_address: 1,
-            ..ConnectionLimits::default()
-        });
+        let admission =
+            Admission::new(ConnectionLimits { per_address: 1, ..ConnectionLimits::default() });
         let mapped = "::ffff:127.0.0.1".parse().expect("an address");
 
-        for address in [
-            IpAddr::from([127, 0, 0, 1]),
-            IpAddr::from([127, 0, 0, 1]),
-            mapped,
-            mapped,
-        ] {
+        for address in [IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 1]), mapped, mapped]
+        {
             assert_eq!(admission.enter(address), Ok(()));
         }
     }
 
     #[test]
     fn the_limit_of_all_refuses_and_counts_no_refused_one() {
-        let admission = Admission::new(ConnectionLimits {
-            connections: 1,
-            ..ConnectionLimits::default()
-        });
+        let admission =
+            Admission::new(ConnectionLimits { connections: 1, ..ConnectionLimits::default() });
         assert_eq!(admission.enter(address(1)), Ok(()));
 
-        assert_eq!(
-            admission.enter(address(2)),
-            Err(AdmissionError::Connections { limit: 1 })
-        );
+        assert_eq!(admission.enter(address(2)), Err(AdmissionError::Connections { limit: 1 }));
         assert_eq!(admission.connections(), 1);
     }
 
@@ -475,10 +448,7 @@ mod tests {
         });
         let enter = |text: &str| admission.enter(text.parse().expect("an address")).is_ok();
 
-        assert_eq!(
-            ["2001:db8::1", "2001:db8::2", "2001:db8::1"].map(enter),
-            [true, true, false]
-        );
+        assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8::1"].map(enter), [true, true, false]);
         assert_eq!(["2001:db8::3"; 3].map(enter), [true, true, false]);
         assert_eq!(["10.0.0.1", "::ffff:10.0.0.1"].map(enter), [true, false]);
     }

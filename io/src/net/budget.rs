@@ -9,10 +9,7 @@ use crate::buffer_budget::{BufferKind, BufferUse};
 impl<F: Framing> Net<F> {
     /// Applies the table's own limit on unsent bytes, and then the core's budget.
     pub(super) fn limit_buffers(&mut self) {
-        let mut used = BufferUse {
-            unsent: self.pool.unsent_bytes(),
-            partial: self.partial_bytes,
-        };
+        let mut used = BufferUse { unsent: self.pool.unsent_bytes(), partial: self.partial_bytes };
         let bytes_max = self.settings.unsent_bytes_per_core_max;
         if used.unsent > bytes_max {
             used.unsent = self.close_slow_readers(bytes_max, Duration::ZERO);
@@ -26,10 +23,9 @@ impl<F: Framing> Net<F> {
     #[cold]
     fn review_buffers(&mut self) {
         let mut unsent = self.pool.unsent_bytes();
-        for (kind, deadline) in [
-            (BufferKind::Unsent, Deadline::Write),
-            (BufferKind::Partial, Deadline::Frame),
-        ] {
+        for (kind, deadline) in
+            [(BufferKind::Unsent, Deadline::Write), (BufferKind::Partial, Deadline::Frame)]
+        {
             if !self.account.is_review_due(kind) {
                 continue;
             }

@@ -52,10 +52,8 @@ impl<F: Framing> Net<F> {
     }
 
     fn flush_and_close(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
-        let Some(connection) = self
-            .slots
-            .find(key)
-            .filter(|connection| connection.phase == ConnectionPhase::Open)
+        let Some(connection) =
+            self.slots.find(key).filter(|connection| connection.phase == ConnectionPhase::Open)
         else {
             return;
         };
@@ -85,8 +83,7 @@ impl<F: Framing> Net<F> {
     /// Closes the write side after the last byte, and waits for the peer to close. Closing with
     /// unread input would send a reset that destroys the output.
     pub(super) fn shut_down_writes(&mut self, key: SocketKey, unreported: Option<SocketEndedBy>) {
-        self.ended
-            .extend(unreported.map(|ended_by| (key, ended_by)));
+        self.ended.extend(unreported.map(|ended_by| (key, ended_by)));
         let Some(connection) = self.slots.find(key) else {
             return;
         };
@@ -130,8 +127,7 @@ impl<F: Framing> Net<F> {
             self.handshakes.on_closed(key, connection.peer, hello);
         }
         connection.tls_mode = ConnectionTls::Plain;
-        self.pool
-            .recycle_partial(std::mem::take(&mut connection.partial));
+        self.pool.recycle_partial(std::mem::take(&mut connection.partial));
         if let Some(out) = connection.out.take() {
             self.pool.recycle_outgoing(out);
         }
@@ -211,8 +207,7 @@ impl<F: Framing> Net<F> {
     /// How much of the timeout of `deadline` the connection has used.
     fn stall(&mut self, key: SocketKey, deadline: Deadline) -> Duration {
         let latest = self.now + self.timeout(deadline);
-        self.due(key, deadline)
-            .map_or(Duration::ZERO, |due| latest.since(due))
+        self.due(key, deadline).map_or(Duration::ZERO, |due| latest.since(due))
     }
 
     /// The stall of the connection that is closest to missing `deadline`.

@@ -140,9 +140,7 @@ impl NetConnection {
 
     /// Whether frames are passed to the service.
     pub(crate) fn takes_frames(&self) -> bool {
-        let ReadPauses {
-            paused, no_room, ..
-        } = self.pauses;
+        let ReadPauses { paused, no_room, .. } = self.pauses;
         self.phase == ConnectionPhase::Open && !paused && !no_room && !self.tls_mode.is_waiting()
     }
 
@@ -163,11 +161,7 @@ impl NetConnection {
 
     /// Bytes queued and in flight.
     pub(crate) fn unsent_bytes(&self) -> usize {
-        let in_flight = if self.is_sending {
-            self.in_flight_bytes
-        } else {
-            0
-        };
+        let in_flight = if self.is_sending { self.in_flight_bytes } else { 0 };
         in_flight + self.out.as_ref().map_or(0, |out| out.unsent_bytes())
     }
 
@@ -215,9 +209,9 @@ impl NetConnection {
                     self.frame_started_at + settings.frame_deadline + Duration::from_millis(extra);
                 whole.min(self.received_at + settings.frame_deadline)
             }),
-            Deadline::Write => self
-                .is_sending
-                .then(|| self.progressed_at + settings.write_stall_max),
+            Deadline::Write => {
+                self.is_sending.then(|| self.progressed_at + settings.write_stall_max)
+            }
             Deadline::Close => (!open).then_some(self.close_by),
         }
     }

@@ -61,28 +61,17 @@ struct CpuSample {
 
 impl HandshakePace {
     fn per_turn(&mut self, now: Instant, turn: u64, cpu_time: impl FnOnce() -> Duration) -> u64 {
-        if self
-            .sample
-            .is_none_or(|it| now >= it.at + limits::TLS_HANDSHAKE_PACE_INTERVAL)
-        {
-            self.on_sample(CpuSample {
-                at: now,
-                turn,
-                cpu_time: cpu_time(),
-            });
+        if self.sample.is_none_or(|it| now >= it.at + limits::TLS_HANDSHAKE_PACE_INTERVAL) {
+            self.on_sample(CpuSample { at: now, turn, cpu_time: cpu_time() });
         }
-        self.earned_per_turn.clamp(
-            limits::TLS_HANDSHAKES_PER_TURN as u64,
-            limits::TLS_HANDSHAKES_PER_BUSY_TURN_MAX,
-        )
+        self.earned_per_turn
+            .clamp(limits::TLS_HANDSHAKES_PER_TURN as u64, limits::TLS_HANDSHAKES_PER_BUSY_TURN_MAX)
     }
 
     fn on_sample(&mut self, sample: CpuSample) {
         let exchange_time = std::mem::take(&mut self.exchange_time);
         if let Some(previous) = self.sample.replace(sample) {
-            let other_work = sample
-                .cpu_time
-                .saturating_sub(previous.cpu_time + exchange_time);
+            let other_work = sample.cpu_time.saturating_sub(previous.cpu_time + exchange_time);
             let earned = other_work.as_micros() / limits::TLS_OTHER_WORK_PER_HANDSHAKE.as_micros();
             self.earned_per_turn =
                 u64::try_from(earned).unwrap_or(u64::MAX) / (sample.turn - previous.turn).max(1);
@@ -115,20 +104,15 @@ impl HandshakeQueue {
     }
 
     pub(super) fn on_closed(&mut self, key: SocketKey, peer: SocketAddr, hello: &WaitingHello) {
-        self.control
-            .withdraw_handshake(source_of(peer), hello.arrived_at, &key);
+        self.control.withdraw_handshake(source_of(peer), hello.arrived_at, &key);
     }
 
     fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<SocketKey> {
         if std::mem::replace(&mut self.turn, turn) != turn {
             // The pace limits the starts, so the length of the last turn must not.
-            let conditions = TurnConditions {
-                has_slept: true,
-                ..TurnConditions::default()
-            };
+            let conditions = TurnConditions { has_slept: true, ..TurnConditions::default() };
             self.control.begin_turn(now, &conditions);
-            self.control
-                .limit_handshakes(self.pace.per_turn(now, turn, Clock::thread_cpu_time));
+            self.control.limit_handshakes(self.pace.per_turn(now, turn, Clock::thread_cpu_time));
         }
         &mut self.control
     }
@@ -183,9 +167,7 @@ impl<F: Framing> Net<F> {
     #[cold]
     pub(super) fn release_handshakes<S: FrameService<F>>(&mut self, service: &mut S) {
         let mut decisions = Vec::new();
-        self.handshakes
-            .control_in_turn(self.now, self.turn)
-            .release(&mut decisions);
+        self.handshakes.control_in_turn(self.now, self.turn).release(&mut decisions);
         for decision in decisions {
             match decision {
                 AdmissionDecision::Start(key) => self.start_handshake(key, service),
@@ -234,9 +216,7 @@ mod tests {
             let (mut pace, start) = (HandshakePace::default(), Instant::default());
             pace.per_turn(start, 1, || Duration::ZERO);
             pace.exchange_time = Duration::from_millis(exchange_ms);
-            pace.per_turn(start + Duration::from_millis(400), 2, || {
-                Duration::from_millis(cpu_ms)
-            })
+            pace.per_turn(start + Duration::from_millis(400), 2, || Duration::from_millis(cpu_ms))
         };
 
         assert_eq!(after_turn(4, 1), 2, "a CPU quota");

@@ -51,10 +51,7 @@ impl ReadRounds {
         let unbroken = earlier.filter(|it| it.round + 1 >= self.number);
         let since = unbroken.map_or(self.now, |it| it.since);
         self.record_wait(since);
-        BufferWait {
-            since,
-            round: self.number,
-        }
+        BufferWait { since, round: self.number }
     }
 
     /// Input that arrived before about this time has been read.

@@ -94,10 +94,7 @@ impl OutputBatch {
         for (_, body) in &self.shared[self.charged.bodies..] {
             *unsent += if body.on_queued() { body.len() } else { 0 };
         }
-        self.charged = Charged {
-            own: self.own.len(),
-            bodies: self.shared.len(),
-        };
+        self.charged = Charged { own: self.own.len(), bodies: self.shared.len() };
     }
 
     /// Removes this batch from the core's total.
@@ -203,10 +200,7 @@ impl InFlightSend {
         }
         *self = Self {
             batch,
-            records: TlsRecords {
-                bytes: records.bytes,
-                ..TlsRecords::default()
-            },
+            records: TlsRecords { bytes: records.bytes, ..TlsRecords::default() },
             ..Self::default()
         };
     }
@@ -252,11 +246,7 @@ impl InFlightSend {
             self.batch.charged.own += bytes.len();
             *unsent += bytes.len();
         }
-        self.records = TlsRecords {
-            bytes,
-            done: 0,
-            plaintext_bytes,
-        };
+        self.records = TlsRecords { bytes, done: 0, plaintext_bytes };
     }
 
     /// Whether there are TLS records to send.
@@ -365,10 +355,7 @@ mod tests {
 
     #[test]
     fn a_send_cut_at_any_byte_goes_on_with_the_next() {
-        let body = Rc::new(SharedBody::new(Bytes::from(vec![
-            b'b';
-            limits::SHARED_COPY_BELOW
-        ])));
+        let body = Rc::new(SharedBody::new(Bytes::from(vec![b'b'; limits::SHARED_COPY_BELOW])));
         let mut out = Outgoing::default();
         let mut expected = Vec::new();
         for prefix in ["one", "", "three"] {
@@ -381,10 +368,8 @@ mod tests {
         expected.extend_from_slice(b"end");
 
         for cut in 1..expected.len() {
-            let mut in_flight = InFlightSend {
-                batch: copy_of(&out.waiting),
-                ..InFlightSend::default()
-            };
+            let mut in_flight =
+                InFlightSend { batch: copy_of(&out.waiting), ..InFlightSend::default() };
             in_flight.advance(cut);
 
             assert_eq!(rest(&in_flight), &expected[cut..], "cut={cut}");
@@ -418,24 +403,15 @@ mod tests {
         assert_eq!(in_flight.next_sent(), None);
 
         in_flight.advance(1);
-        assert_eq!(
-            (in_flight.next_sent(), in_flight.next_sent()),
-            (Some(1), None)
-        );
+        assert_eq!((in_flight.next_sent(), in_flight.next_sent()), (Some(1), None));
 
         in_flight.advance(3);
-        assert_eq!(
-            (in_flight.next_sent(), in_flight.next_sent()),
-            (Some(2), None)
-        );
+        assert_eq!((in_flight.next_sent(), in_flight.next_sent()), (Some(2), None));
     }
 
     #[test]
     fn one_send_takes_a_bounded_number_of_parts_and_the_next_takes_the_rest() {
-        let body = Rc::new(SharedBody::new(Bytes::from(vec![
-            b'b';
-            limits::SHARED_COPY_BELOW
-        ])));
+        let body = Rc::new(SharedBody::new(Bytes::from(vec![b'b'; limits::SHARED_COPY_BELOW])));
         let mut out = Outgoing::default();
         for _ in 0..limits::SEND_PARTS_MAX {
             out.bytes().push(b'p');
@@ -463,14 +439,8 @@ mod tests {
 
     #[test]
     fn the_longest_list_does_not_count_as_backlog() {
-        let list = Rc::new(SharedBody::new(Bytes::from(vec![
-            b'l';
-            3 * limits::SHARED_COPY_BELOW
-        ])));
-        let short = Rc::new(SharedBody::new(Bytes::from(vec![
-            b's';
-            limits::SHARED_COPY_BELOW
-        ])));
+        let list = Rc::new(SharedBody::new(Bytes::from(vec![b'l'; 3 * limits::SHARED_COPY_BELOW])));
+        let short = Rc::new(SharedBody::new(Bytes::from(vec![b's'; limits::SHARED_COPY_BELOW])));
         let mut out = Outgoing::default();
         out.bytes().extend_from_slice(b"own");
         out.shared(&list);
@@ -485,10 +455,7 @@ mod tests {
 
     #[test]
     fn a_shared_list_counts_once_until_its_last_send() {
-        let list = Rc::new(SharedBody::new(Bytes::from(vec![
-            b'l';
-            limits::SHARED_COPY_BELOW
-        ])));
+        let list = Rc::new(SharedBody::new(Bytes::from(vec![b'l'; limits::SHARED_COPY_BELOW])));
         let (mut first, mut second) = (Outgoing::default(), Outgoing::default());
         let mut unsent = 0;
         for out in [&mut first, &mut second] {
@@ -510,10 +477,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_remembers_that_room_was_requested() {
-        let mut out = Outgoing {
-            unsent_bytes_max: 4,
-            ..Outgoing::default()
-        };
+        let mut out = Outgoing { unsent_bytes_max: 4, ..Outgoing::default() };
         assert!(out.has_room());
 
         out.bytes().extend_from_slice(b"1234");

@@ -164,10 +164,7 @@ impl PlainSockets {
         loop {
             let (index, left) = self.accepting.take().filter(|_| self.accepts)?;
             let accepted = self.listeners.get(index)?.accept();
-            if accepted
-                .as_ref()
-                .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
-            {
+            if accepted.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
                 return None;
             }
             self.accepting = (left > 1).then(|| (index, left - 1));
@@ -223,9 +220,7 @@ impl PlainSockets {
     /// Reads the next chunk of the current socket.
     fn read_some(&mut self) -> Option<SocketEvent> {
         let key = self.reading?;
-        let Self {
-            sockets, scratch, ..
-        } = self;
+        let Self { sockets, scratch, .. } = self;
         let socket = sockets.get_mut(key.slot as usize).and_then(Option::as_mut);
         let Some(socket) =
             socket.filter(|s| s.generation == key.generation && s.wants_bytes && !s.is_read_closed)
@@ -239,14 +234,7 @@ impl PlainSockets {
                 if len < scratch.len() {
                     self.reading = None;
                 }
-                return Some(SocketEvent::Received(
-                    key,
-                    Chunk {
-                        buffer: 0,
-                        len,
-                        skipped: 0,
-                    },
-                ));
+                return Some(SocketEvent::Received(key, Chunk { buffer: 0, len, skipped: 0 }));
             }
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
@@ -270,20 +258,13 @@ impl PlainSockets {
             return;
         };
         let result = write_parts(&socket.socket, in_flight);
-        if result
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
-        {
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
             socket.waits_for_room = true;
             return self.watch(key);
         }
-        let in_flight = socket
-            .in_flight
-            .take()
-            .expect("the send was in flight just above");
+        let in_flight = socket.in_flight.take().expect("the send was in flight just above");
         // Bounded by the sockets: each has one send in flight.
-        self.events
-            .push_back(SocketEvent::Sent(key, in_flight, result));
+        self.events.push_back(SocketEvent::Sent(key, in_flight, result));
     }
 
     fn set_timer(&mut self, now: Instant, deadline: Option<Instant>) {
@@ -303,10 +284,7 @@ fn token_of(key: SocketKey) -> u64 {
 }
 
 fn key_of(token: u64) -> SocketKey {
-    SocketKey {
-        slot: (token >> 32) as u32,
-        generation: token as u32,
-    }
+    SocketKey { slot: (token >> 32) as u32, generation: token as u32 }
 }
 
 fn write_parts(socket: &RawSocket, in_flight: &InFlightSend) -> io::Result<usize> {
@@ -390,10 +368,7 @@ impl SocketTransport for PlainSockets {
         if slot >= self.sockets.len() {
             self.sockets.resize_with(slot + 1, || None);
         }
-        assert!(
-            self.sockets[slot].is_none(),
-            "slot {slot} still has a socket"
-        );
+        assert!(self.sockets[slot].is_none(), "slot {slot} still has a socket");
         let socket = RawSocket::from(fd);
         socket.set_nonblocking(true)?;
         self.epoll.add(socket.as_fd(), 0, token_of(key))?;
@@ -421,10 +396,7 @@ impl SocketTransport for PlainSockets {
 
     fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
         let socket = self.socket(key).expect("only an open connection sends");
-        assert!(
-            socket.in_flight.is_none(),
-            "a connection may have only one send in flight"
-        );
+        assert!(socket.in_flight.is_none(), "a connection may have only one send in flight");
         socket.in_flight = Some(in_flight);
         self.to_send.push(key);
     }
@@ -453,8 +425,7 @@ impl SocketTransport for PlainSockets {
         // Bounded by the sockets: each has one send in flight and is released once.
         if let Some(in_flight) = socket.and_then(|socket| socket.in_flight) {
             let ended = io::Error::from(ErrorKind::ConnectionAborted);
-            self.events
-                .push_back(SocketEvent::Sent(key, in_flight, Err(ended)));
+            self.events.push_back(SocketEvent::Sent(key, in_flight, Err(ended)));
         }
         self.events.push_back(SocketEvent::Released(key));
     }

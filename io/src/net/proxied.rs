@@ -24,11 +24,7 @@ pub(crate) struct ProxiedSocket {
 impl ProxiedSocket {
     pub(super) fn new(proxy: IpAddr) -> Box<Self> {
         let reader = Some(ProxyHeaderReader::default());
-        Box::new(Self {
-            proxy,
-            reader,
-            client_permit: None,
-        })
+        Box::new(Self { proxy, reader, client_permit: None })
     }
 }
 
@@ -44,11 +40,7 @@ impl<F: Framing> Net<F> {
         let Some(connection) = self.slots.find(key) else {
             return false;
         };
-        let Some(reader) = connection
-            .proxied
-            .as_mut()
-            .and_then(|it| it.reader.as_mut())
-        else {
+        let Some(reader) = connection.proxied.as_mut().and_then(|it| it.reader.as_mut()) else {
             return true;
         };
         if reader.held().is_empty() {

@@ -47,8 +47,7 @@ impl<F: Framing> Net<F> {
             worked = true;
             self.on_event(event, service);
         }
-        self.progress
-            .on_polled(self.now, self.transport.read_until());
+        self.progress.on_polled(self.now, self.transport.read_until());
         // After the events, which bring the newest clients and remove those that have left.
         if self.handshakes.has_waiting() {
             worked = true;
@@ -151,9 +150,7 @@ impl<F: Framing> Net<F> {
     }
 
     fn awaits_key_exchange(&mut self, key: SocketKey) -> bool {
-        self.slots
-            .find(key)
-            .is_some_and(|it| it.tls_mode.is_waiting())
+        self.slots.find(key).is_some_and(|it| it.tls_mode.is_waiting())
     }
 
     /// Passes the frames in the buffered input and `chunk` to the service.

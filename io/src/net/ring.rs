@@ -32,10 +32,7 @@ use operation::{RingOperation, key_of, user_data};
 use queues::RingQueues;
 use sending::SendMessage;
 
-const TIMER_KEY: SocketKey = SocketKey {
-    slot: 0,
-    generation: 0,
-};
+const TIMER_KEY: SocketKey = SocketKey { slot: 0, generation: 0 };
 
 /// The sockets of one protocol. It is created, used and dropped on the core's thread.
 pub(crate) struct NetRing {
@@ -103,11 +100,8 @@ impl NetRing {
         let buffers = queues.lane.with_submitter(|it| {
             SharedBuffers::register(it, queues.lane.buffer_group(), count, bytes)
         })?;
-        let listening = |socket| RingListener {
-            socket: Some(socket),
-            is_armed: false,
-            times_lost: 0,
-        };
+        let listening =
+            |socket| RingListener { socket: Some(socket), is_armed: false, times_lost: 0 };
         Ok(Self {
             queues,
             buffers,
@@ -117,10 +111,7 @@ impl NetRing {
             to_arm: Vec::new(),
             released: VecDeque::new(),
             idle_messages: Vec::new(),
-            timer: RingTimer {
-                duration: Box::default(),
-                fires_at: None,
-            },
+            timer: RingTimer { duration: Box::default(), fires_at: None },
         })
     }
 
@@ -151,8 +142,7 @@ impl NetRing {
             let fd = fd_of(socket);
             let entry =
                 opcode::RecvMulti::new(types::Fd(fd), self.queues.lane.buffer_group()).build();
-            self.queues
-                .push(entry.user_data(user_data(RingOperation::Receive, key)));
+            self.queues.push(entry.user_data(user_data(RingOperation::Receive, key)));
         }
     }
 
@@ -177,8 +167,7 @@ impl NetRing {
             let entry = opcode::AcceptMulti::new(types::Fd(socket.as_raw_fd()))
                 .flags(libc::SOCK_CLOEXEC)
                 .build();
-            self.queues
-                .push(entry.user_data(user_data(RingOperation::Accept, key)));
+            self.queues.push(entry.user_data(user_data(RingOperation::Accept, key)));
         }
     }
 
@@ -200,9 +189,7 @@ impl NetRing {
             self.listeners[index].is_armed = false;
         }
         if completion.result >= 0 {
-            return Some(SocketEvent::Accepted(crate::sys::own_completed(
-                completion.result,
-            )));
+            return Some(SocketEvent::Accepted(crate::sys::own_completed(completion.result)));
         }
         let error = io::Error::from_raw_os_error(-completion.result);
         let is_local_error = lacks_resource(&error);
@@ -215,9 +202,7 @@ impl NetRing {
         let ended = !cqueue::more(completion.flags);
         let Some(socket) = self.socket(key) else {
             self.queues.errors.stale_completions += 1;
-            buffer
-                .into_iter()
-                .for_each(|buffer| self.buffers.provide(buffer));
+            buffer.into_iter().for_each(|buffer| self.buffers.provide(buffer));
             return None;
         };
         if ended {
@@ -233,19 +218,10 @@ impl NetRing {
             (1.., Some(buffer)) => {
                 let len =
                     usize::try_from(completion.result).expect("the result is positive in this arm");
-                Some(SocketEvent::Received(
-                    key,
-                    Chunk {
-                        buffer,
-                        len,
-                        skipped: 0,
-                    },
-                ))
+                Some(SocketEvent::Received(key, Chunk { buffer, len, skipped: 0 }))
             }
             (result, buffer) => {
-                buffer
-                    .into_iter()
-                    .for_each(|buffer| self.buffers.provide(buffer));
+                buffer.into_iter().for_each(|buffer| self.buffers.provide(buffer));
                 self.receive_end(key, -result)
             }
         };
@@ -265,10 +241,9 @@ impl NetRing {
                 None
             }
             libc::ECANCELED | libc::EINTR | libc::EAGAIN => None,
-            error => Some(SocketEvent::ReceiveEnded(
-                key,
-                Some(io::Error::from_raw_os_error(error)),
-            )),
+            error => {
+                Some(SocketEvent::ReceiveEnded(key, Some(io::Error::from_raw_os_error(error))))
+            }
         }
     }
 
@@ -293,10 +268,7 @@ impl NetRing {
             return;
         };
         if socket.is_releasing && socket.receive == ReceiveState::Idle && socket.sending.is_none() {
-            *socket = RingSocket {
-                generation: key.generation,
-                ..RingSocket::default()
-            };
+            *socket = RingSocket { generation: key.generation, ..RingSocket::default() };
             // Bounded by the sockets: each is released once.
             self.released.push_back(key);
         }
@@ -304,11 +276,7 @@ impl NetRing {
 
     fn arm_timer(&mut self, now: Instant, deadline: Option<Instant>) {
         let Some(deadline) = deadline else { return };
-        if self
-            .timer
-            .fires_at
-            .is_some_and(|fires_at| fires_at <= deadline)
-        {
+        if self.timer.fires_at.is_some_and(|fires_at| fires_at <= deadline) {
             return;
         }
         let was_armed = self.timer.fires_at.replace(deadline).is_some();
@@ -319,21 +287,15 @@ impl NetRing {
         if was_armed {
             let entry =
                 opcode::TimeoutUpdate::new(self.queues.lane.target(timer), timespec).build();
-            self.queues
-                .push(entry.user_data(user_data(RingOperation::Cancel, TIMER_KEY)));
+            self.queues.push(entry.user_data(user_data(RingOperation::Cancel, TIMER_KEY)));
         } else {
-            self.queues
-                .push(opcode::Timeout::new(timespec).build().user_data(timer));
+            self.queues.push(opcode::Timeout::new(timespec).build().user_data(timer));
         }
     }
 }
 
 fn fd_of(socket: &RingSocket) -> RawFd {
-    socket
-        .fd
-        .as_ref()
-        .expect("a socket in the table is open")
-        .as_raw_fd()
+    socket.fd.as_ref().expect("a socket in the table is open").as_raw_fd()
 }
 
 impl SocketTransport for NetRing {
@@ -408,15 +370,9 @@ impl SocketTransport for NetRing {
         if slot >= self.sockets.len() {
             self.sockets.resize_with(slot + 1, RingSocket::default);
         }
-        assert!(
-            self.sockets[slot].fd.is_none(),
-            "slot {slot} still has a socket"
-        );
-        self.sockets[slot] = RingSocket {
-            generation: key.generation,
-            fd: Some(fd),
-            ..RingSocket::default()
-        };
+        assert!(self.sockets[slot].fd.is_none(), "slot {slot} still has a socket");
+        self.sockets[slot] =
+            RingSocket { generation: key.generation, fd: Some(fd), ..RingSocket::default() };
         Ok(())
     }
 
@@ -443,14 +399,10 @@ impl SocketTransport for NetRing {
     fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
         let mut sending = self.idle_messages.pop().unwrap_or_else(SendMessage::empty);
         let socket = self.socket(key).expect("only an open connection sends");
-        assert!(
-            socket.sending.is_none(),
-            "a connection may have only one send in flight"
-        );
+        assert!(socket.sending.is_none(), "a connection may have only one send in flight");
         let entry = sending.load(in_flight, types::Fd(fd_of(socket)));
         socket.sending = Some(sending);
-        self.queues
-            .push(entry.user_data(user_data(RingOperation::Send, key)));
+        self.queues.push(entry.user_data(user_data(RingOperation::Send, key)));
     }
 
     fn shutdown(&mut self, key: SocketKey, how: Shutdown) {
@@ -493,12 +445,8 @@ impl SocketTransport for NetRing {
         };
         let receives = socket.receive != ReceiveState::Idle;
         let sending = socket.sending.take();
-        *socket = RingSocket {
-            generation: key.generation,
-            ..RingSocket::default()
-        };
-        self.queues
-            .abandon(usize::from(receives) + usize::from(sending.is_some()));
+        *socket = RingSocket { generation: key.generation, ..RingSocket::default() };
+        self.queues.abandon(usize::from(receives) + usize::from(sending.is_some()));
         // The kernel may still read it.
         std::mem::forget(sending);
         self.queues.errors.abandoned += 1;

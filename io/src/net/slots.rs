@@ -67,12 +67,7 @@ impl ConnectionSlots {
 
     /// Puts a connection in a free slot.
     pub(crate) fn insert(&mut self, connection: NetConnection) -> SocketKey {
-        assert!(
-            !self.is_full(),
-            "{} connections reach the limit of {}",
-            self.live,
-            self.capacity
-        );
+        assert!(!self.is_full(), "{} connections reach the limit of {}", self.live, self.capacity);
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(ConnectionSlot::default());
             u32::try_from(self.slots.len() - 1).expect("the slot count fits in u32")
@@ -80,10 +75,7 @@ impl ConnectionSlots {
         let entry = &mut self.slots[slot as usize];
         entry.connection = Some(Box::new(connection));
         self.live += 1;
-        SocketKey {
-            slot,
-            generation: entry.generation,
-        }
+        SocketKey { slot, generation: entry.generation }
     }
 
     /// Removes a connection and frees its slot.
@@ -124,13 +116,7 @@ impl ConnectionSlots {
         self.slots.iter().enumerate().filter_map(|(slot, entry)| {
             let connection = entry.connection.as_deref()?;
             let slot = u32::try_from(slot).expect("slot numbers fit in u32");
-            Some((
-                SocketKey {
-                    slot,
-                    generation: entry.generation,
-                },
-                connection,
-            ))
+            Some((SocketKey { slot, generation: entry.generation }, connection))
         })
     }
 
@@ -145,9 +131,7 @@ impl ConnectionSlots {
             return;
         }
         entry.scheduled |= kind.bit();
-        let grain = u64::try_from(timeout.as_nanos() / 64)
-            .unwrap_or(u64::MAX)
-            .max(1);
+        let grain = u64::try_from(timeout.as_nanos() / 64).unwrap_or(u64::MAX).max(1);
         let rounded = Instant(at.0.div_ceil(grain).saturating_mul(grain));
         self.deadlines[kind as usize].push(Reverse((rounded, slot)));
     }
@@ -166,25 +150,19 @@ impl ConnectionSlots {
         let Reverse((at, slot)) = self.deadlines[kind as usize].pop()?;
         let entry = &mut self.slots[slot as usize];
         entry.scheduled &= !kind.bit();
-        let key = entry.connection.is_some().then_some(SocketKey {
-            slot,
-            generation: entry.generation,
-        });
+        let key =
+            entry.connection.is_some().then_some(SocketKey { slot, generation: entry.generation });
         Some((at, key))
     }
 
     /// When the next entry expires.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let firsts = Deadline::ALL
-            .into_iter()
-            .filter_map(|kind| self.first(kind));
+        let firsts = Deadline::ALL.into_iter().filter_map(|kind| self.first(kind));
         firsts.min()
     }
 
     fn first(&self, kind: Deadline) -> Option<Instant> {
-        self.deadlines[kind as usize]
-            .peek()
-            .map(|Reverse((at, _))| *at)
+        self.deadlines[kind as usize].peek().map(|Reverse((at, _))| *at)
     }
 }
 
@@ -224,13 +202,7 @@ mod tests {
         slots.remove(first);
         slots.slots[0].generation = u32::MAX;
         let last = slots.insert(connection());
-        assert_eq!(
-            last,
-            SocketKey {
-                slot: 0,
-                generation: u32::MAX
-            }
-        );
+        assert_eq!(last, SocketKey { slot: 0, generation: u32::MAX });
         slots.remove(last);
 
         let next = slots.insert(connection());
@@ -247,10 +219,7 @@ mod tests {
         slots.schedule(key.slot, Deadline::Idle, Instant(1_000_000_000), second);
         slots.schedule(key.slot, Deadline::Idle, Instant(2_000_000_000), second);
 
-        assert_eq!(
-            slots.next_due(Instant(1_100_000_000)),
-            Some((Some(key), Deadline::Idle))
-        );
+        assert_eq!(slots.next_due(Instant(1_100_000_000)), Some((Some(key), Deadline::Idle)));
         assert_eq!(slots.next_due(Instant(9_000_000_000)), None);
     }
 }

@@ -107,10 +107,8 @@ impl<F: Framing> Net<F> {
     pub fn on_stall(&mut self, now: Now) {
         self.now = now.monotonic;
         self.slots.restart_timers(self.now);
-        self.deferred_closes.catching_up = Some(StallRecovery {
-            started_at: self.now,
-            accepted_at: self.now,
-        });
+        self.deferred_closes.catching_up =
+            Some(StallRecovery { started_at: self.now, accepted_at: self.now });
     }
 
     /// Defers the close of an open connection to the next turn, or to the end of the catch-up

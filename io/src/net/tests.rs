@@ -79,10 +79,7 @@ impl SocketTransport for Scripted {
         }
     }
     fn abandon(&mut self, key: SocketKey) {
-        self.0
-            .borrow_mut()
-            .events
-            .push_back(SocketEvent::Released(key));
+        self.0.borrow_mut().events.push_back(SocketEvent::Released(key));
     }
     fn submit(&mut self) {}
     fn prepare_sleep(&mut self, _: Instant, _: Option<Instant>) -> bool {
@@ -138,10 +135,7 @@ struct TestTable {
 
 impl TestTable {
     fn new() -> Self {
-        let kernel = Rc::new(RefCell::new(Kernel {
-            releases: true,
-            ..Kernel::default()
-        }));
+        let kernel = Rc::new(RefCell::new(Kernel { releases: true, ..Kernel::default() }));
         let admission = Admission::new(ConnectionLimits::default());
         let transport = Box::new(Scripted(Rc::clone(&kernel)));
         Self {
@@ -154,10 +148,7 @@ impl TestTable {
             kernel,
             admission,
             service: RecordingService::default(),
-            now: Now {
-                monotonic: Instant(1_000_000_000),
-                wall_ms: 0,
-            },
+            now: Now { monotonic: Instant(1_000_000_000), wall_ms: 0 },
             listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"),
             clients: Vec::new(),
         }
@@ -224,14 +215,8 @@ impl TestTable {
 fn a_local_shortage_is_not_a_close_by_the_peer() {
     let mut table = TestTable::new();
 
-    assert_eq!(
-        table.ends(libc::ENOMEM),
-        SocketEndedBy::Us(CloseReason::LocalError)
-    );
-    assert_eq!(
-        table.ends(libc::ENOBUFS),
-        SocketEndedBy::Us(CloseReason::LocalError)
-    );
+    assert_eq!(table.ends(libc::ENOMEM), SocketEndedBy::Us(CloseReason::LocalError));
+    assert_eq!(table.ends(libc::ENOBUFS), SocketEndedBy::Us(CloseReason::LocalError));
     assert_eq!(table.ends(libc::ECONNRESET), SocketEndedBy::Peer);
     assert_eq!(table.net.connections(), 0);
 }
@@ -259,25 +244,9 @@ fn a_refusal_is_counted_by_the_limit_that_it_names() {
     let peer = SocketAddr::from(([10, 0, 0, 1], 5000));
     let key = LimitKey::Address(AddressKey::exact(peer.ip()));
 
-    table.net.refuse(
-        &socket,
-        peer,
-        AdmissionError::PerKey {
-            key: key.clone(),
-            limit: 1,
-        },
-    );
-    table.net.refuse(
-        &socket,
-        peer,
-        AdmissionError::PerKey {
-            key: key.clone(),
-            limit: 1,
-        },
-    );
-    table
-        .net
-        .refuse(&socket, peer, AdmissionError::Connections { limit: 1 });
+    table.net.refuse(&socket, peer, AdmissionError::PerKey { key: key.clone(), limit: 1 });
+    table.net.refuse(&socket, peer, AdmissionError::PerKey { key: key.clone(), limit: 1 });
+    table.net.refuse(&socket, peer, AdmissionError::Connections { limit: 1 });
 
     let traffic = table.net.traffic();
     assert_eq!((traffic.refused_of_address, traffic.refused), (2, 1));
@@ -318,9 +287,7 @@ fn a_keepalive_timeout_and_a_refusal_while_stopping_have_their_own_reasons() {
     table.connects();
     let key = table.net.key(table.service.opened[0]).expect("open");
 
-    table
-        .net
-        .on_broken(key, &std::io::ErrorKind::TimedOut.into());
+    table.net.on_broken(key, &std::io::ErrorKind::TimedOut.into());
     table.turn(limits::CATCH_UP_QUIET);
     table.net.stop_accepting();
     table.connects();
@@ -334,10 +301,7 @@ fn a_keepalive_timeout_and_a_refusal_while_stopping_have_their_own_reasons() {
 fn a_close_reported_in_the_stalled_turn_is_deferred_too() {
     let mut table = TestTable::new();
     table.connects();
-    let key = table
-        .net
-        .key(table.service.opened[0])
-        .expect("one of this core");
+    let key = table.net.key(table.service.opened[0]).expect("one of this core");
     let end = SocketEvent::ReceiveEnded(key, None);
     table.kernel.borrow_mut().events.push_back(end);
     table.net.poll(table.now, &mut table.service);
@@ -373,10 +337,7 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
         if all == 0 {
             break;
         }
-        assert!(
-            all <= limits::LONG_SEND_BYTES_PER_TURN + 100,
-            "{turn}: {all}"
-        );
+        assert!(all <= limits::LONG_SEND_BYTES_PER_TURN + 100, "{turn}: {all}");
         assert_eq!(now[readers], if turn == 0 { 100 } else { 0 });
         for (taken, now) in taken.iter_mut().zip(now) {
             *taken += now;
@@ -384,10 +345,7 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
         let most = taken[..readers].iter().max();
         let least = taken[..readers].iter().min();
         assert!(most <= least.map(|least| least + limits::SEND_BYTES_MAX).as_ref());
-        assert!(
-            turn > 0 || !table.net.prepare_sleep(table.now, None),
-            "others wait"
-        );
+        assert!(turn > 0 || !table.net.prepare_sleep(table.now, None), "others wait");
         table.net.poll(table.now, &mut table.service);
     }
     assert_eq!(taken[..readers], vec![long; readers]);
@@ -402,11 +360,7 @@ fn a_slow_reader_of_another_protocol_closes_no_reader_of_this_table() {
 
         let must_close = [(); 2].map(|()| {
             table.turn(Duration::ZERO);
-            other.review(
-                BufferKind::Unsent,
-                table.now.monotonic,
-                Duration::from_secs(2),
-            )
+            other.review(BufferKind::Unsent, table.now.monotonic, Duration::from_secs(2))
         });
         table.turn(Duration::ZERO);
 
@@ -429,10 +383,7 @@ fn only_the_stalled_reader_makes_room_for_another_protocol() {
         assert!(!other.review(BufferKind::Unsent, table.now.monotonic, Duration::ZERO));
         table.turn(Duration::ZERO);
 
-        let slow = (
-            table.service.opened[0],
-            SocketEndedBy::Us(CloseReason::SlowReader),
-        );
+        let slow = (table.service.opened[0], SocketEndedBy::Us(CloseReason::SlowReader));
         assert_eq!(table.service.closed, [slow]);
     });
 }
@@ -496,21 +447,8 @@ fn table_with_hellos() -> (TestTable, Vec<SocketKey>) {
         table.connects();
     }
     let keys = Vec::from_iter(table.net.slots.iter().map(|(key, _)| key));
-    let hello = |&key| {
-        SocketEvent::Received(
-            key,
-            Chunk {
-                buffer: 0,
-                len: 1,
-                skipped: 0,
-            },
-        )
-    };
-    table
-        .kernel
-        .borrow_mut()
-        .events
-        .extend(keys.iter().map(hello));
+    let hello = |&key| SocketEvent::Received(key, Chunk { buffer: 0, len: 1, skipped: 0 });
+    table.kernel.borrow_mut().events.extend(keys.iter().map(hello));
     table.net.poll(table.now, &mut table.service);
     (table, keys)
 }
@@ -521,21 +459,13 @@ fn an_abandoned_handshake_gets_no_session_and_a_patient_client_is_served() {
     assert_eq!(table.net.handshakes().waiting_count(), 8);
     assert!(!table.net.prepare_sleep(table.now, None));
 
-    let closes = keys[3..]
-        .iter()
-        .map(|&key| SocketEvent::ReceiveEnded(key, None));
+    let closes = keys[3..].iter().map(|&key| SocketEvent::ReceiveEnded(key, None));
     table.kernel.borrow_mut().events.extend(closes);
     table.turn(Duration::from_secs(5));
 
-    assert_eq!(
-        table.service.opened,
-        [0, 1, 2].map(|it| table.net.id(keys[it]))
-    );
+    assert_eq!(table.service.opened, [0, 1, 2].map(|it| table.net.id(keys[it])));
     assert_eq!(table.service.closed, []);
-    assert_eq!(
-        (table.net.traffic().tls_opened, table.net.connections()),
-        (3, 3)
-    );
+    assert_eq!((table.net.traffic().tls_opened, table.net.connections()), (3, 3));
     assert_eq!(table.net.partial_bytes(), 3);
     assert_eq!(table.net.handshakes().waiting_count(), 0);
 }
@@ -547,9 +477,6 @@ fn a_stopping_table_starts_no_waiting_handshake() {
     table.net.stop_accepting();
     table.turn(Duration::ZERO);
 
-    assert_eq!(
-        (table.service.opened.len(), table.net.connections()),
-        (2, 2)
-    );
+    assert_eq!((table.service.opened.len(), table.net.connections()), (2, 2));
     assert_eq!(table.net.traffic().refused_draining, 8);
 }

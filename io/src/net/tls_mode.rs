@@ -92,10 +92,7 @@ impl<F: Framing> Net<F> {
         let is_tls = first == tls::FIRST_BYTE;
         match &self.settings.tls {
             Some(_) if is_tls => {
-                let hello = WaitingHello {
-                    bytes: Vec::new(),
-                    arrived_at: self.now,
-                };
+                let hello = WaitingHello { bytes: Vec::new(), arrived_at: self.now };
                 connection.tls_mode = ConnectionTls::Waiting(Box::new(hello));
             }
             Some(port) if port.is_required => {
@@ -123,10 +120,7 @@ impl<F: Framing> Net<F> {
             return;
         };
         let is_over = matches!(&connection.tls_mode, ConnectionTls::Tls(it) if it.is_peer_closed());
-        let waits = connection
-            .out
-            .as_ref()
-            .is_some_and(|out| out.unsent_bytes() > 0);
+        let waits = connection.out.as_ref().is_some_and(|out| out.unsent_bytes() > 0);
         if connection.tls_mode.has_control_records() || waits && connection.tls_mode.is_open() {
             self.mark_dirty(key);
         }

@@ -99,10 +99,7 @@ pub(crate) trait SocketTransport {
 /// Whether the error means that this host lacks descriptors or memory, which is not the peer's
 /// fault.
 pub(crate) fn lacks_resource(error: &io::Error) -> bool {
-    matches!(
-        error.raw_os_error(),
-        Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM)
-    )
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM))
 }
 
 /// Counters of events that should be rare.

@@ -25,7 +25,10 @@ pub(crate) struct ReadinessAlarm {
 
 enum AlarmBackend {
     /// A tiny ring, which also works on a thread without an executor.
-    IoUring { ring: Box<IoUring>, epoll: OwnedFd },
+    IoUring {
+        ring: Box<IoUring>,
+        epoll: OwnedFd,
+    },
     Epoll {
         epoll: AsyncFd<File>,
         signal: Arc<AlarmWaker>,
@@ -63,10 +66,7 @@ impl ReadinessAlarm {
                 }),
             },
         };
-        Ok(Self {
-            watcher,
-            is_armed: false,
-        })
+        Ok(Self { watcher, is_armed: false })
     }
 
     /// Disarms the alarm if it has fired.
@@ -96,10 +96,7 @@ impl ReadinessAlarm {
     }
 }
 
-#[expect(
-    unsafe_code,
-    reason = "the entry refers to a descriptor that must stay open"
-)]
+#[expect(unsafe_code, reason = "the entry refers to a descriptor that must stay open")]
 fn poll_in_ring(ring: &mut IoUring, epoll: &OwnedFd) -> bool {
     let entry = opcode::PollAdd::new(types::Fd(epoll.as_raw_fd()), libc::EPOLLIN as u32).build();
     // SAFETY: the descriptor is closed together with this ring, and the entry points to no memory.

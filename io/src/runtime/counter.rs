@@ -35,9 +35,7 @@ impl Readable {
         let read = match self {
             Self::IoUring(file) => {
                 file.expect_blocking(Direction::Read);
-                file.when(Direction::Read, |mut it| it.read(&mut [0; 8]))
-                    .await
-                    .map(drop)
+                file.when(Direction::Read, |mut it| it.read(&mut [0; 8])).await.map(drop)
             }
             Self::Epoll(file) => read_when_ready(file).await,
         };

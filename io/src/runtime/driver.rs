@@ -63,11 +63,8 @@ impl RemoteWakes {
     }
 
     fn is_current(self: &Arc<Self>) -> bool {
-        let is_same = CURRENT.try_with(|it| {
-            it.borrow()
-                .as_ref()
-                .is_some_and(|(it, _)| Arc::ptr_eq(it, self))
-        });
+        let is_same = CURRENT
+            .try_with(|it| it.borrow().as_ref().is_some_and(|(it, _)| Arc::ptr_eq(it, self)));
         is_same == Ok(true)
     }
 
@@ -80,9 +77,7 @@ impl RemoteWakes {
         loop {
             eventfd.expect_blocking(Direction::Read);
             // A readable eventfd has no errors.
-            let _ = eventfd
-                .when(Direction::Read, |mut it| it.read(&mut [0; 8]))
-                .await;
+            let _ = eventfd.when(Direction::Read, |mut it| it.read(&mut [0; 8])).await;
             for waker in self.lock().drain(..) {
                 waker.is_queued.store(false, SeqCst);
                 waker.task.wake_by_ref();
@@ -199,9 +194,7 @@ pub(super) async fn submit_blocking(mut job: Job) {
 }
 
 fn current() -> (Arc<RemoteWakes>, SyncSender<Job>) {
-    CURRENT
-        .with_borrow(Clone::clone)
-        .expect("tasks run on an executor")
+    CURRENT.with_borrow(Clone::clone).expect("tasks run on an executor")
 }
 
 #[cfg(test)]

@@ -38,10 +38,7 @@ impl TcpListener {
     pub(crate) async fn accept(&self) -> io::Result<TcpStream> {
         Ok(match self {
             Self::IoUring(listener) => TcpStream::from_std(
-                listener
-                    .when(Direction::Read, net::TcpListener::accept)
-                    .await?
-                    .0,
+                listener.when(Direction::Read, net::TcpListener::accept).await?.0,
             )?,
             Self::Epoll(listener) => TcpStream::Epoll(listener.accept().await?.0),
         })
@@ -77,20 +74,16 @@ impl TcpStream {
         )?))?;
         // A repeated call returns the outcome of the first.
         let connect = |socket: &net::TcpStream| {
-            SockRef::from(socket)
-                .connect(&to.into())
-                .map_err(|error| match error.raw_os_error() {
-                    Some(libc::EINPROGRESS | libc::EALREADY) => ErrorKind::WouldBlock.into(),
-                    _ => error,
-                })
+            SockRef::from(socket).connect(&to.into()).map_err(|error| match error.raw_os_error() {
+                Some(libc::EINPROGRESS | libc::EALREADY) => ErrorKind::WouldBlock.into(),
+                _ => error,
+            })
         };
         let mut deadline = Sleep::new(timeout);
-        poll_fn(
-            |context| match stream.poll(Direction::Write, context, connect) {
-                Poll::Pending => deadline.poll(context).map(|()| Err(timed_out())),
-                ended => ended,
-            },
-        )
+        poll_fn(|context| match stream.poll(Direction::Write, context, connect) {
+            Poll::Pending => deadline.poll(context).map(|()| Err(timed_out())),
+            ended => ended,
+        })
         .await?;
         Ok(Self::IoUring(stream))
     }

@@ -95,9 +95,7 @@ impl Reactor {
     }
 
     pub(super) fn current() -> SharedReactor {
-        CURRENT
-            .with_borrow(Clone::clone)
-            .expect("tasks run on an executor")
+        CURRENT.with_borrow(Clone::clone).expect("tasks run on an executor")
     }
 
     /// Wakes the tasks whose descriptors or timers are ready. If there are none and `may_sleep`, waits for one.
@@ -115,10 +113,7 @@ impl Reactor {
         {
             self.timeouts.insert(at);
             *self.timeout = Duration::from_micros(at - now).into();
-            self.push(
-                opcode::Timeout::new(&raw const *self.timeout).build(),
-                TIMEOUT | at,
-            );
+            self.push(opcode::Timeout::new(&raw const *self.timeout).build(), TIMEOUT | at);
         }
         self.lane.wait();
         self.submitted_us = self.now_us();
@@ -127,10 +122,7 @@ impl Reactor {
 
     /// Returns whether a task may have been woken.
     fn wake_ready(&mut self, now: u64) -> bool {
-        let has_timer = self
-            .timers
-            .first_key_value()
-            .is_some_and(|(&(at, _), _)| at <= now);
+        let has_timer = self.timers.first_key_value().is_some_and(|(&(at, _), _)| at <= now);
         if has_timer {
             // After a stall, input that has arrived must be seen before its timeout.
             self.lane.enter_until_posted();
@@ -164,11 +156,7 @@ impl Reactor {
     }
 
     fn end_poll(&mut self, key: usize) {
-        match self
-            .polls
-            .get_mut(key)
-            .map(|it| std::mem::replace(it, PollState::Ready))
-        {
+        match self.polls.get_mut(key).map(|it| std::mem::replace(it, PollState::Ready)) {
             Some(PollState::Waiting(waker)) => waker.wake(),
             Some(PollState::Cancelled) => drop(self.polls.remove(key)),
             Some(PollState::Ready) | None => {}
@@ -178,10 +166,7 @@ impl Reactor {
     /// Starts to wait for one of these events, and returns the key of the poll.
     pub(super) fn begin_poll(&mut self, fd: RawFd, events: i16, waker: &Waker) -> usize {
         let key = self.polls.insert(PollState::Waiting(waker.clone()));
-        self.push(
-            opcode::PollAdd::new(types::Fd(fd), events as u32).build(),
-            key as u64,
-        );
+        self.push(opcode::PollAdd::new(types::Fd(fd), events as u32).build(), key as u64);
         key
     }
 
@@ -201,10 +186,7 @@ impl Reactor {
             self.polls.remove(key);
             return;
         }
-        self.push(
-            opcode::AsyncCancel::new(self.lane.target(key as u64)).build(),
-            CANCEL,
-        );
+        self.push(opcode::AsyncCancel::new(self.lane.target(key as u64)).build(), CANCEL);
         self.lane.enter_until_posted();
     }
 
@@ -232,16 +214,9 @@ impl Sleep {
         let key = {
             let mut it = reactor.borrow_mut();
             it.last_timer += 1;
-            (
-                (it.started.elapsed() + duration).as_micros() as u64 + 1,
-                it.last_timer,
-            )
+            ((it.started.elapsed() + duration).as_micros() as u64 + 1, it.last_timer)
         };
-        Self {
-            reactor,
-            key,
-            is_registered: false,
-        }
+        Self { reactor, key, is_registered: false }
     }
 
     /// Only the reactor ends a timer, so the input that arrived before its deadline is ready too.

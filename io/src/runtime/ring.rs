@@ -88,10 +88,7 @@ impl Ring {
 
     fn sort_completions(&mut self) {
         for entry in self.ring.completion() {
-            if let Some(lane) = self
-                .lanes
-                .get_mut((entry.user_data() >> USER_BITS) as usize)
-            {
+            if let Some(lane) = self.lanes.get_mut((entry.user_data() >> USER_BITS) as usize) {
                 // Bounded by the operations in flight, the receive buffers and the limit of open files.
                 lane.completions.push_back(Completion {
                     user_data: entry.user_data() & ((1 << USER_BITS) - 1),
@@ -110,23 +107,14 @@ impl Lane {
         eventfd: Option<BorrowedFd<'_>>,
     ) -> io::Result<Self> {
         // Kernels before 6.1 lack the flags, which only the ring transport needs.
-        let plain = |_| {
-            IoUring::builder()
-                .setup_cqsize(sizes.completions)
-                .build(sizes.submissions)
-        };
+        let plain = |_| IoUring::builder().setup_cqsize(sizes.completions).build(sizes.submissions);
         let mut ring =
             build_ring(sizes.submissions, sizes.completions, eventfd.is_none()).or_else(plain)?;
         if let Some(eventfd) = eventfd {
             ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
             ring.completion().disable_eventfd();
         }
-        let ring = Ring {
-            ring,
-            backlog: VecDeque::new(),
-            lanes: Slab::new(),
-            submits: 0,
-        };
+        let ring = Ring { ring, backlog: VecDeque::new(), lanes: Slab::new(), submits: 0 };
         Self::of(Rc::new(RefCell::new(ring)), eventfd.is_some())
     }
 
@@ -237,10 +225,7 @@ impl Lane {
             ring.ring.completion().disable_eventfd();
         }
         ring.sort_completions();
-        let LaneState {
-            completions,
-            is_awaited,
-        } = &mut ring.lanes[self.index];
+        let LaneState { completions, is_awaited } = &mut ring.lanes[self.index];
         *is_awaited = false;
         if completions.is_empty() {
             return;

@@ -79,8 +79,7 @@ impl<T: AsFd> Source<T> {
                     Err(error)
                         if error.kind() == ErrorKind::WouldBlock && is_write && has_polled =>
                     {
-                        self.write_pause
-                            .replace(Some(Sleep::new(WRITE_RETRY_INTERVAL)));
+                        self.write_pause.replace(Some(Sleep::new(WRITE_RETRY_INTERVAL)));
                     }
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {
                         readiness.set(Readiness::Unlikely)
@@ -92,10 +91,7 @@ impl<T: AsFd> Source<T> {
                         self.inner.as_fd().as_raw_fd(),
                         [libc::POLLIN, libc::POLLOUT][direction as usize],
                     );
-                    let key = self
-                        .reactor
-                        .borrow_mut()
-                        .begin_poll(fd, events, context.waker());
+                    let key = self.reactor.borrow_mut().begin_poll(fd, events, context.waker());
                     readiness.set(Readiness::Polled(key));
                     return Poll::Pending;
                 }

@@ -46,9 +46,7 @@ pub(crate) async fn spawn_blocking<R: Send + 'static>(
         RuntimeBackend::IoUring(_) => {
             let (sender, result) = futures_channel::oneshot::channel();
             driver::submit_blocking(Box::new(move || drop(sender.send(work())))).await;
-            result
-                .await
-                .unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
+            result.await.unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
         }
         RuntimeBackend::Epoll => {
             let ended = tokio::task::spawn_blocking(work).await;

@@ -50,8 +50,6 @@ impl TlsClientFiles {
         };
         let chain = certificates(certificate)?;
         let read = private_key(key, certificate, &chain)?;
-        builder
-            .with_client_auth_cert(chain, read)
-            .map_err(|error| file_error(key, error))
+        builder.with_client_auth_cert(chain, read).map_err(|error| file_error(key, error))
     }
 }

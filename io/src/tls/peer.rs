@@ -90,10 +90,7 @@ impl PeerTlsConfigs {
             .with_single_cert(chain.to_vec(), key.clone_key());
         let mut server = server.map_err(|error| file_error(authority, error))?;
         server.send_tls13_tickets = 0;
-        Ok(Self {
-            client: Arc::new(client),
-            server: Arc::new(server),
-        })
+        Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
 }
 
@@ -128,8 +125,7 @@ impl ServerCertVerifier for AnyNameVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0
-            .verify_tls12_signature(message, certificate, signature)
+        self.0.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -138,8 +134,7 @@ impl ServerCertVerifier for AnyNameVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0
-            .verify_tls13_signature(message, certificate, signature)
+        self.0.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -160,9 +155,7 @@ impl CertificateNames {
             return Self(Vec::new());
         };
         let alternative = parsed.subject_alternative_name().ok().flatten();
-        let names = alternative
-            .iter()
-            .flat_map(|names| &names.value.general_names);
+        let names = alternative.iter().flat_map(|names| &names.value.general_names);
         let names = names.filter_map(|name| match name {
             GeneralName::DNSName(name) => Some(Box::from(*name)),
             _ => None,

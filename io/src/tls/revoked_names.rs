@@ -35,23 +35,15 @@ pub struct RevokedName {
 impl RevokedName {
     /// Revokes the certificates of `name` whose validity starts at or before `until_s`.
     pub fn new(name: &str, until_s: i64) -> Self {
-        Self {
-            hash: hash(name),
-            until_s: until_s.clamp(0, (1 << (8 * TIME_BYTES)) - 1),
-        }
+        Self { hash: hash(name), until_s: until_s.clamp(0, (1 << (8 * TIME_BYTES)) - 1) }
     }
 
     /// Decodes an entry of a revocation list. Returns `None` for the serial number of a certificate.
     pub fn from_serial(serial: &[u8]) -> Option<Self> {
         let (hash, time) = serial.strip_prefix(MARK)?.split_first_chunk()?;
         let time: [u8; TIME_BYTES] = time.try_into().ok()?;
-        let until_s = time
-            .iter()
-            .fold(0, |sum, byte| (sum << 8) | i64::from(*byte));
-        Some(Self {
-            hash: *hash,
-            until_s,
-        })
+        let until_s = time.iter().fold(0, |sum, byte| (sum << 8) | i64::from(*byte));
+        Some(Self { hash: *hash, until_s })
     }
 
     /// The serial number under which a revocation list holds this entry.
@@ -149,9 +141,7 @@ impl ClientCertVerifier for RevokingVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self
-            .signed
-            .verify_client_cert(certificate, intermediates, now)?;
+        let verified = self.signed.verify_client_cert(certificate, intermediates, now)?;
         self.names.check(certificate).map(|()| verified)
     }
 
@@ -161,8 +151,7 @@ impl ClientCertVerifier for RevokingVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed
-            .verify_tls12_signature(message, certificate, signature)
+        self.signed.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -171,8 +160,7 @@ impl ClientCertVerifier for RevokingVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed
-            .verify_tls13_signature(message, certificate, signature)
+        self.signed.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -191,10 +179,7 @@ mod tests {
         let serial = revoked.to_serial();
 
         let hash = b"\x64\x89\x4a\x4e\x70\x2b\x91\x78\xaf\x8c\x1a";
-        assert_eq!(
-            serial,
-            [&b"name"[..], &hash[..], &[1, 2, 3, 4, 5][..]].concat()
-        );
+        assert_eq!(serial, [&b"name"[..], &hash[..], &[1, 2, 3, 4, 5][..]].concat());
         assert_eq!(RevokedName::from_serial(&serial), Some(revoked));
         assert!(revoked.is_for("a") && !revoked.is_for("b"));
         assert_eq!(RevokedName::from_serial(&serial[..19]), None);

@@ -228,9 +228,7 @@ impl TlsSession {
                     return;
                 }
                 Ok(ConnectionState::EncodeTlsData(mut control)) => {
-                    append(out, 0, |room| {
-                        control.encode(room).map_err(RecordWriteError::from)
-                    });
+                    append(out, 0, |room| control.encode(room).map_err(RecordWriteError::from));
                 }
                 Ok(ConnectionState::TransmitTlsData(writer)) => writer.done(),
                 Ok(ConnectionState::PeerClosed) => self.is_peer_closed = true,
@@ -294,9 +292,7 @@ fn append(
 
 impl fmt::Debug for TlsSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Conversation")
-            .field("phase", &self.phase)
-            .finish_non_exhaustive()
+        f.debug_struct("Conversation").field("phase", &self.phase).finish_non_exhaustive()
     }
 }
 
@@ -394,10 +390,7 @@ mod tests {
                         mangle(data, &mut random);
                     }
                 });
-                assert!(
-                    b"text".starts_with(&plaintext),
-                    "seed {seed} of {version:?}"
-                );
+                assert!(b"text".starts_with(&plaintext), "seed {seed} of {version:?}");
                 refused += usize::from(plaintext.is_empty());
             }
             // The other runs changed only unauthenticated bytes, such as the version in the first
@@ -436,16 +429,10 @@ mod tests {
             client.process_new_packets().expect("a greeting");
         }
 
-        assert_eq!(
-            (server.partial.capacity(), server.control.capacity()),
-            (0, 0)
-        );
+        assert_eq!((server.partial.capacity(), server.control.capacity()), (0, 0));
         let mut records = Vec::new();
         server.encrypt(&[0; limits::TLS_SEND_BYTES], &mut records);
         assert!(records.len() > limits::TLS_SEND_BYTES);
-        assert_eq!(
-            (server.partial.capacity(), server.control.capacity()),
-            (0, 0)
-        );
+        assert_eq!((server.partial.capacity(), server.control.capacity()), (0, 0));
     }
 }

@@ -138,11 +138,8 @@ impl DatagramBatch {
         let count = usize::try_from(count).unwrap_or(0);
         for (buffers, header) in self.0.iter_mut().zip(&headers[..count]) {
             let is_truncated = header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
-            buffers.request_bytes = if is_truncated {
-                OVERSIZED_REQUEST_BYTES
-            } else {
-                header.msg_len as usize
-            };
+            buffers.request_bytes =
+                if is_truncated { OVERSIZED_REQUEST_BYTES } else { header.msg_len as usize };
             buffers.source.peer_bytes = header.msg_hdr.msg_namelen;
             buffers.source.control_bytes = header.msg_hdr.msg_controllen as _;
         }
@@ -167,10 +164,7 @@ impl DatagramBatch {
     /// Sends all non-empty responses.
     pub(super) fn send(&mut self, socket: &UdpSocket) {
         let (mut parts, mut headers) = empty();
-        let answered = self
-            .0
-            .iter_mut()
-            .filter(|buffers| !buffers.response.is_empty());
+        let answered = self.0.iter_mut().filter(|buffers| !buffers.response.is_empty());
         let mut count = 0;
         for ((buffers, part), header) in answered.zip(&mut parts).zip(&mut headers) {
             part.iov_base = buffers.response.as_mut_ptr().cast();
@@ -188,10 +182,7 @@ impl DatagramBatch {
     }
 }
 
-type MessageHeaders = (
-    [libc::iovec; BATCH_DATAGRAMS_MAX],
-    [libc::mmsghdr; BATCH_DATAGRAMS_MAX],
-);
+type MessageHeaders = ([libc::iovec; BATCH_DATAGRAMS_MAX], [libc::mmsghdr; BATCH_DATAGRAMS_MAX]);
 
 fn empty() -> MessageHeaders {
     // SAFETY: both types hold only lengths and pointers, for which zero is valid and means empty.
@@ -209,18 +200,10 @@ fn send(socket: RawFd, headers: &mut [libc::mmsghdr]) -> usize {
 
 pub(super) fn send_one(socket: &UdpSocket, source: &RequestSource, answer: &[u8]) {
     let mut source = source.clone();
-    let mut part = libc::iovec {
-        iov_base: answer.as_ptr().cast_mut().cast(),
-        iov_len: answer.len(),
-    };
+    let mut part =
+        libc::iovec { iov_base: answer.as_ptr().cast_mut().cast(), iov_len: answer.len() };
     let msg_hdr = source.header(&mut part);
-    send(
-        socket.as_raw_fd(),
-        &mut [libc::mmsghdr {
-            msg_hdr,
-            msg_len: 0,
-        }],
-    );
+    send(socket.as_raw_fd(), &mut [libc::mmsghdr { msg_hdr, msg_len: 0 }]);
 }
 
 /// On a wildcard socket, makes the kernel report the destination address of each datagram.
@@ -238,13 +221,7 @@ pub(super) fn enable_packet_info(socket: &UdpSocket) -> io::Result<()> {
     let bytes = size_of_val(&on) as libc::socklen_t;
     // SAFETY: the kernel reads an integer of the given length.
     let set = unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            level,
-            option,
-            (&raw const on).cast(),
-            bytes,
-        )
+        libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), bytes)
     };
     match set {
         0 => Ok(()),
@@ -262,9 +239,7 @@ mod tests {
     fn client(server: SocketAddr) -> UdpSocket {
         let client = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         client.connect(server).expect("an address");
-        client
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .expect("a time");
+        client.set_read_timeout(Some(Duration::from_secs(10))).expect("a time");
         client
     }
 
@@ -275,10 +250,7 @@ mod tests {
         while lengths.len() < expected {
             let count = batch.receive(socket, 0);
             batch.handle(count, &mut |source, request, answer| {
-                assert_eq!(
-                    source.peer().map(|it| it.ip()),
-                    Some(Ipv4Addr::LOCALHOST.into())
-                );
+                assert_eq!(source.peer().map(|it| it.ip()), Some(Ipv4Addr::LOCALHOST.into()));
                 lengths.push(request.len());
                 answer.extend(request.iter().rev());
             });
@@ -328,9 +300,6 @@ mod tests {
         client.send(&[1; REQUEST_BYTES_MAX + 1]).expect("room");
         client.send(&[1; REQUEST_BYTES_MAX]).expect("room");
 
-        assert_eq!(
-            serve(&server, 2),
-            [OVERSIZED_REQUEST_BYTES, REQUEST_BYTES_MAX]
-        );
+        assert_eq!(serve(&server, 2), [OVERSIZED_REQUEST_BYTES, REQUEST_BYTES_MAX]);
     }
 }

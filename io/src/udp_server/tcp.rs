@@ -163,10 +163,7 @@ async fn accept(
         rt::spawn(async move {
             // A disconnect or an invalid request ends only this connection.
             let _ = connection.serve(&*handler).await;
-            state
-                .open
-                .borrow_mut()
-                .retain(|it| !Rc::ptr_eq(it, &connection));
+            state.open.borrow_mut().retain(|it| !Rc::ptr_eq(it, &connection));
         });
         // A burst of connections must not evict those that have not had their turn.
         runtime::yield_to_io().await;
@@ -192,15 +189,10 @@ impl Connection {
                 received.drain(..answered_bytes);
                 let response = response.ok_or(io::ErrorKind::ConnectionAborted)?;
                 let sent = within_limit(self.send(response)).await;
-                if sent
-                    .as_ref()
-                    .is_err_and(|it| it.kind() == io::ErrorKind::TimedOut)
-                {
+                if sent.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::TimedOut) {
                     let reason = "the client does not read its responses";
-                    handler.on_refused(
-                        self.endpoints.peer,
-                        &Refusal::new(RefusalKind::Busy, reason),
-                    );
+                    handler
+                        .on_refused(self.endpoints.peer, &Refusal::new(RefusalKind::Busy, reason));
                 }
                 sent?;
                 self.active_at.set(Instant::now());
@@ -217,16 +209,12 @@ impl Connection {
         handler: &impl TcpRequestHandler,
     ) -> io::Result<()> {
         loop {
-            let length = received
-                .first_chunk()
-                .map_or(0, |it| u16::from_be_bytes(*it));
+            let length = received.first_chunk().map_or(0, |it| u16::from_be_bytes(*it));
             let limit = limits::DNS_QUESTION_BYTES_MAX;
             if length > limit {
                 let reason = format!("query of {length} bytes: limit is {limit}");
-                handler.on_refused(
-                    self.endpoints.peer,
-                    &Refusal::new(RefusalKind::TooLarge, reason),
-                );
+                handler
+                    .on_refused(self.endpoints.peer, &Refusal::new(RefusalKind::TooLarge, reason));
                 return Err(io::ErrorKind::InvalidData.into());
             }
             if requests_in(received).next().is_some() {
@@ -250,9 +238,7 @@ impl Connection {
         poll_fn(|context| {
             let response = answer.as_mut().poll(context);
             if response.is_pending() {
-                queued
-                    .by_ref()
-                    .for_each(|request| handler.prefetch(self.endpoints, request));
+                queued.by_ref().for_each(|request| handler.prefetch(self.endpoints, request));
             }
             response
         })

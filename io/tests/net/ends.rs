@@ -28,10 +28,7 @@ over_both_transports!(
 );
 
 fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
-    let settings = NetOptions {
-        idle_close: SHORT_TIMER,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { idle_close: SHORT_TIMER, ..NetOptions::default() };
     // A timer counts from the start of the core's turn, which may precede the connect.
     let started = Instant::now();
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
@@ -57,28 +54,19 @@ fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
         started.elapsed()
     );
     assert_eq!(silent.read(&mut [0; 8]).expect("an orderly end"), 0);
-    assert!(
-        server
-            .query(0, move |net, _| net.snapshot(talking_id))
-            .is_some()
-    );
+    assert!(server.query(0, move |net, _| net.snapshot(talking_id)).is_some());
 }
 
 fn an_incomplete_frame_times_out(kind: TransportKind) {
-    let settings = NetOptions {
-        frame_deadline: Duration::from_millis(200),
-        ..NetOptions::default()
-    };
+    let settings =
+        NetOptions { frame_deadline: Duration::from_millis(200), ..NetOptions::default() };
     let started = Instant::now();
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
 
     client.write_all(&frame(&[0; 1_000])[..500]).expect("room");
 
-    assert_eq!(
-        server.closed().1,
-        SocketEndedBy::Us(CloseReason::FrameDeadline)
-    );
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::FrameDeadline));
     assert!(started.elapsed() >= Duration::from_millis(190));
 }
 
@@ -117,21 +105,14 @@ fn a_bad_frame_is_answered_before_the_end(kind: TransportKind) {
     client.read_to_end(&mut answer).expect("an orderly end");
 
     assert_eq!(&answer[..8], frame(b"good"));
-    assert_eq!(
-        String::from_utf8_lossy(&answer[8..]),
-        "bad frame of 4294967295 bytes"
-    );
+    assert_eq!(String::from_utf8_lossy(&answer[8..]), "bad frame of 4294967295 bytes");
     assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::BadFrame));
 }
 
 fn the_last_answer_is_written_before_the_end(kind: TransportKind) {
     let reason = SocketEndedBy::Us(CloseReason::Limit);
-    let server = TestNetServer::start(
-        kind,
-        1,
-        &ScriptedReply::EchoAndClose(reason),
-        &NetOptions::default(),
-    );
+    let server =
+        TestNetServer::start(kind, 1, &ScriptedReply::EchoAndClose(reason), &NetOptions::default());
     let mut client = server.connect_with_small_window();
     let request = frame(&vec![3; 1 << 20]);
 
@@ -149,9 +130,7 @@ fn a_reset_is_reported_as_a_close_by_the_peer(kind: TransportKind) {
     let client = server.connect();
     let id = server.opened();
 
-    socket2::SockRef::from(&client)
-        .set_linger(Some(Duration::ZERO))
-        .expect("an open socket");
+    socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO)).expect("an open socket");
     drop(client);
 
     assert_eq!(server.closed(), (id, SocketEndedBy::Peer));
@@ -173,10 +152,7 @@ fn the_next_user_of_a_slot_gets_nothing_of_the_one_before(kind: TransportKind) {
     let mut second_client = server.connect();
     let second = server.opened();
     let found = server.query(0, move |net, _| {
-        net.out(second)
-            .expect("an open connection")
-            .bytes()
-            .extend_from_slice(b"22");
+        net.out(second).expect("an open connection").bytes().extend_from_slice(b"22");
         net.out(first).is_some()
     });
 
@@ -199,9 +175,7 @@ fn a_close_is_reported_before_its_slot_is_reused(kind: TransportKind) {
             TcpStream::connect(address).expect("a listening port")
         });
     }
-    server.wait_until(0, |net| {
-        net.traffic().opened == 201 && net.connections() == 1
-    });
+    server.wait_until(0, |net| net.traffic().opened == 201 && net.connections() == 1);
 
     let mut users = HashMap::new();
     for seen in server.seen.try_iter() {
@@ -302,10 +276,7 @@ fn many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read(kind: Tra
 }
 
 fn a_client_that_keeps_sending_after_the_close_is_reset(kind: TransportKind) {
-    let settings = NetOptions {
-        linger_max: TIMEOUT,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { linger_max: TIMEOUT, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
 

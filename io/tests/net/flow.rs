@@ -38,15 +38,10 @@ fn frames_split_at_every_byte_come_back_whole(kind: TransportKind) {
 }
 
 fn a_large_frame_passes_small_buffers_while_others_are_served(kind: TransportKind) {
-    let settings = NetOptions {
-        receive_buffer_bytes: 2048,
-        receive_buffers: 64,
-        ..NetOptions::default()
-    };
+    let settings =
+        NetOptions { receive_buffer_bytes: 2048, receive_buffers: 64, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
-    let payload: Vec<u8> = (0..4_u32 << 20)
-        .map(|index| ((index * 31) >> 3) as u8)
-        .collect();
+    let payload: Vec<u8> = (0..4_u32 << 20).map(|index| ((index * 31) >> 3) as u8).collect();
     let large = frame(&payload);
     let small = frame(b"small");
     let mut others = [server.connect(), server.connect()];
@@ -72,11 +67,8 @@ fn a_large_frame_passes_small_buffers_while_others_are_served(kind: TransportKin
 }
 
 fn more_senders_than_buffers_are_all_served(kind: TransportKind) {
-    let settings = NetOptions {
-        receive_buffers: 2,
-        receive_buffer_bytes: 512,
-        ..NetOptions::default()
-    };
+    let settings =
+        NetOptions { receive_buffers: 2, receive_buffer_bytes: 512, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let payload = frame(&[b'p'; 5_000]);
     let mut clients: Vec<_> = (0..40).map(|_| server.connect()).collect();
@@ -94,23 +86,18 @@ fn what_was_not_taken_is_offered_again_in_order(kind: TransportKind) {
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Pause, &NetOptions::default());
     let mut client = server.connect();
     let id = server.opened();
-    let frames: Vec<_> = (0..200)
-        .map(|number: u32| frame(&number.to_be_bytes()))
-        .collect();
+    let frames: Vec<_> = (0..200).map(|number: u32| frame(&number.to_be_bytes())).collect();
     let (early, late) = frames.split_at(150);
     client.write_all(&early.concat()).expect("room");
     server.wait_until(0, |net| net.partial_bytes() > 0);
     client.write_all(&late.concat()).expect("room");
 
-    let silent = client
-        .set_read_timeout(Some(Duration::from_millis(50)))
-        .map(|()| client.read(&mut [0; 8]));
+    let silent =
+        client.set_read_timeout(Some(Duration::from_millis(50))).map(|()| client.read(&mut [0; 8]));
     assert!(
         matches!(silent, Ok(Err(error)) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
     );
-    client
-        .set_read_timeout(Some(crate::server::TIMEOUT))
-        .expect("a valid time-out");
+    client.set_read_timeout(Some(crate::server::TIMEOUT)).expect("a valid time-out");
     server.query(0, move |net, script| {
         script.reply = ScriptedReply::Echo;
         net.resume(id);
@@ -120,9 +107,7 @@ fn what_was_not_taken_is_offered_again_in_order(kind: TransportKind) {
 }
 
 fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
-    let body: Vec<u8> = (0..300_000_u32)
-        .map(|index| (index ^ index >> 7) as u8)
-        .collect();
+    let body: Vec<u8> = (0..300_000_u32).map(|index| (index ^ index >> 7) as u8).collect();
     let server = TestNetServer::start(
         kind,
         1,
@@ -131,10 +116,8 @@ fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
     );
     let mut client = server.connect_with_small_window();
     let requests: Vec<_> = (0..40_u8).map(|number| frame(&[number; 10])).collect();
-    let expected: Vec<u8> = requests
-        .iter()
-        .flat_map(|request| [request.as_slice(), &body].concat())
-        .collect();
+    let expected: Vec<u8> =
+        requests.iter().flat_map(|request| [request.as_slice(), &body].concat()).collect();
 
     client.write_all(&requests.concat()).expect("room");
     let answers = receive(&mut client, expected.len());
@@ -145,11 +128,7 @@ fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
         sent += server.wait_for(|seen| matches!(seen, Seen::Sent(7)).then_some(1));
     }
     let sends = server.query(0, |net, _| net.traffic().sends);
-    assert!(
-        sends > 10,
-        "{sends} sends cannot have carried {} bytes",
-        expected.len()
-    );
+    assert!(sends > 10, "{sends} sends cannot have carried {} bytes", expected.len());
 }
 
 fn the_kernel_spreads_connections_over_the_cores(kind: TransportKind) {

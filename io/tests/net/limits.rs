@@ -52,18 +52,12 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
     };
 
     assert_eq!(ended_by, SocketEndedBy::Us(CloseReason::Stalled));
-    assert!(
-        owed_most <= (64 << 10) + request.len(),
-        "owed {owed_most} bytes"
-    );
+    assert!(owed_most <= (64 << 10) + request.len(), "owed {owed_most} bytes");
     assert!(owed_most > 0);
 }
 
 fn a_reader_that_owes_too_much_is_cut(kind: TransportKind) {
-    let settings = NetOptions {
-        unsent_bytes_abort: 1 << 20,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { unsent_bytes_abort: 1 << 20, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &settings);
     let _client = server.connect_with_small_window();
     let id = server.opened();
@@ -71,15 +65,11 @@ fn a_reader_that_owes_too_much_is_cut(kind: TransportKind) {
     while server.query(0, move |net, _| {
         let out = net.out(id);
         let is_open = out.is_some();
-        out.into_iter()
-            .for_each(|out| out.bytes().extend_from_slice(&[0; 100_000]));
+        out.into_iter().for_each(|out| out.bytes().extend_from_slice(&[0; 100_000]));
         is_open
     }) {}
 
-    assert_eq!(
-        server.closed(),
-        (id, SocketEndedBy::Us(CloseReason::SlowReader))
-    );
+    assert_eq!(server.closed(), (id, SocketEndedBy::Us(CloseReason::SlowReader)));
 }
 
 fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
@@ -98,16 +88,11 @@ fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
     receive(&mut client, appended + 100_000);
 
     server.wait_for(|seen| (*seen == Seen::Writable(id)).then_some(()));
-    assert!(server.query(0, move |net, _| {
-        net.out(id).expect("an open connection").has_room()
-    }));
+    assert!(server.query(0, move |net, _| { net.out(id).expect("an open connection").has_room() }));
 }
 
 fn partial_frames_share_one_budget_and_the_largest_is_closed(kind: TransportKind) {
-    let settings = NetOptions {
-        partial_bytes_max: 100_000,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { partial_bytes_max: 100_000, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut small = server.connect();
     let small_id = server.opened();
@@ -116,27 +101,20 @@ fn partial_frames_share_one_budget_and_the_largest_is_closed(kind: TransportKind
     let message = frame(&[1; 10_000]);
     small.write_all(&message[..5_000]).expect("room");
     server.wait_until(0, move |net| {
-        net.snapshot(small_id)
-            .is_some_and(|facts| facts.bytes_in == 5_000)
+        net.snapshot(small_id).is_some_and(|facts| facts.bytes_in == 5_000)
     });
 
     // The connection may be aborted during this write.
     let _ = large.write_all(&frame(&[2; 1_000_000])[..500_000]);
 
-    assert_eq!(
-        server.closed(),
-        (large_id, SocketEndedBy::Us(CloseReason::PartialLimit))
-    );
+    assert_eq!(server.closed(), (large_id, SocketEndedBy::Us(CloseReason::PartialLimit)));
     small.write_all(&message[5_000..]).expect("room");
     assert_eq!(receive(&mut small, message.len()), message);
 }
 
 fn many_small_frames_that_do_not_end_cost_no_large_one_that_does(kind: TransportKind) {
     const SMALL: usize = 4_000;
-    let settings = NetOptions {
-        partial_bytes_max: 101 * SMALL,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { partial_bytes_max: 101 * SMALL, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut partial_senders: Vec<_> = (0..100).map(|_| server.connect()).collect();
     for client in &mut partial_senders {
@@ -153,17 +131,11 @@ fn many_small_frames_that_do_not_end_cost_no_large_one_that_does(kind: Transport
     }
 
     assert_eq!(receive(&mut large, message.len()), message);
-    assert_eq!(
-        server.closed().1,
-        SocketEndedBy::Us(CloseReason::PartialLimit)
-    );
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::PartialLimit));
 }
 
 fn readers_that_owe_too_much_together_are_cut_and_no_other(kind: TransportKind) {
-    let settings = NetOptions {
-        unsent_bytes_per_core_max: 10_000_000,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { unsent_bytes_per_core_max: 10_000_000, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &settings);
     let mut modest = server.connect_with_small_window();
     let modest_id = server.opened();
@@ -173,9 +145,8 @@ fn readers_that_owe_too_much_together_are_cut_and_no_other(kind: TransportKind) 
             out.bytes().resize(bytes, 7);
         });
     };
-    let greedy: Vec<_> = (0..4)
-        .map(|_| (server.connect_with_small_window(), server.opened()))
-        .collect();
+    let greedy: Vec<_> =
+        (0..4).map(|_| (server.connect_with_small_window(), server.opened())).collect();
     queue(modest_id, 1_000_000);
 
     for (_, id) in &greedy {
@@ -196,15 +167,11 @@ fn readers_that_owe_too_much_together_are_cut_and_no_other(kind: TransportKind) 
 
 fn a_list_that_many_readers_owe_counts_once(kind: TransportKind) {
     let list = vec![3; 4 << 20];
-    let settings = NetOptions {
-        unsent_bytes_per_core_max: 2 * list.len(),
-        ..NetOptions::default()
-    };
+    let settings =
+        NetOptions { unsent_bytes_per_core_max: 2 * list.len(), ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::WithBody(list.clone()), &settings);
     let request = frame(b"list");
-    let mut readers: Vec<_> = (0..10)
-        .map(|_| server.connect_with_small_window())
-        .collect();
+    let mut readers: Vec<_> = (0..10).map(|_| server.connect_with_small_window()).collect();
 
     for reader in &mut readers {
         reader.write_all(&request).expect("room");
@@ -224,10 +191,7 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
         1,
         &ScriptedReply::Echo,
         &NetOptions::default(),
-        ConnectionLimits {
-            connections: 2,
-            ..ConnectionLimits::default()
-        },
+        ConnectionLimits { connections: 2, ..ConnectionLimits::default() },
     );
     let clients = [server.connect(), server.connect()];
     server.opened();
@@ -237,10 +201,7 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
 
     let error = refused.expect_err("a reset");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
-    assert_eq!(
-        server.query(0, |net, _| (net.connections(), net.traffic().refused)),
-        (2, 1)
-    );
+    assert_eq!(server.query(0, |net, _| (net.connections(), net.traffic().refused)), (2, 1));
     drop(clients);
     server.wait_until(0, |net| net.connections() == 0);
     let mut welcome = server.connect();
@@ -249,10 +210,7 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
 }
 
 fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
-    let settings = NetOptions {
-        connections_max: 2,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { connections_max: 2, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let first = server.connect();
     let _second = server.connect();
@@ -282,9 +240,7 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
         assert_eq!(refused(), refused_before + 1);
         server.closed();
         waiting = server.connect();
-        waiting
-            .write_all(&frame(b"patient"))
-            .expect("an open connection");
+        waiting.write_all(&frame(b"patient")).expect("an open connection");
     }
     assert_eq!(receive(&mut waiting, 11), frame(b"patient"));
 }
@@ -309,9 +265,7 @@ fn an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address(kind: TransportKind
         let client = TcpStream::connect(ours).expect("a listener");
         let id = server.opened();
 
-        let facts = server
-            .query(0, move |net, _| net.snapshot(id))
-            .expect("it is open");
+        let facts = server.query(0, move |net, _| net.snapshot(id)).expect("it is open");
 
         assert_eq!(facts.peer, client.local_addr().expect("a connected socket"));
     }

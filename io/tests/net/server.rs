@@ -132,8 +132,7 @@ impl FrameService<Lengths> for Script {
     }
 
     fn bad_frame(&mut self, _: ConnectId, error: &usize, out: &mut Outgoing) {
-        out.bytes()
-            .extend_from_slice(format!("bad frame of {error} bytes").as_bytes());
+        out.bytes().extend_from_slice(format!("bad frame of {error} bytes").as_bytes());
     }
 
     fn sent(&mut self, _: ConnectId, tag: u32) {
@@ -210,50 +209,15 @@ impl TestNetServer {
             let (stop, admission) = (Arc::clone(&stop), Arc::clone(&admission));
             let turns = Arc::clone(&turns);
             let running = start_core(&assignment, move |wakeup| async move {
-                let CoreAssignment {
-                    core, wake_handle, ..
-                } = own_assignment;
-                let net = Net::new(
-                    core,
-                    kind,
-                    vec![listener],
-                    &wake_handle,
-                    admission,
-                    settings,
-                )
-                .expect("a transport");
-                drive(
-                    wakeup,
-                    net,
-                    Script {
-                        reply,
-                        seen,
-                        body: None,
-                    },
-                    to_do,
-                    stop,
-                    turns,
-                )
-                .await;
+                let CoreAssignment { core, wake_handle, .. } = own_assignment;
+                let net = Net::new(core, kind, vec![listener], &wake_handle, admission, settings)
+                    .expect("a transport");
+                drive(wakeup, net, Script { reply, seen, body: None }, to_do, stop, turns).await;
             });
-            Core {
-                assignment,
-                commands,
-                running: Some(running.expect("an executor")),
-            }
+            Core { assignment, commands, running: Some(running.expect("an executor")) }
         };
-        let cores = assignments
-            .into_iter()
-            .zip(listening.listeners)
-            .map(start_one)
-            .collect();
-        Self {
-            address,
-            seen,
-            cores,
-            stop,
-            turns,
-        }
+        let cores = assignments.into_iter().zip(listening.listeners).map(start_one).collect();
+        Self { address, seen, cores, stop, turns }
     }
 
     /// Turns that its cores have taken.
@@ -280,12 +244,8 @@ impl TestNetServer {
         socket.set_recv_buffer_size(16 << 10).expect("a valid size");
         socket.connect(&self.address.into()).expect("a listener");
         let stream = TcpStream::from(socket);
-        stream
-            .set_read_timeout(Some(TIMEOUT))
-            .expect("a valid time-out");
-        stream
-            .set_write_timeout(Some(TIMEOUT))
-            .expect("a valid time-out");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a valid time-out");
+        stream.set_write_timeout(Some(TIMEOUT)).expect("a valid time-out");
         stream
     }
 
@@ -325,20 +285,14 @@ impl TestNetServer {
         command: impl FnOnce(&mut Net<Lengths>, &mut Script) + Send + 'static,
     ) {
         let command: Command = Box::new(command);
-        self.cores[core]
-            .commands
-            .send(command)
-            .expect("a running core");
+        self.cores[core].commands.send(command).expect("a running core");
         self.cores[core].assignment.wake_handle.wake();
     }
 
     /// Waits for an event for which `pick` returns a value.
     pub(crate) fn wait_for<R>(&self, mut pick: impl FnMut(&Seen) -> Option<R>) -> R {
         loop {
-            let seen = self
-                .seen
-                .recv_timeout(TIMEOUT)
-                .expect("what is waited for, in time");
+            let seen = self.seen.recv_timeout(TIMEOUT).expect("what is waited for, in time");
             if let Some(answer) = pick(&seen) {
                 return answer;
             }

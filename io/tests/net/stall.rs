@@ -61,10 +61,7 @@ fn a_reconnect_is_read_before_the_old_connection_closes(kind: TransportKind) {
         }
         _ => None,
     });
-    assert_eq!(
-        (frames, ended_by),
-        (vec![8], SocketEndedBy::PeerDuringStall)
-    );
+    assert_eq!((frames, ended_by), (vec![8], SocketEndedBy::PeerDuringStall));
     receive(&mut back, 8);
     drop(back);
     assert_eq!(server.closed().1, SocketEndedBy::Peer, "that is over");
@@ -77,9 +74,7 @@ fn a_broken_connection_is_no_end_by_the_peer(kind: TransportKind) {
 
     let stall = StalledCore::of(&server);
     let socket = socket2::SockRef::from(&client);
-    socket
-        .set_linger(Some(Duration::ZERO))
-        .expect("a TCP socket");
+    socket.set_linger(Some(Duration::ZERO)).expect("a TCP socket");
     drop(client);
     stall.end();
 
@@ -104,10 +99,7 @@ fn a_reset_connection_costs_no_turns_while_its_end_is_deferred(kind: TransportKi
 }
 
 fn deferred_closes_are_handled_at_once_when_the_table_is_full(kind: TransportKind) {
-    let settings = NetOptions {
-        connections_max: 2,
-        ..NetOptions::default()
-    };
+    let settings = NetOptions { connections_max: 2, ..NetOptions::default() };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let former = server.connect();
     server.opened();
@@ -144,9 +136,5 @@ fn a_stall_restarts_the_timers(kind: TransportKind) {
 
     client.write_all(&started[5..]).expect("room");
     assert_eq!(receive(&mut client, started.len()), started);
-    assert_eq!(
-        server.closed().1,
-        SocketEndedBy::Silent,
-        "and then it is silent"
-    );
+    assert_eq!(server.closed().1, SocketEndedBy::Silent, "and then it is silent");
 }

@@ -124,10 +124,7 @@ impl Authority {
 }
 
 fn settings(port: PortTls) -> NetOptions {
-    NetOptions {
-        tls: Some(port),
-        ..NetOptions::default()
-    }
+    NetOptions { tls: Some(port), ..NetOptions::default() }
 }
 
 fn receive(client: &mut TlsTestClient, len: usize) -> Vec<u8> {
@@ -152,9 +149,7 @@ fn frames_come_back_whole_in_either_version_however_they_are_cut(kind: Transport
         }
         // The handshake took no extra round trip.
         assert_eq!(client.conn.handshake_kind(), Some(HandshakeKind::Full));
-        let payload: Vec<u8> = (0..1_u32 << 20)
-            .map(|index| ((index * 31) >> 3) as u8)
-            .collect();
+        let payload: Vec<u8> = (0..1_u32 << 20).map(|index| ((index * 31) >> 3) as u8).collect();
         let large = frame(&payload);
         client.write_all(&large).expect("room");
         assert!(receive(&mut client, large.len()) == large);
@@ -168,9 +163,8 @@ fn a_long_list_arrives_whole_and_its_marks_are_reported(kind: TransportKind) {
     let list: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
     let reply = ScriptedReply::WithBody(list.clone());
     let server = TestNetServer::start(kind, 1, &reply, &settings(port));
-    let mut clients: Vec<_> = (0..3)
-        .map(|_| authority.client(server.connect(), &version::TLS13, None))
-        .collect();
+    let mut clients: Vec<_> =
+        (0..3).map(|_| authority.client(server.connect(), &version::TLS13, None)).collect();
     for client in &mut clients {
         client.write_all(&frame(b"ask")).expect("room");
     }
@@ -247,13 +241,9 @@ fn a_file_that_was_replaced_is_seen_to_be_even_by_an_older_one() {
     assert_eq!(credentials.modified_at(), before);
 
     // Like a copy that preserves timestamps.
-    let file = fs::File::options()
-        .write(true)
-        .open(authority.folder.path().join("clients.pem"));
+    let file = fs::File::options().write(true).open(authority.folder.path().join("clients.pem"));
     let yesterday = SystemTime::now() - Duration::from_hours(24);
-    file.expect("it is there")
-        .set_modified(yesterday)
-        .expect("it is ours");
+    file.expect("it is there").set_modified(yesterday).expect("it is ours");
     assert_ne!(credentials.modified_at(), before);
 }
 
@@ -262,10 +252,8 @@ fn many_newcomers_at_once_are_all_served(kind: TransportKind) {
     let port = authority.port(true, None);
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
     let streams: Vec<_> = (0..100).map(|_| server.connect()).collect();
-    let mut clients: Vec<_> = streams
-        .into_iter()
-        .map(|stream| authority.client(stream, &version::TLS13, None))
-        .collect();
+    let mut clients: Vec<_> =
+        streams.into_iter().map(|stream| authority.client(stream, &version::TLS13, None)).collect();
     for client in &mut clients {
         // Send every ClientHello before any response is read.
         client.conn.write_tls(&mut client.sock).expect("room");
@@ -322,15 +310,9 @@ fn an_unfinished_handshake_times_out(kind: TransportKind) {
 
     client.write_all(&[0x16, 3, 1, 0, 200, 1]).expect("room");
 
-    assert_eq!(
-        server.closed().1,
-        SocketEndedBy::Us(CloseReason::FrameDeadline)
-    );
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::FrameDeadline));
     let ended = client.read(&mut [0; 1]);
-    assert!(
-        !matches!(&ended, Err(error) if error.kind() == ErrorKind::WouldBlock),
-        "{ended:?}"
-    );
+    assert!(!matches!(&ended, Err(error) if error.kind() == ErrorKind::WouldBlock), "{ended:?}");
 }
 
 fn rubbish_within_tls_ends_one_connection_only(kind: TransportKind) {

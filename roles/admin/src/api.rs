@@ -71,11 +71,7 @@ impl ApiCall {
         node: &'a dyn AdminNode,
         protocol: &str,
     ) -> ConfigEditor<'a> {
-        ConfigEditor {
-            node,
-            rights: &self.configs,
-            author: self.author(protocol),
-        }
+        ConfigEditor { node, rights: &self.configs, author: self.author(protocol) }
     }
 
     fn author(&self, protocol: &str) -> ConfigAuthor {

@@ -54,11 +54,9 @@ pub async fn answer(
         }
         CatalogQuery::ExpectNew(id) => services::expect_new(&context, id)?,
         CatalogQuery::Instances(search) => services::instances(&context, search).await?,
-        CatalogQuery::Subscribers {
-            service,
-            page,
-            is_this_node_only,
-        } => clients::subscribers(&context, service, *page, *is_this_node_only).await?,
+        CatalogQuery::Subscribers { service, page, is_this_node_only } => {
+            clients::subscribers(&context, service, *page, *is_this_node_only).await?
+        }
         CatalogQuery::Targets { namespace, name } => {
             services::targets(&context, namespace.as_deref(), name.as_deref()).await?
         }
@@ -89,41 +87,24 @@ pub async fn group_names(
     needed: usize,
 ) -> Option<GroupNames> {
     members::catch_up(&*node).await;
-    let query = NameQuery {
-        names_max: needed,
-        ..NameQuery::new(of.instance_id(), Some(of.group()))
-    };
+    let query =
+        NameQuery { names_max: needed, ..NameQuery::new(of.instance_id(), Some(of.group())) };
     if let Some(found) = directory::first_names(&*node, query, scan::created(&*node)).await {
         let names = found
             .names
             .into_iter()
             .map(|(name, is_published)| (name.0.data_id().to_owned(), is_published));
-        return Some(GroupNames {
-            count: found.count,
-            names: names.collect(),
-        });
+        return Some(GroupNames { count: found.count, names: names.collect() });
     }
     let is_in_group =
         |id: &DataInfoId| (id.instance_id(), id.group()) == (of.instance_id(), of.group());
-    let filter = ScanFilter {
-        instance_id: Some(of.instance_id().to_owned()),
-        data_id: None,
-    };
-    let published = scan::published(&Pacer::new(&*node), filter, &is_in_group)
-        .await
-        .ok()?;
+    let filter = ScanFilter { instance_id: Some(of.instance_id().to_owned()), data_id: None };
+    let published = scan::published(&Pacer::new(&*node), filter, &is_in_group).await.ok()?;
     let created = scan::created(&*node).into_iter().filter(is_in_group);
     let created = created.map(|id| (id.data_id().to_owned(), false));
     let mut names: BTreeMap<_, _> = created.collect();
-    names.extend(
-        published
-            .keys()
-            .map(|name| (name.0.data_id().to_owned(), true)),
-    );
-    Some(GroupNames {
-        count: names.len(),
-        names: names.into_iter().collect(),
-    })
+    names.extend(published.keys().map(|name| (name.0.data_id().to_owned(), true)));
+    Some(GroupNames { count: names.len(), names: names.into_iter().collect() })
 }
 
 /// Answers another node's query, unless a core does not respond.

@@ -85,18 +85,15 @@ pub(super) fn condition(md5: Option<&str>, if_absent: bool) -> Result<ConfigCond
         (None, false) => Ok(ConfigCondition::Any),
         (None, true) => Ok(ConfigCondition::Absent),
         (Some(md5), false) => Ok(ConfigCondition::Md5(md5.to_ascii_lowercase().into())),
-        (Some(_), true) => Err(invalid(
-            "a request must not have both ifMd5 and ifAbsent".to_owned(),
-        )),
+        (Some(_), true) => {
+            Err(invalid("a request must not have both ifMd5 and ifAbsent".to_owned()))
+        }
     }
 }
 
 /// Tries to catch up with the cluster, for a read that must also work without a majority.
 pub(super) async fn may_be_stale(node: &dyn AdminNode) -> bool {
-    let caught_up = rt::timeout(
-        limits::CONFIG_HISTORY_CATCH_UP_WAIT,
-        settings::catch_up(node),
-    );
+    let caught_up = rt::timeout(limits::CONFIG_HISTORY_CATCH_UP_WAIT, settings::catch_up(node));
     caught_up.await != Some(Ok(()))
 }
 
@@ -131,9 +128,7 @@ impl ConfigEdit {
             }
             _ => kept.kind,
         };
-        let data_key = kept
-            .encrypted_data_key
-            .filter(|_| kept.content == self.content);
+        let data_key = kept.encrypted_data_key.filter(|_| kept.content == self.content);
         let record = ConfigRecord {
             kind,
             app: self.app.clone().or(kept.app),
@@ -168,10 +163,7 @@ impl ConfigEditor<'_> {
             ConfigCondition::Absent => "already exists",
             _ => CHANGED,
         };
-        let put = ConfigCommand::Put {
-            entry: Arc::clone(&entry),
-            expected: edit.expected,
-        };
+        let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
         let conflict = format!("configuration entry {key} {conflict}");
         let is_changed = self.commit(put, kept, &conflict).await? > 0;
         Ok(StoredEdit { entry, is_changed })
@@ -181,17 +173,11 @@ impl ConfigEditor<'_> {
     pub(super) async fn remove(&self, key: &ConfigKey, md5: Option<&str>) -> Result<(), ApiError> {
         self.rights.check_write(key)?;
         let command = match md5.map(|it| it.to_ascii_lowercase().into()) {
-            Some(md5) => ConfigCommand::RemoveIf {
-                key: key.clone(),
-                md5,
-            },
+            Some(md5) => ConfigCommand::RemoveIf { key: key.clone(), md5 },
             None => ConfigCommand::Remove { key: key.clone() },
         };
         let conflict = format!("configuration entry {key} {CHANGED}");
-        match self
-            .commit(command, KeptAttributes::default(), &conflict)
-            .await?
-        {
+        match self.commit(command, KeptAttributes::default(), &conflict).await? {
             0 => Err(no_such_entry(key)),
             _ => Ok(()),
         }

@@ -121,25 +121,17 @@ pub(super) async fn render(
             let name = id.rsplitn(3, "#@#").last().unwrap_or(id);
             (name, MENU[1].0, service::page(context).await?)
         }
-        ConsolePage::Instance => (
-            "Edit instance",
-            MENU[1].0,
-            instances::edit_page(context).await?,
-        ),
+        ConsolePage::Instance => ("Edit instance", MENU[1].0, instances::edit_page(context).await?),
         ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
-        ConsolePage::Config(page) => (
-            configs::TITLE,
-            MENU[2].0,
-            configs::page(context, page).await?,
-        ),
+        ConsolePage::Config(page) => {
+            (configs::TITLE, MENU[2].0, configs::page(context, page).await?)
+        }
         ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
         ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),
         ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)?),
-        ConsolePage::Confirm(action) => (
-            "Confirm",
-            MENU[5].0,
-            actions::confirmation(context, action).await?,
-        ),
+        ConsolePage::Confirm(action) => {
+            ("Confirm", MENU[5].0, actions::confirmation(context, action).await?)
+        }
         ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
         ConsolePage::Asset(file) => return Ok(file.response()),
     };
@@ -147,10 +139,7 @@ pub(super) async fn render(
         ConsolePage::SignIn => html! {},
         _ => account_menu(context),
     };
-    Ok(html_response(
-        StatusCode::OK,
-        layout(title, active_path, &who, &content),
-    ))
+    Ok(html_response(StatusCode::OK, layout(title, active_path, &who, &content)))
 }
 
 /// Renders the sign-in form after a failed attempt.
@@ -162,17 +151,11 @@ pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> Http
 /// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
 /// page.
 pub(crate) fn rejection(error: &ApiError, head: &RequestHead) -> HttpResponse {
-    let is_denied = matches!(
-        error,
-        ApiError::Unauthorized { .. } | ApiError::Forbidden { .. }
-    );
+    let is_denied = matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. });
     if !is_denied || head.method != Method::GET {
         return error_page(error);
     }
-    let target = head
-        .uri
-        .path_and_query()
-        .map_or(ROOT, |target| target.as_str());
+    let target = head.uri.path_and_query().map_or(ROOT, |target| target.as_str());
     redirect(&link(SIGN_IN, &[("next", &redact_url(target))]))
 }
 
@@ -269,10 +252,7 @@ impl ConsoleAsset {
             Self::Style => ("text/css; charset=utf-8", include_str!("console/style.css")),
             Self::Script => (
                 "text/javascript; charset=utf-8",
-                concat!(
-                    include_str!("console/live.js"),
-                    include_str!("console/editor.js")
-                ),
+                concat!(include_str!("console/live.js"), include_str!("console/editor.js")),
             ),
             Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
         };

@@ -53,22 +53,15 @@ impl<'a> CopySources<'a> {
     pub(crate) fn choose(&self, now: Instant, slot: Slot, row: &SlotRow) -> Option<NodeId> {
         let timeouts = self.timeouts.borrow();
         // A node gets its last attempt only when the other copies of a slot are as late, so the read ends.
-        if timeouts
-            .values()
-            .any(|&count| count >= limits::READ_ATTEMPT_TIMEOUTS.len())
-        {
+        if timeouts.values().any(|&count| count >= limits::READ_ATTEMPT_TIMEOUTS.len()) {
             return None;
         }
-        row.holders()
-            .filter(|&source| !self.excluded.contains(&(source, slot)))
-            .min_by_key(|&source| {
+        row.holders().filter(|&source| !self.excluded.contains(&(source, slot))).min_by_key(
+            |&source| {
                 let is_cut_off = self.is_isolated && !self.is_local(source);
-                (
-                    timeouts.get(&source),
-                    self.node.late_peers().late_at(now, source),
-                    is_cut_off,
-                )
-            })
+                (timeouts.get(&source), self.node.late_peers().late_at(now, source), is_cut_off)
+            },
+        )
     }
 
     /// Groups slots by their best remaining node. Returns `None` if one of them has none.
@@ -82,18 +75,11 @@ impl<'a> CopySources<'a> {
         let are_owners_best = !self.is_isolated
             && self.excluded.is_empty()
             && self.timeouts.borrow().is_empty()
-            && table
-                .nodes()
-                .iter()
-                .all(|it| self.node.late_peers().late_at(now, it.id).is_none());
+            && table.nodes().iter().all(|it| self.node.late_peers().late_at(now, it.id).is_none());
         let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for slot in slots {
             let row = table.find_row(slot)?;
-            let source = if are_owners_best {
-                row.owner
-            } else {
-                self.choose(now, slot, row)?
-            };
+            let source = if are_owners_best { row.owner } else { self.choose(now, slot, row)? };
             assigned.entry(source).or_default().push(slot);
         }
         Some(
@@ -106,8 +92,7 @@ impl<'a> CopySources<'a> {
 
     /// Stops choosing a node for these slots.
     pub(crate) fn exclude(&mut self, source: NodeId, slots: impl IntoIterator<Item = Slot>) {
-        self.excluded
-            .extend(slots.into_iter().map(|slot| (source, slot)));
+        self.excluded.extend(slots.into_iter().map(|slot| (source, slot)));
     }
 
     /// Lets the excluded nodes be chosen again.
@@ -121,16 +106,8 @@ impl<'a> CopySources<'a> {
         peer: NodeId,
         query: Q,
     ) -> impl Future<Output = PeerResult<Q>> {
-        let attempt = self
-            .timeouts
-            .borrow()
-            .get(&peer)
-            .copied()
-            .unwrap_or_default();
-        let timeout = limits::READ_ATTEMPT_TIMEOUTS
-            .get(attempt)
-            .copied()
-            .unwrap_or_default();
+        let attempt = self.timeouts.borrow().get(&peer).copied().unwrap_or_default();
+        let timeout = limits::READ_ATTEMPT_TIMEOUTS.get(attempt).copied().unwrap_or_default();
         let deadline = self.node.monotonic() + timeout;
         let response = ask(self.node, peer, query);
         async move {

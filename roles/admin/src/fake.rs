@@ -120,10 +120,7 @@ pub(super) fn golden() -> FakeNode {
         connections: vec![connection(CLIENT)],
         ..FakeCore::default()
     };
-    let second = FakeCore {
-        subscribers: vec![subscriber],
-        ..FakeCore::default()
-    };
+    let second = FakeCore { subscribers: vec![subscriber], ..FakeCore::default() };
     with_cores(vec![first, second])
 }
 
@@ -196,10 +193,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         incarnation: 1,
         name: format!("n{number}").as_str().into(),
         roles: Roles::ALL,
-        advertised: Advertised {
-            links: format!("10.0.0.{number}:9610").into(),
-            clients: None,
-        },
+        advertised: Advertised { links: format!("10.0.0.{number}:9610").into(), clients: None },
         zone: "DEFAULT_ZONE".into(),
         weight: 2,
         version: "1.0.0".into(),
@@ -279,45 +273,29 @@ impl FakeNode {
             Query::LackingSlots => QueryResult::LackingSlots(None),
             Query::Listeners(_) => QueryResult::Listeners(Default::default()),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
-            Query::Publishers {
-                selection: services,
-                after,
-            }
-            | Query::StoredPublishers {
-                selection: services,
-                after,
-            } => {
-                let rows = self.slice(&core.publishers, after, |row| {
-                    is_of(&services, &row.registration)
-                });
+            Query::Publishers { selection: services, after }
+            | Query::StoredPublishers { selection: services, after } => {
+                let rows =
+                    self.slice(&core.publishers, after, |row| is_of(&services, &row.registration));
                 QueryResult::Publishers(ResultPage {
                     rows: rows.rows.iter().map(held).collect(),
                     next: rows.next,
                 })
             }
-            Query::Subscribers {
-                selection: services,
-                after,
-            } => QueryResult::Subscribers(self.slice(&core.subscribers, after, |row| {
-                is_of(&services, &row.registration)
-            })),
+            Query::Subscribers { selection: services, after } => QueryResult::Subscribers(
+                self.slice(&core.subscribers, after, |row| is_of(&services, &row.registration)),
+            ),
             Query::Subscribed { after } => {
                 QueryResult::Subscribed(self.slice(&core.subscribed(), after, |_| true))
             }
-            Query::Configurators {
-                selection: services,
-                after,
-            } => QueryResult::Configurators(self.slice(&core.configurators, after, |row| {
-                is_of(&services, &row.registration)
-            })),
+            Query::Configurators { selection: services, after } => QueryResult::Configurators(
+                self.slice(&core.configurators, after, |row| is_of(&services, &row.registration)),
+            ),
             Query::DataInfoIds { after } => {
                 QueryResult::DataInfoIds(self.slice(&core.ids(), after, |_| true))
             }
             Query::Datum { data_info_id } => QueryResult::Datum(
-                core.datums
-                    .iter()
-                    .find(|datum| datum.data_info_id == data_info_id)
-                    .cloned(),
+                core.datums.iter().find(|datum| datum.data_info_id == data_info_id).cloned(),
             ),
             Query::Datums { after } | Query::Services { after } => {
                 QueryResult::Datums(self.slice(&core.datums, after, |_| true))
@@ -364,10 +342,7 @@ impl FakeNode {
 
     /// Applies a command, as every core and the control executor would.
     pub(super) fn apply(&self, command: MetaCommand) -> Result<AppliedCommand, ProposalError> {
-        self.meta
-            .borrow_mut()
-            .apply(command)
-            .map_err(ProposalError::Refused)
+        self.meta.borrow_mut().apply(command).map_err(ProposalError::Refused)
     }
 
     pub(super) fn is_off(&self, ip: &str, app: &str) -> bool {
@@ -392,20 +367,19 @@ impl FakeCore {
 
     /// Each datum changes once a second.
     fn busy(&self) -> Vec<BusyRow> {
-        let rows = self.datums.iter().map(|datum| BusyRow {
-            datum: datum.clone(),
-            changes_per_second: 1.0,
-        });
+        let rows = self
+            .datums
+            .iter()
+            .map(|datum| BusyRow { datum: datum.clone(), changes_per_second: 1.0 });
         rows.collect()
     }
 
     /// The home of a service is the core that has its datum.
     fn parts(&self, of: &[DataInfoId]) -> Vec<TopicKey> {
         let ids = self.datums.iter().map(|datum| &datum.data_info_id);
-        let parts = ids.filter(|id| of.contains(id)).map(|id| TopicKey {
-            data_info_id: id.clone(),
-            projection: Projection::All,
-        });
+        let parts = ids
+            .filter(|id| of.contains(id))
+            .map(|id| TopicKey { data_info_id: id.clone(), projection: Projection::All });
         parts.collect()
     }
 
@@ -443,16 +417,10 @@ fn held(row: &PublisherRow) -> SharedPublisher {
         zone: registration.zone.clone().expect("publishers have a zone"),
         app: registration.app.clone().unwrap_or_default(),
         address: registration.address.into(),
-        registered_ms: registration
-            .registered_ms
-            .try_into()
-            .expect("the timestamp is in range"),
+        registered_ms: registration.registered_ms.try_into().expect("the timestamp is in range"),
         boxes: row.boxes.iter().map(String::as_str).collect::<Boxes>(),
     };
-    SharedPublisher {
-        data_info_id: registration.data_info_id.clone(),
-        publisher: publisher.into(),
-    }
+    SharedPublisher { data_info_id: registration.data_info_id.clone(), publisher: publisher.into() }
 }
 
 fn is_of(of: &Selection, row: &RegistrationRow) -> bool {
@@ -470,11 +438,7 @@ impl AdminNode for Rc<FakeNode> {
 
     fn interface_addresses(&self, ip: IpAddr) -> Vec<IpAddr> {
         let interface = self.interface.borrow();
-        if interface.contains(&ip) {
-            interface.clone()
-        } else {
-            Vec::new()
-        }
+        if interface.contains(&ip) { interface.clone() } else { Vec::new() }
     }
 
     fn wall_ms(&self) -> u64 {
@@ -504,10 +468,9 @@ impl AdminNode for Rc<FakeNode> {
         self.queries.set(self.queries.get() + 1);
         Box::pin(async move {
             match node.unresponsive {
-                Some(unresponsive) if unresponsive == core => Err(QueryError {
-                    core: Some(core),
-                    why: "it is busy".into(),
-                }),
+                Some(unresponsive) if unresponsive == core => {
+                    Err(QueryError { core: Some(core), why: "it is busy".into() })
+                }
                 _ => Ok(node.answer(core, query)),
             }
         })
@@ -563,10 +526,8 @@ impl AdminNode for Rc<FakeNode> {
 
     fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
         let all = self.versions.borrow();
-        let of_key = all
-            .iter()
-            .rev()
-            .filter(|it| query.key.as_ref().is_none_or(|key| *key == it.key));
+        let of_key =
+            all.iter().rev().filter(|it| query.key.as_ref().is_none_or(|key| *key == it.key));
         let total = of_key.clone().count();
         let page = of_key
             .filter(|it| query.below.is_none_or(|id| it.id < id))
@@ -577,12 +538,7 @@ impl AdminNode for Rc<FakeNode> {
     }
 
     fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
-        let version = self
-            .versions
-            .borrow()
-            .iter()
-            .find(|it| it.id == id)
-            .cloned();
+        let version = self.versions.borrow().iter().find(|it| it.id == id).cloned();
         Box::pin(std::future::ready(Ok(version)))
     }
 
@@ -591,10 +547,7 @@ impl AdminNode for Rc<FakeNode> {
             self.apply(earlier).expect("it was committed");
         }
         let applied = self.apply(command);
-        let proposed = applied.map(|applied| ProposalOutcome {
-            applied,
-            affected: 2,
-        });
+        let proposed = applied.map(|applied| ProposalOutcome { applied, affected: 2 });
         Box::pin(std::future::ready(proposed))
     }
 }

@@ -43,10 +43,7 @@ impl FaultKind {
     ];
 
     fn with(self, text: impl Into<String>) -> Fault {
-        Fault {
-            kind: self,
-            text: text.into(),
-        }
+        Fault { kind: self, text: text.into() }
     }
 }
 

@@ -72,9 +72,7 @@ pub(crate) async fn find_datum(
     id: &DataInfoId,
 ) -> Result<Option<DatumRow>, QueryError> {
     for core in cores(node) {
-        let query = Query::Datum {
-            data_info_id: id.clone(),
-        };
+        let query = Query::Datum { data_info_id: id.clone() };
         if let QueryResult::Datum(Some(datum)) = node.query_core(core, query).await? {
             return Ok(Some(datum));
         }
@@ -162,10 +160,7 @@ pub(super) fn too_slow() -> QueryError {
 }
 
 pub(super) fn large_response_busy() -> QueryError {
-    QueryError {
-        core: None,
-        why: "another large response is in progress; retry".to_owned(),
-    }
+    QueryError { core: None, why: "another large response is in progress; retry".to_owned() }
 }
 
 /// Reserves the memory of rows that a response keeps until its client has read them.
@@ -211,10 +206,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Listeners(_) => "listeners",
         QueryResult::LackingSlots(_) => "slots",
     };
-    QueryError {
-        core: Some(core),
-        why: format!("unexpected reply with {variant}"),
-    }
+    QueryError { core: Some(core), why: format!("unexpected reply with {variant}") }
 }
 
 /// Writes a JSON response while it is being sent.

@@ -107,10 +107,7 @@ pub(super) async fn search(
     for entry in &mut page.entries {
         entry.detail = entry.detail.as_deref().map(redact);
     }
-    Ok(ClusterHistory {
-        page,
-        unanswered: results.unresponsive,
-    })
+    Ok(ClusterHistory { page, unanswered: results.unresponsive })
 }
 
 /// Answers another node's query with JSON.

@@ -21,10 +21,6 @@ impl LatePeers {
 
     /// When a peer was last late, if that was recently.
     pub fn late_at(&self, now: Instant, peer: NodeId) -> Option<Instant> {
-        self.0
-            .borrow()
-            .get(&peer)
-            .copied()
-            .filter(|&at| now.since(at) < limits::LATE_PEER_TTL)
+        self.0.borrow().get(&peer).copied().filter(|&at| now.since(at) < limits::LATE_PEER_TTL)
     }
 }

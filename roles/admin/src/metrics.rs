@@ -41,12 +41,8 @@ pub(crate) fn exposition(
     let mut text = Exposition::default();
     node_metrics(&mut text, facts, push_stopped, responses);
     health_metrics(&mut text, facts);
-    let inputs = HealthInputs {
-        facts,
-        cluster: member,
-        is_push_stopped: push_stopped,
-        silent: &[],
-    };
+    let inputs =
+        HealthInputs { facts, cluster: member, is_push_stopped: push_stopped, silent: &[] };
     fault_metrics(&mut text, &faults::all(inputs));
     settings_metrics(&mut text, facts);
     config_store::write(&mut text, facts.configs);
@@ -93,28 +89,16 @@ fn core_metrics(text: &mut Exposition, cores: &[Stats]) {
         total.add(stats);
     }
     for family in Stats::NUMBERS {
-        let kind = if family.kind == MetricKind::Counter {
-            "counter"
-        } else {
-            "gauge"
-        };
+        let kind = if family.kind == MetricKind::Counter { "counter" } else { "gauge" };
         text.family(family.name, family.help, kind);
         for sample in family.samples {
-            text.sample(
-                family.name,
-                &labels(None, family, sample),
-                (sample.read)(&total),
-            );
+            text.sample(family.name, &labels(None, family, sample), (sample.read)(&total));
         }
         let per_core = format!("core_{}", family.name);
         text.family(&per_core, family.help, kind);
         for (core, stats) in cores.iter().enumerate() {
             for sample in family.samples {
-                text.sample(
-                    &per_core,
-                    &labels(Some(core), family, sample),
-                    (sample.read)(stats),
-                );
+                text.sample(&per_core, &labels(Some(core), family, sample), (sample.read)(stats));
             }
         }
     }
@@ -129,29 +113,13 @@ fn node_metrics(
     push_stopped: bool,
     responses: &ResponseCounts,
 ) {
-    text.family(
-        "build_info",
-        "Always 1. The label gives the Rollcall version.",
-        "gauge",
-    );
-    text.sample(
-        "build_info",
-        concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""),
-        1,
-    );
+    text.family("build_info", "Always 1. The label gives the Rollcall version.", "gauge");
+    text.sample("build_info", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1);
     let help = "Always 1. The label names the I/O runtime in use: io_uring or epoll.";
     text.family("runtime_info", help, "gauge");
     text.sample("runtime_info", &format!("runtime=\"{}\"", facts.runtime), 1);
-    text.family(
-        "start_time_seconds",
-        "Process start time as a Unix timestamp.",
-        "gauge",
-    );
-    text.sample(
-        "start_time_seconds",
-        "",
-        seconds(facts.started_ms.saturating_mul(1_000_000)),
-    );
+    text.family("start_time_seconds", "Process start time as a Unix timestamp.", "gauge");
+    text.sample("start_time_seconds", "", seconds(facts.started_ms.saturating_mul(1_000_000)));
     if let Some(expires_ms) = facts.tls_expires_ms {
         text.family(
             "tls_certificate_ends_seconds",
@@ -172,11 +140,7 @@ fn node_metrics(
         "gauge",
     );
     text.sample("draining", "", u8::from(facts.phase == NodePhase::Draining));
-    text.family(
-        "push_stopped",
-        "1 while pushes are stopped by an operator.",
-        "gauge",
-    );
+    text.family("push_stopped", "1 while pushes are stopped by an operator.", "gauge");
     text.sample("push_stopped", "", u8::from(push_stopped));
     text.family(
         "http_requests_total",
@@ -211,10 +175,8 @@ fn times(text: &mut Exposition, family: &MetricFamily<Histogram>, total: &Stats,
     for sample in family.samples {
         let labels = labels(None, family, sample);
         let histogram = (sample.read)(total);
-        let bounds = Histogram::BOUNDS
-            .iter()
-            .map(|&bound| seconds(bound))
-            .chain(["+Inf".to_owned()]);
+        let bounds =
+            Histogram::BOUNDS.iter().map(|&bound| seconds(bound)).chain(["+Inf".to_owned()]);
         for (bound, count) in bounds.zip(histogram.cumulative()) {
             text.sample(
                 &format!("{}_bucket", family.name),
@@ -239,9 +201,7 @@ fn times(text: &mut Exposition, family: &MetricFamily<Histogram>, total: &Stats,
 
 fn labels<R>(core: Option<usize>, family: &MetricFamily<R>, sample: &MetricSample<R>) -> String {
     let core = core.map(|core| format!("core=\"{core}\""));
-    let own = family
-        .label
-        .map(|label| format!("{label}=\"{}\"", sample.value));
+    let own = family.label.map(|label| format!("{label}=\"{}\"", sample.value));
     core.into_iter().chain(own).collect::<Vec<_>>().join(",")
 }
 
@@ -258,9 +218,7 @@ struct Exposition(String);
 impl Exposition {
     fn family(&mut self, name: &str, help: &str, kind: &str) {
         let help = help.trim();
-        self.line(format_args!(
-            "# HELP rollcall_{name} {help}\n# TYPE rollcall_{name} {kind}"
-        ));
+        self.line(format_args!("# HELP rollcall_{name} {help}\n# TYPE rollcall_{name} {kind}"));
     }
 
     fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
@@ -271,11 +229,7 @@ impl Exposition {
     }
 
     fn sum_and_count(&mut self, name: &str, labels: &str, histogram: &Histogram) {
-        self.sample(
-            &format!("{name}_sum"),
-            labels,
-            seconds(histogram.sum_nanos()),
-        );
+        self.sample(&format!("{name}_sum"), labels, seconds(histogram.sum_nanos()));
         self.sample(&format!("{name}_count"), labels, histogram.count());
     }
 
@@ -327,26 +281,12 @@ mod tests {
     }
 
     fn scrape() -> String {
-        let mut one = Stats {
-            publishers: 3,
-            closed_idle: 1,
-            ..Stats::default()
-        };
+        let mut one = Stats { publishers: 3, closed_idle: 1, ..Stats::default() };
         one.push_total.record(1_500_000);
-        let mut other = Stats {
-            publishers: 4,
-            ..Stats::default()
-        };
+        let mut other = Stats { publishers: 4, ..Stats::default() };
         other.push_total.record(10);
         let responses = BTreeMap::from([((Role::Session, 200), 7)]);
-        exposition(
-            Some(&[one, other]),
-            &facts(),
-            None,
-            false,
-            &responses,
-            &NodeGuard::default(),
-        )
+        exposition(Some(&[one, other]), &facts(), None, false, &responses, &NodeGuard::default())
     }
 
     #[test]
@@ -401,10 +341,7 @@ mod tests {
             if let Some(kind) = line.strip_prefix("# TYPE ") {
                 let (name, kind) = kind.split_once(' ').expect("a type");
                 assert_eq!(name, current, "HELP and TYPE belong together");
-                assert!(
-                    families.insert(name.to_owned(), kind.to_owned()).is_none(),
-                    "{line}"
-                );
+                assert!(families.insert(name.to_owned(), kind.to_owned()).is_none(), "{line}");
                 continue;
             }
             let (sample, value) = line.rsplit_once(' ').expect("a sample");
@@ -415,9 +352,7 @@ mod tests {
                 _ => &[""],
             };
             assert!(
-                suffixes
-                    .iter()
-                    .any(|suffix| name == format!("{current}{suffix}")),
+                suffixes.iter().any(|suffix| name == format!("{current}{suffix}")),
                 "{line} in {current}"
             );
             assert!(samples.insert(sample.to_owned()), "{line}");

@@ -430,9 +430,7 @@ impl ProposalError {
 
 impl From<QueryError> for ApiError {
     fn from(error: QueryError) -> Self {
-        Self::Unavailable {
-            why: error.to_string(),
-        }
+        Self::Unavailable { why: error.to_string() }
     }
 }
 
@@ -444,13 +442,11 @@ pub(super) fn split_refusal<T>(
     match result {
         Ok(applied) => Ok(Ok(applied)),
         Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
-        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid {
-            why: why.to_string(),
-        }),
+        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid { why: why.to_string() }),
         Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
-        Err(ProposalError::NotCommitted(why)) => Err(ApiError::Unavailable {
-            why: why.to_string(),
-        }),
+        Err(ProposalError::NotCommitted(why)) => {
+            Err(ApiError::Unavailable { why: why.to_string() })
+        }
         Err(ProposalError::NoResponse(error)) => Err(error.into()),
     }
 }

@@ -43,10 +43,7 @@ pub(crate) async fn change(
 ) -> Result<bool, Refusal> {
     let node = &**shared;
     change.validate().map_err(refusal)?;
-    let added = Edits {
-        metadata: change.metadata.clone(),
-        ..Edits::default()
-    };
+    let added = Edits { metadata: change.metadata.clone(), ..Edits::default() };
     let added_bytes = added.metadata_bytes();
     let mut occupancy = listing::occupancy(node, service, address, added_bytes).await?;
     // As in Nacos, a change may precede its instance, but not its service.
@@ -65,21 +62,14 @@ pub(crate) async fn change(
     if !writes {
         let caught_up = settings::catch_up(node).await;
         caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
-        if decide(&node.meta())
-            .inspect_err(|it| count_refusal(node, it))?
-            .is_none()
-        {
+        if decide(&node.meta()).inspect_err(|it| count_refusal(node, it))?.is_none() {
             return Ok(false);
         }
     }
     let note = OverrideNote::begin(node, service, address, change).await;
     let has_changed = commit(node, decide).await?;
     if let Some(note) = note.filter(|_| has_changed) {
-        let cause = if caller.is_operator {
-            Cause::Operator
-        } else {
-            Cause::Client
-        };
+        let cause = if caller.is_operator { Cause::Operator } else { Cause::Client };
         record(shared, note.made_by(cause, who), service, address);
     }
     Ok(has_changed)
@@ -138,20 +128,12 @@ pub async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
         Ok(overrides::store_command(settings, &id, &next))
     };
     let (service, address) = (&ending.service, &ending.address);
-    let lift = OverrideChange {
-        lift: true,
-        ..OverrideChange::default()
-    };
+    let lift = OverrideChange { lift: true, ..OverrideChange::default() };
     let note = OverrideNote::begin(&**node, service, address, &lift).await;
     // After a failure, the core requests it again.
     if matches!(commit(&**node, decide).await, Ok(true)) {
         if let Some(note) = note {
-            record(
-                node,
-                note.ending(ending.reason.to_string()),
-                service,
-                address,
-            );
+            record(node, note.ending(ending.reason.to_string()), service, address);
         }
         let target = describe(service, address);
         let params = format!("{target}&lift=true&reason={}", ending.reason);
@@ -240,10 +222,9 @@ fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
 fn author(caller: &Caller) -> Author {
     match &caller.principal {
         _ if caller.is_operator => Author::Operator,
-        Some(principal) => Author::Key {
-            name: principal.name.clone(),
-            generation: principal.generation,
-        },
+        Some(principal) => {
+            Author::Key { name: principal.name.clone(), generation: principal.generation }
+        }
         None => Author::Anonymous,
     }
 }

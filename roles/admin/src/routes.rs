@@ -35,10 +35,7 @@ impl Route {
 
     /// Whether the body may hold the content of configuration entries.
     pub(super) fn carries_configs(&self) -> bool {
-        matches!(
-            self.endpoint,
-            Endpoint::ConfigReview | Endpoint::Change(AdminChange::Config(_))
-        )
+        matches!(self.endpoint, Endpoint::ConfigReview | Endpoint::Change(AdminChange::Config(_)))
     }
 
     /// Whether its body may hold a password, a hash or a signing key.
@@ -67,10 +64,7 @@ pub(super) struct RouteMatch {
 /// Finds a request's route. A trailing slash is ignored, and HEAD matches GET routes that change
 /// nothing.
 pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch, ApiError> {
-    let trimmed = path
-        .strip_suffix('/')
-        .filter(|path| !path.is_empty())
-        .unwrap_or(path);
+    let trimmed = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
     let mut allowed: Vec<&str> = Vec::new();
     for route in table(role).iter().flat_map(|part| part.iter()) {
         let Some(capture) = capture(route.path, trimmed) else {
@@ -78,10 +72,7 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch
         };
         let answers_head = route.method == Method::GET && !route.is_change();
         if route.method == *method || (answers_head && *method == Method::HEAD) {
-            return Ok(RouteMatch {
-                route,
-                capture: capture.to_owned(),
-            });
+            return Ok(RouteMatch { route, capture: capture.to_owned() });
         }
         allowed.push(route.method.as_str());
         if answers_head {
@@ -89,13 +80,9 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch
         }
     }
     if allowed.is_empty() {
-        Err(ApiError::NotFound {
-            path: path.to_owned(),
-        })
+        Err(ApiError::NotFound { path: path.to_owned() })
     } else {
-        Err(ApiError::MethodNotAllowed {
-            allow: allowed.join(", "),
-        })
+        Err(ApiError::MethodNotAllowed { allow: allowed.join(", ") })
     }
 }
 
@@ -137,46 +124,18 @@ fn table(role: Role) -> [&'static [Route]; 7] {
             pages,
             actions,
         ],
-        Role::Meta => [
-            sofa::META,
-            common::META,
-            searches,
-            configs::ROUTES,
-            &[],
-            pages,
-            actions,
-        ],
-        Role::Data => [
-            sofa::DATA,
-            common::DATA,
-            searches,
-            configs::ROUTES,
-            &[],
-            pages,
-            actions,
-        ],
+        Role::Meta => [sofa::META, common::META, searches, configs::ROUTES, &[], pages, actions],
+        Role::Data => [sofa::DATA, common::DATA, searches, configs::ROUTES, &[], pages, actions],
     }
 }
 
 const fn get(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
-    Route {
-        method: Method::GET,
-        path,
-        produces,
-        urgency: Urgency::Ordinary,
-        endpoint,
-    }
+    Route { method: Method::GET, path, produces, urgency: Urgency::Ordinary, endpoint }
 }
 
 /// A route for clients and probes, which must be served even when the port is overloaded.
 const fn vital(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
-    Route {
-        method: Method::GET,
-        path,
-        produces,
-        urgency: Urgency::Vital,
-        endpoint,
-    }
+    Route { method: Method::GET, path, produces, urgency: Urgency::Vital, endpoint }
 }
 
 /// A read-only POST route, whose parameters are in the body.
@@ -211,28 +170,17 @@ mod tests {
     use crate::endpoint::SessionEndpoint;
 
     fn endpoint(role: Role, method: &Method, path: &str) -> Option<Endpoint> {
-        find(role, method, path)
-            .ok()
-            .map(|found| found.route.endpoint)
+        find(role, method, path).ok().map(|found| found.route.endpoint)
     }
 
     #[test]
     fn a_pattern_captures_its_variable_segment() {
         let found = find(Role::Session, &Method::GET, "/digest/pub/data/query").expect("a route");
 
-        assert_eq!(
-            found.route.endpoint,
-            Endpoint::Session(SessionEndpoint::RegistrationsById)
-        );
+        assert_eq!(found.route.endpoint, Endpoint::Session(SessionEndpoint::RegistrationsById));
         assert_eq!(found.capture, "pub");
-        assert_eq!(
-            endpoint(Role::Session, &Method::GET, "/digest//data/query"),
-            None
-        );
-        assert_eq!(
-            endpoint(Role::Session, &Method::GET, "/digest/a/b/data/query"),
-            None
-        );
+        assert_eq!(endpoint(Role::Session, &Method::GET, "/digest//data/query"), None);
+        assert_eq!(endpoint(Role::Session, &Method::GET, "/digest/a/b/data/query"), None);
     }
 
     #[test]
@@ -241,10 +189,7 @@ mod tests {
 
         assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check/"), health);
         assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check//"), None);
-        assert_eq!(
-            endpoint(Role::Data, &Method::GET, "/"),
-            Some(Endpoint::Root)
-        );
+        assert_eq!(endpoint(Role::Data, &Method::GET, "/"), Some(Endpoint::Root));
     }
 
     #[test]
@@ -254,12 +199,7 @@ mod tests {
         let refused = find(Role::Meta, &Method::HEAD, "/stopPushDataSwitch/open")
             .expect_err("HEAD changes nothing");
 
-        assert_eq!(
-            refused,
-            ApiError::MethodNotAllowed {
-                allow: "GET".into()
-            }
-        );
+        assert_eq!(refused, ApiError::MethodNotAllowed { allow: "GET".into() });
     }
 
     #[test]
@@ -275,9 +215,7 @@ mod tests {
             let routes: Vec<&Route> = table(role).into_iter().flatten().collect();
             for (index, route) in routes.iter().enumerate() {
                 let found = find(role, &route.method, route.path).expect("its own path");
-                let first = routes
-                    .iter()
-                    .position(|other| std::ptr::eq(*other, found.route));
+                let first = routes.iter().position(|other| std::ptr::eq(*other, found.route));
                 assert_eq!(first, Some(index), "{}", route.path);
             }
         }

@@ -111,10 +111,7 @@ impl AdminServer {
         let grant = access::check(&self.access, route, with_secret, peer, &self.node.meta())?;
         reply::check_accept(&head.headers, route.produces)?;
         let admitted_route = AdmittedRoute { found, grant };
-        Ok(Admitted::Here {
-            context: admitted_route,
-            urgency,
-        })
+        Ok(Admitted::Here { context: admitted_route, urgency })
     }
 
     /// Hands a client API request over to a data core, if the client is allowed.
@@ -149,9 +146,7 @@ impl AdminServer {
             // The audit log still records what was asked.
             Err(error) => (Params::from_query(query), Some(error)),
         };
-        let caller = route
-            .is_change()
-            .then(|| format!("{grant} from {}", request.peer.ip()));
+        let caller = route.is_change().then(|| format!("{grant} from {}", request.peer.ip()));
         let call = ApiCall {
             capture,
             admin_role: grant.admin_role,
@@ -194,11 +189,7 @@ impl AdminServer {
     /// Counts and logs a request that was not admitted.
     fn on_rejected(&self, role: Role, head: &RequestHead, peer: SocketAddr, error: &ApiError) {
         let is_for_clients = head.uri.path().starts_with("/v1/");
-        let protocol = if is_for_clients {
-            Protocol::V1
-        } else {
-            Protocol::Admin
-        };
+        let protocol = if is_for_clients { Protocol::V1 } else { Protocol::Admin };
         self.audit.log_rejection(role, head, peer, error);
         self.refuse(protocol, peer, error);
     }
@@ -448,9 +439,7 @@ impl AdminServer {
 
 impl fmt::Debug for AdminServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admin")
-            .field("access", &self.access)
-            .finish_non_exhaustive()
+        f.debug_struct("Admin").field("access", &self.access).finish_non_exhaustive()
     }
 }
 
@@ -483,12 +472,7 @@ impl HttpService for AdminPort {
         head: &RequestHead,
         peer: SocketAddr,
     ) -> Result<Admitted<AdmittedRoute>, Box<HttpResponse>> {
-        let Self {
-            admin,
-            role,
-            to_clients,
-            is_client_path,
-        } = self;
+        let Self { admin, role, to_clients, is_client_path } = self;
         let admitted = if *role == Role::Session && is_client_path(head.uri.path()) {
             admin.hand_over(to_clients.as_ref(), head, peer)
         } else {
@@ -500,10 +484,8 @@ impl HttpService for AdminPort {
                 error.into_options()
             } else if console::is_console_path(head.uri.path()) {
                 console::rejection(&error, head)
-            } else if matches!(
-                error,
-                ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. }
-            ) {
+            } else if matches!(error, ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. })
+            {
                 admin.with_port_hint(error.into_response())
             } else {
                 error.into_response()
@@ -525,18 +507,11 @@ impl HttpService for AdminPort {
     fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
         let kind = RefusalKind::from_http_status(refusal.status.as_u16());
         let node_guard = &self.admin.access.node_guard;
-        node_guard.refuse(
-            Protocol::Admin,
-            peer,
-            &Refusal::new(kind, refusal.message.clone()),
-        );
+        node_guard.refuse(Protocol::Admin, peer, &Refusal::new(kind, refusal.message.clone()));
     }
 
     async fn answer(&self, admitted_route: AdmittedRoute, request: HttpRequest) -> HttpResponse {
-        let response = self
-            .admin
-            .serve_admitted(self.role, admitted_route, request)
-            .await;
+        let response = self.admin.serve_admitted(self.role, admitted_route, request).await;
         self.admin.count(self.role, &response);
         response
     }

@@ -97,10 +97,7 @@ impl<T> SurveyResults<T> {
                 None => unresponsive.push(name),
             }
         }
-        Self {
-            by_node,
-            unresponsive,
-        }
+        Self { by_node, unresponsive }
     }
 }
 
@@ -113,19 +110,13 @@ pub(super) struct FirstRows<K: Ord, T> {
 
 impl<K: Ord + Clone, T> FirstRows<K, T> {
     pub(super) fn new() -> Self {
-        Self {
-            rows: BTreeMap::new(),
-        }
+        Self { rows: BTreeMap::new() }
     }
 
     /// The entry for `key`, or `None` if it falls beyond the page.
     pub(super) fn entry(&mut self, key: K) -> Option<Entry<'_, K, T>> {
         if self.rows.len() > limits::CONSOLE_ROWS_MAX && !self.rows.contains_key(&key) {
-            if self
-                .rows
-                .last_key_value()
-                .is_some_and(|(last, _)| *last < key)
-            {
+            if self.rows.last_key_value().is_some_and(|(last, _)| *last < key) {
                 return None;
             }
             self.rows.pop_last();

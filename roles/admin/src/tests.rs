@@ -53,9 +53,7 @@ impl TestResponse {
     }
 
     fn content_type(&self) -> &str {
-        self.headers
-            .get("content-type")
-            .map_or("", |value| value.to_str().expect("text"))
+        self.headers.get("content-type").map_or("", |value| value.to_str().expect("text"))
     }
 
     fn is_ok(&self, content_type: &str, body: &str) -> bool {
@@ -92,15 +90,11 @@ impl TestPort {
 
     /// Marks the connection as TLS.
     fn with_tls(self) -> Self {
-        Self {
-            is_tls: true,
-            ..self
-        }
+        Self { is_tls: true, ..self }
     }
 
     fn with(mut self, name: &'static str, value: &str) -> Self {
-        self.headers
-            .insert(name, value.parse().expect("a header value"));
+        self.headers.insert(name, value.parse().expect("a header value"));
         self
     }
 
@@ -131,20 +125,16 @@ impl TestPort {
             is_client_path: rollcall_base::http::is_v1_path,
         };
         let response = match port.admit(&request.head, self.peer) {
-            Ok(Admitted::Here {
-                context: admitted, ..
-            }) => run_ready(port.answer(admitted, request)),
+            Ok(Admitted::Here { context: admitted, .. }) => {
+                run_ready(port.answer(admitted, request))
+            }
             Ok(Admitted::Handoff(_)) => panic!("nobody else answers"),
             Err(refusal) => *refusal,
         };
         let (head, body) = response.into_parts();
         let body = run_ready(body.collect()).expect("a whole body").to_bytes();
         let body = String::from_utf8(body.to_vec()).expect("text");
-        TestResponse {
-            status: head.status,
-            headers: head.headers,
-            body,
-        }
+        TestResponse { status: head.status, headers: head.headers, body }
     }
 }
 

@@ -134,9 +134,7 @@ impl Config {
         config.yield_default_ports(&settings);
         let links_authorized =
             config.tls.links == TlsMode::Require || config.access.is_open(Port::Links);
-        config
-            .cluster
-            .check(&config.node, links_authorized, &mut settings);
+        config.cluster.check(&config.node, links_authorized, &mut settings);
         config.check_access_policy(&mut settings);
         config.check_address_conflicts(&mut settings);
         config.input_warnings = settings.finish()?;
@@ -253,9 +251,7 @@ impl Config {
     /// Requires an explicit access policy for every port that other hosts can reach.
     fn check_access_policy(&self, settings: &mut RawSettings) {
         if let (Some(_), Some(setting)) = (&self.admin.token, self.open_admin_setting()) {
-            settings.conflict(format!(
-                "[admin] token is set and {setting}: remove one of the two"
-            ));
+            settings.conflict(format!("[admin] token is set and {setting}: remove one of the two"));
         }
         if let ListenOrOff::At(listen) = self.dns.listen
             && !listen.is_loopback()
@@ -306,9 +302,7 @@ impl Config {
 
     /// Describes who may connect to each port, as TOML comments.
     fn access_summary(&self) -> String {
-        let TlsConfig {
-            bolt, http, nacos, ..
-        } = self.tls;
+        let TlsConfig { bolt, http, nacos, .. } = self.tls;
         let [listen, others @ ..] = self.listeners();
         let others = others.map(|(key, listen)| (key, ListenOrOff::At(listen), http));
         let ports = [(listen.0, ListenOrOff::At(listen.1), bolt)];
@@ -357,9 +351,7 @@ impl Config {
         let others = links.into_iter().chain(others);
         let listeners: Vec<_> = self.listeners().into_iter().chain(others).collect();
         for (index, (key, address)) in listeners.iter().enumerate() {
-            let conflict = listeners[..index]
-                .iter()
-                .find(|(_, other)| address.overlaps(*other));
+            let conflict = listeners[..index].iter().find(|(_, other)| address.overlaps(*other));
             if let Some((other_key, other)) = conflict {
                 settings.conflict(format!(
                     "{other_key} = {other} and {key} = {address}: each listener needs its own port"

@@ -135,9 +135,8 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         self.reserve_for(file, METADATA_BYTES_MAX, METADATA_EXPANSION)?;
         let bytes = self.decompress(file, METADATA_BYTES_MAX);
         let text = bytes.and_then(|it| saved_text::decode(it).map_err(|why| format!("it {why}")));
-        let added = text
-            .map_err(ArchiveError::from)
-            .and_then(|text| add(&mut self.metadata, &text));
+        let added =
+            text.map_err(ArchiveError::from).and_then(|text| add(&mut self.metadata, &text));
         added.map_err(|error| error.in_file(&name))
     }
 
@@ -180,7 +179,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
         if content.trim_ascii().is_empty() {
             return Err(
-                "the content is empty, which Nacos clients treat as a missing entry".to_owned(),
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
             );
         }
         let kind = attributes.kind.as_deref();
@@ -211,9 +210,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
             return Err("the file is a symbolic link".to_owned());
         }
         if stated_bytes > limit as u64 {
-            return Err(format!(
-                "too large with {stated_bytes} bytes: limit is {limit}"
-            ));
+            return Err(format!("too large with {stated_bytes} bytes: limit is {limit}"));
         }
         let mut bytes = Vec::with_capacity(stated_bytes as usize);
         let read = source.take(stated_bytes + 1).read_to_end(&mut bytes);
@@ -289,9 +286,8 @@ mod tests {
         let [older, newer] = [ExportFormat::V1, ExportFormat::V2].map(|format| {
             let mut zip = Vec::new();
             write(&mut zip, [&entry], format).expect("memory");
-            let refused = read_within(Cursor::new(&zip), "dev", UnlistedFiles::Skip, &mut |_| {
-                false
-            });
+            let refused =
+                read_within(Cursor::new(&zip), "dev", UnlistedFiles::Skip, &mut |_| false);
             assert!(refused.is_err());
             read(Cursor::new(zip), "dev").expect("an archive").entries
         });

@@ -15,12 +15,7 @@ pub const KINDS: [(&str, &str); 7] = [
 pub fn known_kind(text: &str) -> Result<&'static str, String> {
     let is = |name: &str| name.eq_ignore_ascii_case(text);
     let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
-    let error = || {
-        format!(
-            "the type must be one of {}",
-            KINDS.map(|it| it.0).join(", ")
-        )
-    };
+    let error = || format!("the type must be one of {}", KINDS.map(|it| it.0).join(", "));
     found.map(|(kind, _)| *kind).ok_or_else(error)
 }
 

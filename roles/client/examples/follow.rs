@@ -13,14 +13,8 @@ async fn main() -> Result<(), Error> {
     let mut list = registry.subscribe(next("com.example.Echo"))?;
 
     while let Some(change) = list.next().await {
-        change
-            .went
-            .iter()
-            .for_each(|provider| println!("- {provider}"));
-        change
-            .came
-            .iter()
-            .for_each(|provider| println!("+ {provider}"));
+        change.went.iter().for_each(|provider| println!("- {provider}"));
+        change.came.iter().for_each(|provider| println!("+ {provider}"));
     }
     Ok(())
 }

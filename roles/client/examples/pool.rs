@@ -10,9 +10,7 @@ fn main() -> Result<(), Error> {
 }
 
 pub(crate) fn run(node: &str) -> Result<(), Error> {
-    let settings = Settings::from(node)
-        .connections(4)
-        .balancer(Balancer::RoundRobin);
+    let settings = Settings::from(node).connections(4).balancer(Balancer::RoundRobin);
     let registry = Client::connect(settings)?;
 
     // Each connection opens when it gets its first service.

@@ -97,9 +97,7 @@ impl Action {
         let (key, change) = match self {
             Self::Change(key, change) => (key, change),
             Self::Request(request) => {
-                let call = state
-                    .pool
-                    .submit(request, delivery, timing.timeout, timing.deadline);
+                let call = state.pool.submit(request, delivery, timing.timeout, timing.deadline);
                 return call.map_err(|refusal| match refusal {
                     RequestRefusal::QueueFull => Error::Overloaded(refusal.to_string()),
                     _ => Error::Unfit(refusal.to_string()),
@@ -139,10 +137,9 @@ impl OpenCall {
         let error = match (failure, key) {
             (CallFailure::Refused(why), _) => Error::Refused { service: name, why },
             (CallFailure::Rejected(why), _) => Error::Rejected { service: name, why },
-            (CallFailure::Status(status, why), _) => Error::Failed {
-                status,
-                why: why.unwrap_or_else(|| "no message".to_owned()),
-            },
+            (CallFailure::Status(status, why), _) => {
+                Error::Failed { status, why: why.unwrap_or_else(|| "no message".to_owned()) }
+            }
             (CallFailure::TimedOut, Some(key)) => Error::NotTaken {
                 service: name,
                 within,

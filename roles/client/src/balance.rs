@@ -73,9 +73,7 @@ mod tests {
 
     fn providers(texts: &[&str]) -> Vec<Provider> {
         let texts = texts.iter();
-        texts
-            .map(|text| Provider::new(text, "zone", "here"))
-            .collect()
+        texts.map(|text| Provider::new(text, "zone", "here")).collect()
     }
 
     fn counts<'a>(picked: impl Iterator<Item = Option<&'a Provider>>) -> BTreeMap<&'a str, usize> {
@@ -110,10 +108,7 @@ mod tests {
         let turns = RoundRobin::new();
         let row: Vec<_> = (0..200).map(|_| turns.next_by_weight(&all)).collect();
 
-        assert!(
-            row.windows(4)
-                .all(|calls| calls.iter().any(|it| *it != calls[0]))
-        );
+        assert!(row.windows(4).all(|calls| calls.iter().any(|it| *it != calls[0])));
     }
 
     #[test]
@@ -132,10 +127,7 @@ mod tests {
     fn a_local_provider_is_preferred_and_an_empty_list_yields_none() {
         let all = providers(&["10.0.0.1:1", "10.0.0.2:1", "10.0.0.2:2?weight=0"]);
         let here = counts((0..100).map(|_| local(&all, "10.0.0.2")));
-        assert_eq!(
-            here.into_keys().collect::<Vec<_>>(),
-            ["10.0.0.2:1", "10.0.0.2:2"]
-        );
+        assert_eq!(here.into_keys().collect::<Vec<_>>(), ["10.0.0.2:1", "10.0.0.2:2"]);
         assert!(local(&all, "10.0.0.3").is_some());
 
         let turns = RoundRobin::new();

@@ -145,13 +145,9 @@ impl<T, O> Call<T, O> {
                 let registry = &self.shared.registry;
                 registry.change(|state| change.apply(state, &key, delivery))?;
             }
-            Action::Request(_) => drop(open(
-                &self.shared,
-                action,
-                CallStyle::Oneway,
-                self.timeout,
-                true,
-            )?),
+            Action::Request(_) => {
+                drop(open(&self.shared, action, CallStyle::Oneway, self.timeout, true)?)
+            }
         }
         Ok(output(Response::default()))
     }
@@ -174,12 +170,7 @@ impl<T, O> Call<T, O> {
     fn start(self, style: CallStyle, needs_timer: bool) -> Result<StartedCall<T>, Error> {
         let (action, output) = self.prepared?;
         let (id, progress) = open(&self.shared, action, style, self.timeout, needs_timer)?;
-        Ok(StartedCall {
-            id,
-            progress,
-            output: Some(output),
-            shared: self.shared,
-        })
+        Ok(StartedCall { id, progress, output: Some(output), shared: self.shared })
     }
 }
 
@@ -206,14 +197,7 @@ fn open(
         }
         let (progress, subject) = (Arc::clone(&progress), action.subject());
         let id = action.start(state, delivery, Timing { timeout, deadline })?;
-        state.calls.insert(
-            id,
-            OpenCall {
-                progress,
-                subject,
-                timeout,
-            },
-        );
+        state.calls.insert(id, OpenCall { progress, subject, timeout });
         Ok(id)
     });
     let id = opened.inspect_err(|error| progress.advance(Step::Finished(Err(error.clone()))))?;

@@ -35,16 +35,11 @@ pub(crate) struct CallbackPermit(Arc<CallbackThreads>);
 impl CallbackThreads {
     pub(crate) fn reserve(self: &Arc<Self>) -> Result<CallbackPermit, Error> {
         let reserved = self.reserved.fetch_add(1, Ordering::Relaxed);
-        let (permit, limit) = (
-            CallbackPermit(Arc::clone(self)),
-            limits::CLIENT_CALLBACKS_MAX,
-        );
+        let (permit, limit) = (CallbackPermit(Arc::clone(self)), limits::CLIENT_CALLBACKS_MAX);
         if reserved < limit {
             Ok(permit)
         } else {
-            Err(Error::Overloaded(format!(
-                "too many callbacks are outstanding: limit is {limit}"
-            )))
+            Err(Error::Overloaded(format!("too many callbacks are outstanding: limit is {limit}")))
         }
     }
 
@@ -74,9 +69,7 @@ impl CallbackThreads {
         let mut queue = self.queue();
         loop {
             let idle_max = limits::CLIENT_THREAD_IDLE_MAX;
-            let waited = self
-                .has_job
-                .wait_timeout_while(queue, idle_max, |it| it.jobs.is_empty());
+            let waited = self.has_job.wait_timeout_while(queue, idle_max, |it| it.jobs.is_empty());
             queue = waited.unwrap_or_else(PoisonError::into_inner).0;
             queue.available -= 1;
             let Some(job) = queue.jobs.pop_front() else {

@@ -33,13 +33,8 @@ impl Client {
     /// [`Error::Settings`] if the settings are invalid or the background thread cannot be started.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
         let registry = ThreadDriver::start(settings.into())?;
-        let shared = ClientGuard {
-            registry,
-            waits_on_drop: true,
-        };
-        Ok(Self {
-            shared: Arc::new(shared),
-        })
+        let shared = ClientGuard { registry, waits_on_drop: true };
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// Registers a provider of a service. The strings are usually addresses. They stay registered until the [`Publisher`] is dropped.
@@ -176,9 +171,7 @@ impl Publisher {
 
 impl fmt::Debug for Publisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Publisher")
-            .field(&self.handle.service())
-            .finish()
+        f.debug_tuple("Publisher").field(&self.handle.service()).finish()
     }
 }
 
@@ -232,10 +225,7 @@ impl Subscriber {
                 call(change);
             }
         });
-        Calls {
-            is_over,
-            thread: thread.thread().clone(),
-        }
+        Calls { is_over, thread: thread.thread().clone() }
     }
 
     /// Returns the reason why the registry has not accepted this subscription, if one is known: a refusal or a connection error.

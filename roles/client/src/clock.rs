@@ -12,10 +12,7 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 pub(crate) fn now() -> Now {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let wall_ms = since_1970.map_or(0, |time| time.as_millis());
-    Now {
-        monotonic: monotonic(),
-        wall_ms: u64::try_from(wall_ms).unwrap_or(u64::MAX),
-    }
+    Now { monotonic: monotonic(), wall_ms: u64::try_from(wall_ms).unwrap_or(u64::MAX) }
 }
 
 pub(crate) fn monotonic() -> machine::Instant {

@@ -65,17 +65,13 @@ impl ServerLink {
         }
         if self.partial.is_empty() && self.tls_mode.is_plain() {
             // Most frames arrive whole and are decoded in place.
-            let taken = self
-                .registry
-                .receive(self.member, received, &mut self.output)?;
+            let taken = self.registry.receive(self.member, received, &mut self.output)?;
             self.partial.extend_from_slice(&received[taken..]);
             return Ok(());
         }
         let decoded = self.tls_mode.decode(received, &mut self.partial);
         decoded.map_err(|error| error.to_string())?;
-        let taken = self
-            .registry
-            .receive(self.member, &self.partial, &mut self.output)?;
+        let taken = self.registry.receive(self.member, &self.partial, &mut self.output)?;
         self.partial.drain(..taken);
         if self.partial.is_empty() && self.partial.capacity() > RETAINED_BUFFER_BYTES {
             self.partial = Vec::new();
@@ -92,17 +88,11 @@ impl ServerLink {
     /// the reason to disconnect.
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> Result<Duration, String> {
         let was_congested = self.is_congested();
-        let idle_for = self
-            .registry
-            .write_due(self.member, was_congested, &mut self.output)?;
+        let idle_for = self.registry.write_due(self.member, was_congested, &mut self.output)?;
         self.send(socket).map_err(|error| error.to_string())?;
         refresh_in_background(&self.registry);
         let has_drained = was_congested && !self.is_congested();
-        Ok(if has_drained {
-            Duration::ZERO
-        } else {
-            idle_for
-        })
+        Ok(if has_drained { Duration::ZERO } else { idle_for })
     }
 
     /// Whether new requests must wait. Oneway requests have no responses that would slow them down.

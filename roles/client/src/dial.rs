@@ -51,10 +51,7 @@ pub(crate) fn dial(registry: &Registry, member: usize) -> Result<Option<ServerSo
     });
     match connected {
         Ok((stream, tls_mode)) => Ok(Some(ServerSocket {
-            endpoints: Endpoints {
-                peer: stream.peer_addr().ok(),
-                local: stream.local_addr().ok(),
-            },
+            endpoints: Endpoints { peer: stream.peer_addr().ok(), local: stream.local_addr().ok() },
             stream,
             tls_mode,
             server,
@@ -78,9 +75,7 @@ pub(crate) fn refresh_in_background(registry: &Arc<Registry>) {
     let registry = Arc::clone(registry);
     let refresh = move || drop(refresh_servers(&registry));
     // If the thread cannot start, the next refresh tries again.
-    let _ = thread::Builder::new()
-        .name("rollcall servers".to_owned())
-        .spawn(refresh);
+    let _ = thread::Builder::new().name("rollcall servers".to_owned()).spawn(refresh);
 }
 
 /// Asks each discovery node in turn, starting at a random one. If all fail, the previous list
@@ -99,11 +94,7 @@ fn refresh_servers(registry: &Registry) -> Result<(), String> {
             Err(error) => why.push(format!("{node}: {error}")),
         }
     }
-    if why.is_empty() {
-        Ok(())
-    } else {
-        Err(why.join(", "))
-    }
+    if why.is_empty() { Ok(()) } else { Err(why.join(", ")) }
 }
 
 /// Fetches the server list from one node.

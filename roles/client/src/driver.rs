@@ -44,9 +44,7 @@ impl ThreadDriver {
         let mut members = 0..registry.settings.pool.size;
         if let Err(error) = members.try_for_each(|member| Self::spawn(&registry, member)) {
             registry.change(|state| state.pool.close());
-            return Err(Error::Settings(format!(
-                "cannot start the client thread: {error}"
-            )));
+            return Err(Error::Settings(format!("cannot start the client thread: {error}")));
         }
         Ok(registry)
     }
@@ -55,12 +53,8 @@ impl ThreadDriver {
         let poll = Poll::new()?;
         let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?));
         registry.state().members[member].driver = waker.into();
-        let driver = Self {
-            registry: Arc::clone(registry),
-            member,
-            poll,
-            events: Events::with_capacity(2),
-        };
+        let driver =
+            Self { registry: Arc::clone(registry), member, poll, events: Events::with_capacity(2) };
         let thread = thread::Builder::new().name("rollcall client".to_owned());
         thread.spawn(move || driver.run()).map(drop)
     }
@@ -93,12 +87,7 @@ impl ThreadDriver {
 
     /// Serves one connection until it ends, and returns the reason.
     fn serve(&mut self, socket: ServerSocket) -> Result<Infallible, String> {
-        let ServerSocket {
-            stream,
-            tls_mode,
-            server,
-            endpoints,
-        } = socket;
+        let ServerSocket { stream, tls_mode, server, endpoints } = socket;
         let mut stream = TcpStream::from_std(stream);
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registered = self.poll.registry().register(&mut stream, SOCKET, interest);

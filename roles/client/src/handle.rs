@@ -46,11 +46,7 @@ impl RegistrationHandle {
         let number = state.next_number();
         let registration = registration(number);
         state.retain(&registration);
-        Self {
-            shared: Arc::clone(shared),
-            registration,
-            number,
-        }
+        Self { shared: Arc::clone(shared), registration, number }
     }
 
     /// Prepares a call that registers a publisher. `wrap` makes the public type.
@@ -63,10 +59,7 @@ impl RegistrationHandle {
         let prepared = texts.and_then(|texts| {
             let id = service.id()?;
             let handle = Self::new(shared, |number| RegistrationKey::Publisher(id, number));
-            Ok((
-                handle.action(RegistrationChange::Publish(texts)),
-                move || wrap(handle),
-            ))
+            Ok((handle.action(RegistrationChange::Publish(texts)), move || wrap(handle)))
         });
         Call::new(Arc::clone(shared), prepared)
     }
@@ -80,10 +73,8 @@ impl RegistrationHandle {
 
     /// Prepares a call that unregisters. The handle lives until the call ends.
     pub(crate) fn unregister_call(self) -> Call<()> {
-        let (shared, action) = (
-            Arc::clone(&self.shared),
-            self.action(RegistrationChange::Unregister),
-        );
+        let (shared, action) =
+            (Arc::clone(&self.shared), self.action(RegistrationChange::Unregister));
         Call::new(shared, Ok((action, move || drop(self))))
     }
 
@@ -95,9 +86,7 @@ impl RegistrationHandle {
     ) -> Call<S> {
         let prepared = registration.map(|registration| {
             let handle = Self::new(shared, |_| registration);
-            (handle.action(RegistrationChange::Subscribe), move || {
-                wrap(handle)
-            })
+            (handle.action(RegistrationChange::Subscribe), move || wrap(handle))
         });
         Call::new(Arc::clone(shared), prepared)
     }
@@ -142,9 +131,7 @@ impl SubscriptionHandle {
         scope: Scope,
         wrap: fn(Self) -> S,
     ) -> Call<S> {
-        let registration = service
-            .id()
-            .map(|id| RegistrationKey::Subscriber(id, scope));
+        let registration = service.id().map(|id| RegistrationKey::Subscriber(id, scope));
         let wrap = move |handle| wrap(Self { handle, seen: None });
         RegistrationHandle::subscribe_call(shared, registration, wrap)
     }

@@ -40,10 +40,7 @@ enum Waiter {
 
 impl CallProgress {
     pub(crate) fn new(trace: Option<Box<Trace>>) -> Self {
-        Self(Mutex::new(ProgressState {
-            trace,
-            ..ProgressState::default()
-        }))
+        Self(Mutex::new(ProgressState { trace, ..ProgressState::default() }))
     }
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {

@@ -85,11 +85,7 @@ impl Registry {
             shutdown_waker: None,
             notifications: PendingNotifications::default(),
         };
-        Arc::new(Self {
-            settings,
-            callbacks: Arc::default(),
-            state: Mutex::new(state),
-        })
+        Arc::new(Self { settings, callbacks: Arc::default(), state: Mutex::new(state) })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, RegistryState> {
@@ -101,11 +97,8 @@ impl Registry {
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut RegistryState) -> T) -> T {
         let mut state = self.state();
         let changed = change(&mut state);
-        let PendingNotifications {
-            wakers,
-            steps,
-            events,
-        } = state.take_notifications(&self.settings);
+        let PendingNotifications { wakers, steps, events } =
+            state.take_notifications(&self.settings);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
         for (progress, step) in steps {
@@ -228,8 +221,7 @@ impl RegistryState {
 
     /// Withdraws a registration.
     pub(crate) fn unregister(&mut self, registration: &RegistrationKey, delivery: Delivery) {
-        self.pool
-            .unregister(clock::monotonic(), registration, delivery);
+        self.pool.unregister(clock::monotonic(), registration, delivery);
     }
 
     /// Why a registration has not been accepted yet, if known.
@@ -282,11 +274,9 @@ impl RegistryState {
             ServerEvent::Accepted(registration) | ServerEvent::Refused { registration, .. } => {
                 registration.clone()
             }
-            ServerEvent::List {
-                data_info_id,
-                scope,
-                ..
-            } => RegistrationKey::Subscriber(data_info_id.clone(), *scope),
+            ServerEvent::List { data_info_id, scope, .. } => {
+                RegistrationKey::Subscriber(data_info_id.clone(), *scope)
+            }
             ServerEvent::Value { data_info_id, .. } => {
                 RegistrationKey::Configurator(data_info_id.clone())
             }
@@ -317,10 +307,7 @@ impl RegistryState {
                 self.notifications.steps.extend(step);
             }
         }
-        let drivers = self
-            .pool
-            .take_woken()
-            .map(|it| self.members[it].driver.clone());
+        let drivers = self.pool.take_woken().map(|it| self.members[it].driver.clone());
         self.notifications.wakers.extend(drivers);
         if self.shutdown_waker.is_some() && self.has_ended() {
             self.notifications.wakers.extend(self.shutdown_waker.take());
@@ -335,11 +322,7 @@ impl RegistryState {
         event: CallEvent,
     ) -> Option<(Arc<CallProgress>, Step)> {
         let step = match event {
-            CallEvent::Started {
-                registration,
-                is_removal,
-                delivery,
-            } => {
+            CallEvent::Started { registration, is_removal, delivery } => {
                 let style = match delivery {
                     Delivery::Acknowledged => CallStyle::Background,
                     Delivery::Oneway => CallStyle::Oneway,

@@ -30,11 +30,7 @@ impl From<&str> for Service {
 
 impl From<String> for Service {
     fn from(name: String) -> Self {
-        Self {
-            data_id: name,
-            group: String::new(),
-            instance_id: String::new(),
-        }
+        Self { data_id: name, group: String::new(), instance_id: String::new() }
     }
 }
 
@@ -64,21 +60,15 @@ impl Service {
         if self.data_id.trim().is_empty() {
             return Err(Error::Unfit("the service name is empty".to_owned()));
         }
-        for (part, what) in [
-            (&self.data_id, "name"),
-            (&self.group, "group"),
-            (&self.instance_id, "instance id"),
-        ] {
+        for (part, what) in
+            [(&self.data_id, "name"), (&self.group, "group"), (&self.instance_id, "instance id")]
+        {
             if part.len() > NAME_BYTES_MAX {
                 let size = part.len();
                 let text = format!("{what} of {size} bytes: limit is {NAME_BYTES_MAX}");
                 return Err(Error::Unfit(text));
             }
         }
-        Ok(DataInfoId::new(
-            &self.data_id,
-            &self.instance_id,
-            &self.group,
-        ))
+        Ok(DataInfoId::new(&self.data_id, &self.instance_id, &self.group))
     }
 }

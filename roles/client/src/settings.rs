@@ -191,9 +191,7 @@ impl Settings {
             return Err(Error::Settings(text.to_owned()));
         }
         for address in all() {
-            let port = address
-                .rsplit_once(':')
-                .map(|(_, port)| port.parse::<u16>());
+            let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
             if !matches!(port, Some(Ok(_))) || address.contains('/') {
                 let text = format!("invalid registry address {address:?}: must be host:port");
                 return Err(Error::Settings(text));
@@ -275,11 +273,7 @@ mod tests {
         let fault = |nodes: &str| Settings::from(nodes).check().err().map(|it| it.to_string());
 
         assert_eq!(fault("10.0.0.1:9603, [::1]:9603"), None);
-        for nodes in [
-            "http://10.0.0.1:9603",
-            "10.0.0.1",
-            "10.0.0.1:9603,registry:web",
-        ] {
+        for nodes in ["http://10.0.0.1:9603", "10.0.0.1", "10.0.0.1:9603,registry:web"] {
             let fault = fault(nodes).expect("a fault");
             assert!(fault.ends_with("must be host:port"), "{fault}");
         }

@@ -34,10 +34,7 @@ impl Tls {
     /// Trusts the certificate authorities in this PEM file. A server's certificate must be signed by one of them and be valid for the host
     /// that the client connects to.
     pub fn trusting(authority: impl Into<PathBuf>) -> Self {
-        Self {
-            authority: authority.into(),
-            shown: None,
-        }
+        Self { authority: authority.into(), shown: None }
     }
 
     /// Presents this client certificate, for mutual TLS. The certificate and its private key are PEM files.
@@ -102,11 +99,7 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let text = pem::normalize(&read(file)?).map_err(|why| file_error(file, why))?;
     let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| file_error(file, error))?;
-    if found.is_empty() {
-        Err(file_error(file, "contains no certificate"))
-    } else {
-        Ok(found)
-    }
+    if found.is_empty() { Err(file_error(file, "contains no certificate")) } else { Ok(found) }
 }
 
 fn file_error(file: &Path, why: impl fmt::Display) -> Error {
@@ -133,9 +126,7 @@ impl ClientTlsSession {
         while !records.is_empty() {
             // After `close_notify`, rustls consumes no more input.
             if self.0.read_tls(&mut records)? == 0 {
-                return Err(io::Error::other(
-                    "the server sent data after closing the TLS session",
-                ));
+                return Err(io::Error::other("the server sent data after closing the TLS session"));
             }
             self.0.process_new_packets().map_err(io::Error::other)?;
             match self.0.reader().read_to_end(text) {

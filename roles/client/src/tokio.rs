@@ -50,13 +50,9 @@ impl Client {
     /// # Errors
     /// [`Error::Settings`] if the settings are invalid or no tokio runtime is running.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
-        let shared = ClientGuard {
-            registry: driver::start(settings.into())?,
-            waits_on_drop: false,
-        };
-        Ok(Self {
-            shared: Arc::new(shared),
-        })
+        let shared =
+            ClientGuard { registry: driver::start(settings.into())?, waits_on_drop: false };
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// Registers a provider of a service. The strings are usually addresses. They stay registered until the [`Publisher`] is dropped.
@@ -189,9 +185,7 @@ impl Publisher {
 
 impl fmt::Debug for Publisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Publisher")
-            .field(&self.handle.service())
-            .finish()
+        f.debug_tuple("Publisher").field(&self.handle.service()).finish()
     }
 }
 

@@ -156,13 +156,7 @@ impl Trace {
     }
 
     pub(crate) fn report_started(&mut self) {
-        let CallInfo {
-            operation,
-            style,
-            class,
-            service,
-            ..
-        } = &self.info;
+        let CallInfo { operation, style, class, service, .. } = &self.info;
         self.span = tracing::debug_span!(
             target: TARGET, "call", ?operation, ?style, class = class.as_str(), service = service.as_deref(),
             request_id = Empty, peer = Empty, local = Empty, error = Empty,

@@ -52,23 +52,16 @@ impl TrackedRegistration {
     pub(crate) fn apply(&mut self, update: &ServerEvent) -> bool {
         match update {
             ServerEvent::Accepted(_) => self.status = AckStatus::Accepted,
-            ServerEvent::Refused {
-                reason,
-                is_permanent,
-                ..
-            } => {
+            ServerEvent::Refused { reason, is_permanent, .. } => {
                 self.status = if *is_permanent {
                     AckStatus::Refused(reason.clone())
                 } else {
                     AckStatus::Retrying(reason.clone())
                 }
             }
-            ServerEvent::List {
-                data_center,
-                version,
-                zones,
-                ..
-            } => return self.lists.apply(data_center, *version, zones).is_some(),
+            ServerEvent::List { data_center, version, zones, .. } => {
+                return self.lists.apply(data_center, *version, zones).is_some();
+            }
             ServerEvent::Value { version, value, .. } => {
                 let current = self.value.as_ref();
                 if current.is_some_and(|(current, _)| version <= current) {
@@ -90,15 +83,9 @@ impl TrackedRegistration {
     ) -> Event {
         match update {
             ServerEvent::Accepted(_) => Event::Taken { service, after },
-            ServerEvent::Refused {
-                reason,
-                is_permanent,
-                ..
-            } => Event::Refused {
-                service,
-                why: reason,
-                is_for_good: is_permanent,
-            },
+            ServerEvent::Refused { reason, is_permanent, .. } => {
+                Event::Refused { service, why: reason, is_for_good: is_permanent }
+            }
             ServerEvent::List { .. } | ServerEvent::Value { .. } => Event::Told {
                 service,
                 is_news,

@@ -103,12 +103,7 @@ impl DatabaseSpec {
         let database = retry_while_locked(|| self.reopen(&path))
             .map_err(|error| self.classify_error(&path, error))?;
         let format = self.format_of(&path, &database)?;
-        Ok(OpenedDatabase {
-            path,
-            database,
-            is_new,
-            format,
-        })
+        Ok(OpenedDatabase { path, database, is_new, format })
     }
 
     /// The format version for content that needs this link protocol.
@@ -135,11 +130,7 @@ impl DatabaseSpec {
 
     /// The error for a damaged file.
     pub(crate) fn damaged(&self, path: &Path, what: impl fmt::Display) -> OpenError {
-        OpenError::Damaged {
-            path: path.to_owned(),
-            what: what.to_string(),
-            remedy: self.remedy,
-        }
+        OpenError::Damaged { path: path.to_owned(), what: what.to_string(), remedy: self.remedy }
     }
 
     /// Classifies a redb error as a file system problem or as damage.
@@ -194,11 +185,9 @@ impl DatabaseSpec {
             Some(format) if (self.oldest_format..=self.upgraded_format).contains(&format) => {
                 Ok(format)
             }
-            Some(found) => Err(OpenError::Format {
-                path: path.to_owned(),
-                found,
-                known: self.upgraded_format,
-            }),
+            Some(found) => {
+                Err(OpenError::Format { path: path.to_owned(), found, known: self.upgraded_format })
+            }
             None => Err(self.damaged(path, "the format number is missing")),
         }
     }

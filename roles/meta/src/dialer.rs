@@ -18,11 +18,7 @@ pub struct MetaDialer {
 impl MetaDialer {
     /// Starts to dial the configured addresses.
     pub fn start(links: Links, configured: Vec<String>) -> Self {
-        let mut dialer = Self {
-            links,
-            configured,
-            known: BTreeSet::new(),
-        };
+        let mut dialer = Self { links, configured, known: BTreeSet::new() };
         dialer.update(&BTreeSet::new(), false);
         dialer
     }

@@ -89,12 +89,7 @@ impl SettingsStore {
             write.open_table(COMMANDS)?;
             Ok(())
         })?;
-        let OpenedDatabase {
-            path,
-            database,
-            is_new,
-            format,
-        } = opened;
+        let OpenedDatabase { path, database, is_new, format } = opened;
         let mut store = Self {
             path,
             database: None,
@@ -291,9 +286,7 @@ impl SettingsStore {
         let written = match self.database.take() {
             Some(database) => self.write(database, commands, after),
             // The failed command may or may not be in the file, so write the whole state.
-            None => self
-                .reopen()
-                .and_then(|database| self.write_state(database, after)),
+            None => self.reopen().and_then(|database| self.write_state(database, after)),
         };
         self.finish_write(written)
     }

@@ -28,22 +28,13 @@ pub struct AdmissionDriver {
 impl AdmissionDriver {
     /// Sets how many requests may start in this turn.
     pub fn begin_turn(&mut self, handler: &ClientHandler, net: &Net<Bolt>, apis: &ClientApis) {
-        if apis
-            .gateway
-            .requests
-            .borrow()
-            .can_extend_turn(handler.engine.now().monotonic)
-        {
+        if apis.gateway.requests.borrow().can_extend_turn(handler.engine.now().monotonic) {
             return;
         }
         let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
         let has_deferred_sends = bolt.has_deferred_sends || grpc.has_deferred_sends;
         if has_deferred_sends
-            && apis
-                .gateway
-                .requests
-                .borrow()
-                .awaits_sends(handler.engine.now().monotonic)
+            && apis.gateway.requests.borrow().awaits_sends(handler.engine.now().monotonic)
         {
             return;
         }
@@ -59,10 +50,7 @@ impl AdmissionDriver {
             registrations: handler.engine.peek_session().registration_progress(),
             stored_writes: apis.gateway.control.write_progress(),
         };
-        apis.gateway
-            .requests
-            .borrow_mut()
-            .begin_turn(handler.engine.now().monotonic, &conditions);
+        apis.gateway.requests.borrow_mut().begin_turn(handler.engine.now().monotonic, &conditions);
     }
 
     /// Starts or refuses the waiting requests whose turn it is. Returns false if there were none.
@@ -75,10 +63,7 @@ impl AdmissionDriver {
         if !apis.gateway.requests.borrow().has_waiting() {
             return false;
         }
-        apis.gateway
-            .requests
-            .borrow_mut()
-            .release(&mut self.decisions);
+        apis.gateway.requests.borrow_mut().release(&mut self.decisions);
         overtake(handler, &apis.gateway, &mut self.decisions);
         let has_decided = !self.decisions.is_empty();
         for decision in self.decisions.drain(..) {
@@ -90,8 +75,7 @@ impl AdmissionDriver {
                     handler.refuse_held(id, &frame, net)
                 }
                 AdmissionDecision::Start(HeldRequest::Grpc(call)) => {
-                    apis.nacos
-                        .start_call(&call.client, call.number, &call.message)
+                    apis.nacos.start_call(&call.client, call.number, &call.message)
                 }
                 AdmissionDecision::Refuse(HeldRequest::Grpc(call)) => apis.nacos.shed_call(&call),
                 AdmissionDecision::Start(HeldRequest::Task(task)) => {

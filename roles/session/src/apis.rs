@@ -175,10 +175,7 @@ impl ClientApis {
 
     /// The longest time for which a ready HTTP connection has been waiting to run.
     pub fn http_lag(&self) -> Duration {
-        self.http_server
-            .borrow()
-            .as_ref()
-            .map_or(Duration::ZERO, HttpServer::lag)
+        self.http_server.borrow().as_ref().map_or(Duration::ZERO, HttpServer::lag)
     }
 
     /// Whether nothing is queued for the worker.

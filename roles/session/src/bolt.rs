@@ -81,12 +81,7 @@ impl FrameService<Bolt> for ClientHandler {
     fn opened(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
         self.on_connection_change(ConnectionChange::Opened(connect_id, peer, local));
         let stamp = Clock::stamp();
-        self.engine.enqueue(Event::Opened {
-            connect_id,
-            stamp,
-            peer,
-            local,
-        });
+        self.engine.enqueue(Event::Opened { connect_id, stamp, peer, local });
     }
 
     fn on_forwarded(&mut self, connect_id: ConnectId) {
@@ -94,8 +89,7 @@ impl FrameService<Bolt> for ClientHandler {
     }
 
     fn on_certificate(&mut self, connect_id: ConnectId, certificate: &PeerCertificate) {
-        self.permissions
-            .on_certificate(connect_id, &certificate.name);
+        self.permissions.on_certificate(connect_id, &certificate.name);
     }
 
     fn frame(&mut self, connect_id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
@@ -137,10 +131,7 @@ impl FrameService<Bolt> for ClientHandler {
     }
 
     fn sent(&mut self, connect_id: ConnectId, request_id: u32) {
-        self.engine.enqueue(Event::Sent {
-            connect_id,
-            request_id,
-        });
+        self.engine.enqueue(Event::Sent { connect_id, request_id });
     }
 
     fn writable(&mut self, connect_id: ConnectId) {
@@ -154,10 +145,7 @@ impl FrameService<Bolt> for ClientHandler {
         self.forwarded.remove(&connect_id);
         self.on_connection_change(ConnectionChange::Closed(connect_id, closed_by));
         let closed_by = closed_by.into();
-        self.engine.enqueue(Event::Closed {
-            connect_id,
-            closed_by,
-        });
+        self.engine.enqueue(Event::Closed { connect_id, closed_by });
     }
 }
 
@@ -199,11 +187,7 @@ impl ClientHandler {
             Kind::Response { .. } => {
                 let is_delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
                 let request_id = frame.request_id;
-                self.engine.enqueue(Event::Acknowledged {
-                    connect_id,
-                    request_id,
-                    is_delivered,
-                });
+                self.engine.enqueue(Event::Acknowledged { connect_id, request_id, is_delivered });
             }
             Kind::Heartbeat { .. } => {
                 self.stats.requests_heartbeat += 1;
@@ -273,13 +257,11 @@ impl ClientHandler {
             }
         };
         if self.permissions.is_open() {
-            self.permissions
-                .on_open_request(connect_id, frame, &request);
+            self.permissions.on_open_request(connect_id, frame, &request);
         } else {
             let engine = &mut self.engine;
             let session = move || &*{ engine }.session();
-            self.permissions
-                .authorize(connect_id, frame, &mut request, session);
+            self.permissions.authorize(connect_id, frame, &mut request, session);
         }
         if let ClientRequest::CancelAddresses(connections) = &request {
             self.stats.requests_cancel_address += 1;
@@ -315,11 +297,7 @@ impl ClientHandler {
             self.enqueue_scoped(connect_id, reply_to, request);
             return Flow::Continue;
         }
-        self.engine.enqueue(Event::Request {
-            connect_id,
-            reply_to,
-            request,
-        });
+        self.engine.enqueue(Event::Request { connect_id, reply_to, request });
         Flow::Continue
     }
 
@@ -332,17 +310,10 @@ impl ClientHandler {
         mut request: ClientRequest,
     ) {
         let withdrawals = self.permissions.scope(connect_id, reply_to, &mut request);
-        let one_way = ReplyTo {
-            one_way: true,
-            ..reply_to
-        };
+        let one_way = ReplyTo { one_way: true, ..reply_to };
         let withdrawals = withdrawals.into_iter().map(|it| (one_way, it));
         for (reply_to, request) in std::iter::once((reply_to, request)).chain(withdrawals) {
-            self.engine.enqueue(Event::Request {
-                connect_id,
-                reply_to,
-                request,
-            });
+            self.engine.enqueue(Event::Request { connect_id, reply_to, request });
         }
     }
 
@@ -370,9 +341,7 @@ impl ClientHandler {
                 &mut self.stats.frames_bad_class
             }
             MessageError::UnknownCodec { .. } => &mut self.stats.frames_bad_codec,
-            MessageError::OverLimit {
-                field: "dataList", ..
-            } => &mut self.stats.refused_boxes,
+            MessageError::OverLimit { field: "dataList", .. } => &mut self.stats.refused_boxes,
             MessageError::OverLimit { .. } => &mut self.stats.refused_name_length,
             _ => &mut self.stats.frames_bad_body,
         } += 1;
@@ -391,12 +360,7 @@ impl ClientHandler {
 
     /// Logs a refused registration, with a rate limit. Other front ends count their own refusals.
     pub fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
-        let RefusedRegistration {
-            refusal,
-            service,
-            app,
-            ..
-        } = refused;
+        let RefusedRegistration { refusal, service, app, .. } = refused;
         if !connect_id.is_gateway() {
             self.count_refusal(refusal.kind());
         }
@@ -455,21 +419,13 @@ impl ClientHandler {
     /// Carries out an effect on a Bolt connection.
     pub fn perform(&mut self, effect: ClientEffect, net: &mut Net<Bolt>) {
         match effect {
-            ClientEffect::Response {
-                connect_id,
-                reply_to,
-                mut response,
-            } => {
+            ClientEffect::Response { connect_id, reply_to, mut response } => {
                 if let Some(out) = net.out(connect_id) {
-                    self.permissions
-                        .restore_client_id(connect_id, reply_to, &mut response);
+                    self.permissions.restore_client_id(connect_id, reply_to, &mut response);
                     response.encode(reply_to, out.bytes());
                 }
             }
-            ClientEffect::Push {
-                connect_id,
-                request_id,
-            } => self.push(connect_id, request_id, net),
+            ClientEffect::Push { connect_id, request_id } => self.push(connect_id, request_id, net),
             ClientEffect::Resume(connect_id) => net.resume(connect_id),
             ClientEffect::Close(connect_id) => net.close(connect_id, SocketEndedBy::Operator),
         }
@@ -483,10 +439,7 @@ impl ClientHandler {
             self.engine.session().on_blocked(connect_id, request_id);
             return;
         }
-        let Some(written) = self
-            .engine
-            .session()
-            .write_push(connect_id, request_id, out.bytes())
+        let Some(written) = self.engine.session().write_push(connect_id, request_id, out.bytes())
         else {
             return;
         };
@@ -525,15 +478,11 @@ mod tests {
 
     impl ConnectionListener for RecordingListener {
         fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, _: SocketAddr) {
-            self.0
-                .borrow_mut()
-                .push(format!("{connect_id} from {peer}"));
+            self.0.borrow_mut().push(format!("{connect_id} from {peer}"));
         }
 
         fn disconnected(&mut self, connect_id: ConnectId, ended_by: SocketEndedBy) {
-            self.0
-                .borrow_mut()
-                .push(format!("{connect_id} {ended_by:?}"));
+            self.0.borrow_mut().push(format!("{connect_id} {ended_by:?}"));
         }
     }
 
@@ -546,13 +495,7 @@ mod tests {
         let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
         let options = EngineOptions { me, cores: 1, seed };
         ClientHandler::new(
-            Engine::new(
-                options,
-                Clock::now(),
-                session,
-                data,
-                ChangeTracer::new(core),
-            ),
+            Engine::new(options, Clock::now(), session, data, ChangeTracer::new(core)),
             Interner::new(seed),
             Stats::default(),
             Vec::new(),
@@ -572,14 +515,7 @@ mod tests {
         handler.count_closed(SocketEndedBy::Us(CloseReason::Drain));
 
         let stats = &handler.stats;
-        assert_eq!(
-            [
-                stats.closed_keepalive,
-                stats.closed_drain,
-                stats.closed_stop
-            ],
-            [1; 3]
-        );
+        assert_eq!([stats.closed_keepalive, stats.closed_drain, stats.closed_stop], [1; 3]);
     }
 
     #[test]
@@ -587,21 +523,14 @@ mod tests {
         let recorded = RecordingListener::default();
         let mut roles = handler();
         roles.listeners.push(Box::new(recorded.clone()));
-        let connect_id = ConnectId {
-            core: CoreId(0),
-            slot: 3,
-            generation: 1,
-        };
+        let connect_id = ConnectId { core: CoreId(0), slot: 3, generation: 1 };
         let [peer, local] = ["127.0.0.1:5000", "127.0.0.1:9600"]
             .map(|address| address.parse().expect("an address"));
 
         roles.opened(connect_id, peer, local);
         roles.closed(connect_id, SocketEndedBy::Us(CloseReason::Stalled));
 
-        assert_eq!(
-            *recorded.0.borrow(),
-            ["0.3.1 from 127.0.0.1:5000", "0.3.1 Us(Stalled)"]
-        );
+        assert_eq!(*recorded.0.borrow(), ["0.3.1 from 127.0.0.1:5000", "0.3.1 Us(Stalled)"]);
         assert_eq!(roles.stats.closed_slow_reader, 1);
     }
 }

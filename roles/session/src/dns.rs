@@ -105,8 +105,7 @@ impl Dns {
             traffic: Cell::default(),
         });
         let admission = Arc::clone(&gateway.admission);
-        dns.tcp
-            .replace(Some(TcpFallback::start(streams, admission, &dns)?));
+        dns.tcp.replace(Some(TcpFallback::start(streams, admission, &dns)?));
         Ok(Some(dns))
     }
 
@@ -126,11 +125,7 @@ impl Dns {
             server.on_query(now, &access, (client, bytes), reply_to, out);
             self.count_traffic(bytes, out);
         };
-        let count = self
-            .udp
-            .borrow_mut()
-            .as_mut()
-            .map_or(0, |udp| udp.serve(answer));
+        let count = self.udp.borrow_mut().as_mut().map_or(0, |udp| udp.serve(answer));
         if count > 0 {
             self.perform_output();
         }
@@ -188,8 +183,7 @@ impl Dns {
     }
 
     fn authorize(&self, service: &DataInfoId) -> Result<Grant, Refusal> {
-        self.gateway
-            .authorize(&self.caller, Permission::Subscribe, service)
+        self.gateway.authorize(&self.caller, Permission::Subscribe, service)
     }
 
     /// Calls the server, and performs its output.
@@ -213,12 +207,7 @@ impl Dns {
                 (ReplyTo::Stream(client), _) => drop(client.send(response)),
             }
         }
-        for SubscriptionChange {
-            service,
-            id,
-            is_subscribed,
-        } in output.subscriptions
-        {
+        for SubscriptionChange { service, id, is_subscribed } in output.subscriptions {
             if is_subscribed {
                 if let Err(refusal) = self.subscribe(&service, &id) {
                     tracing::debug!(target: "rollcall::dns", reason = %refusal, name = ?service.data_id(), "cannot subscribe to the service of a DNS name");
@@ -250,11 +239,7 @@ impl Dns {
                 none.insert(ListWatcher::new(
                     &self.gateway,
                     ClientKind::Cache,
-                    Endpoints {
-                        peer,
-                        local,
-                        is_forwarded: false,
-                    },
+                    Endpoints { peer, local, is_forwarded: false },
                     sink,
                 )?)
             }
@@ -321,11 +306,7 @@ impl TcpRequestHandler for Dns {
             server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
         });
         self.count_traffic(request, &out);
-        if out.is_empty() {
-            receiver.await.ok()
-        } else {
-            Some(out)
-        }
+        if out.is_empty() { receiver.await.ok() } else { Some(out) }
     }
 
     fn prefetch(&self, from: TcpEndpoints, request: &[u8]) {
@@ -339,9 +320,5 @@ impl TcpRequestHandler for Dns {
 }
 
 fn tcp_client(endpoints: TcpEndpoints) -> DnsClient {
-    DnsClient {
-        peer: endpoints.peer,
-        server: endpoints.local.ip(),
-        is_tcp: true,
-    }
+    DnsClient { peer: endpoints.peer, server: endpoints.local.ip(), is_tcp: true }
 }

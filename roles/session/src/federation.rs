@@ -123,15 +123,12 @@ impl Federation {
         for Center { name, servers } in centers {
             self.connection(&name).servers.replace(servers);
         }
-        self.connections
-            .values()
-            .for_each(|connection| self.reconcile(connection));
+        self.connections.values().for_each(|connection| self.reconcile(connection));
         // A removed data center keeps its subscriptions, which resume if it is added again.
         let is_known = |connection: &Rc<CenterConnection>| {
             !connection.servers.borrow().is_empty() || connection.subscription_count() > 0
         };
-        self.connections
-            .retain(|_, connection| is_known(connection));
+        self.connections.retain(|_, connection| is_known(connection));
         self.inbox.has_status_change.set(true);
     }
 
@@ -179,11 +176,7 @@ impl Federation {
 
     /// Takes the received lists.
     pub fn take_lists(&self) -> Vec<CenterList> {
-        self.inbox
-            .waiting
-            .borrow_mut()
-            .drain(..)
-            .for_each(Waker::wake);
+        self.inbox.waiting.borrow_mut().drain(..).for_each(Waker::wake);
         self.inbox.list_bytes.take();
         self.inbox.lists.take()
     }
@@ -195,10 +188,8 @@ impl Federation {
 
     /// A message that names the unreachable data centers, if there are any.
     pub fn degraded_reason(&self) -> Option<String> {
-        let unreachable: Vec<_> = self
-            .unreachable()
-            .map(|connection| &*connection.center)
-            .collect();
+        let unreachable: Vec<_> =
+            self.unreachable().map(|connection| &*connection.center).collect();
         let describe = |unreachable: String| {
             format!("data center {unreachable} is unreachable; serving its last known publishers")
         };
@@ -212,24 +203,18 @@ impl Federation {
 
     /// The number of subscriptions in all data centers.
     pub fn subscription_count(&self) -> usize {
-        self.connections
-            .values()
-            .map(|connection| connection.subscription_count())
-            .sum()
+        self.connections.values().map(|connection| connection.subscription_count()).sum()
     }
 
     fn unreachable(&self) -> impl Iterator<Item = &Rc<CenterConnection>> {
-        self.connections
-            .values()
-            .filter(|connection| connection.is_unreachable.get())
+        self.connections.values().filter(|connection| connection.is_unreachable.get())
     }
 }
 
 impl FederationInbox {
     fn put(&self, list: CenterList) {
         // Bounded by `wait_for_room`, which each connection awaits before it reads more.
-        self.list_bytes
-            .set(self.list_bytes.get() + list.memory_bytes());
+        self.list_bytes.set(self.list_bytes.get() + list.memory_bytes());
         self.lists.borrow_mut().push(list);
         self.wake_handle.wake_if_asleep();
     }
@@ -260,21 +245,13 @@ impl FederationInbox {
 
 impl CenterConnection {
     fn new(center: Name, app: Name, trust: Option<TlsClientFiles>) -> Self {
-        let identity = ClientIdentity {
-            id: random(),
-            app,
-            zone: DEFAULT_ZONE.into(),
-            key: None,
-        };
+        let identity = ClientIdentity { id: random(), app, zone: DEFAULT_ZONE.into(), key: None };
         Self {
             center,
             trust,
             servers: RefCell::default(),
             discovered: RefCell::default(),
-            client: RefCell::new(ClientMachine::new(
-                identity,
-                limits::CENTER_HEARTBEAT_INTERVAL,
-            )),
+            client: RefCell::new(ClientMachine::new(identity, limits::CENTER_HEARTBEAT_INTERVAL)),
             outgoing: RefCell::default(),
             write_waker: RefCell::default(),
             state: Cell::new(CenterState::Unused),
@@ -319,8 +296,7 @@ impl CenterConnection {
             let is_sealed = uses_tls(&configured);
             let reason = match &server {
                 Some(server) => {
-                    self.connect_and_serve(server, is_sealed, &mut backoff, &inbox)
-                        .await
+                    self.connect_and_serve(server, is_sealed, &mut backoff, &inbox).await
                 }
                 None => "the node did not return a list of session servers".to_owned(),
             };
@@ -347,9 +323,7 @@ impl CenterConnection {
         let node = AdminClient::anonymous(node.to_owned(), self.trust.clone());
         let request = rt::on_thread(move || node.request("GET", SERVERS_PATH, ""));
         if let Some(Ok(response)) = request.await {
-            let servers = response
-                .split(';')
-                .filter(|it| it.parse::<Advertise>().is_ok());
+            let servers = response.split(';').filter(|it| it.parse::<Advertise>().is_ok());
             let servers: Vec<_> = servers.map(Box::from).collect();
             if !servers.is_empty() {
                 self.discovered.replace(servers);
@@ -389,11 +363,8 @@ impl CenterConnection {
         let trust = self.trust.as_ref().ok_or(missing_authority)?;
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let handshake = rt::timeout(
-            limits::LINK_HANDSHAKE_TIMEOUT,
-            stream.start_tls(trust, host),
-        )
-        .await;
+        let handshake =
+            rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, stream.start_tls(trust, host)).await;
         let handshake = handshake.ok_or("TLS handshake timed out")?;
         handshake.map_err(|error| error.to_string())
     }
@@ -435,10 +406,8 @@ impl CenterConnection {
     async fn serve(&self, stream: &OutboundConnection, inbox: &FederationInbox) -> String {
         self.outgoing.take();
         self.client.borrow_mut().on_connected(Clock::monotonic());
-        let (mut writing, mut reading) = (
-            pin!(self.write_loop(stream)),
-            pin!(self.read_loop(stream, inbox)),
-        );
+        let (mut writing, mut reading) =
+            (pin!(self.write_loop(stream)), pin!(self.read_loop(stream, inbox)));
         poll_fn(|context| match writing.as_mut().poll(context) {
             Poll::Ready(reason) => Poll::Ready(reason),
             Poll::Pending => reading.as_mut().poll(context).map(|Err(reason)| reason),
@@ -452,10 +421,7 @@ impl CenterConnection {
                 let mut outgoing = self.outgoing.take();
                 if outgoing.is_empty() {
                     // The read loop detects a silent server.
-                    let _ = self
-                        .client
-                        .borrow_mut()
-                        .poll_transmit(Clock::now(), &mut outgoing);
+                    let _ = self.client.borrow_mut().poll_transmit(Clock::now(), &mut outgoing);
                 }
                 if !outgoing.is_empty() || !self.is_needed() {
                     return Poll::Ready(outgoing);
@@ -524,17 +490,14 @@ impl CenterConnection {
                         );
                     }
                 }
-                Some(ServerEvent::List {
-                    data_info_id,
-                    version,
-                    zones,
-                    ..
-                }) => inbox.put(CenterList {
-                    center: Name::clone(&self.center),
-                    data_info_id,
-                    version,
-                    zones,
-                }),
+                Some(ServerEvent::List { data_info_id, version, zones, .. }) => {
+                    inbox.put(CenterList {
+                        center: Name::clone(&self.center),
+                        data_info_id,
+                        version,
+                        zones,
+                    })
+                }
             }
             consumed += len;
         }

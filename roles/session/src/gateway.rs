@@ -141,17 +141,9 @@ impl Gateway {
             admission,
             requests,
         } = options;
-        let (guard, outlets) = (
-            Guard::new(access.empty_keys()),
-            Outlets::new(Arc::clone(&admission), seed),
-        );
-        let options = TableOptions {
-            core,
-            seed,
-            zone,
-            visibility,
-            guard: guard.clone(),
-        };
+        let (guard, outlets) =
+            (Guard::new(access.empty_keys()), Outlets::new(Arc::clone(&admission), seed));
+        let options = TableOptions { core, seed, zone, visibility, guard: guard.clone() };
         Self {
             core,
             control: ControlClient::new(core, wake_handle.clone()),
@@ -266,9 +258,7 @@ impl Gateway {
 
     /// Applies an effect of the session to a gateway connection.
     pub fn apply_effect(&self, effect: ClientEffect, engine: &mut Engine<ChangeTracer>) {
-        self.update_at(engine.now(), |table| {
-            table.on_effect(effect, engine.session())
-        });
+        self.update_at(engine.now(), |table| table.on_effect(effect, engine.session()));
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -286,9 +276,7 @@ impl Gateway {
         let idle = self.table().active_at(id).map(|at| now.monotonic.since(at));
         TransportInfo {
             last_received_ms: idle.map(|it| now.wall_ms.saturating_sub(it.as_millis() as u64)),
-            client_info: client
-                .map(|it| it.client_info.borrow().clone())
-                .unwrap_or_default(),
+            client_info: client.map(|it| it.client_info.borrow().clone()).unwrap_or_default(),
             protocol: self.table().protocol_of(id),
             traffic: self.table().traffic_of(id).unwrap_or_default(),
         }

@@ -76,9 +76,7 @@ impl V1Call {
     /// Adds a warning to the response if a parameter had no effect.
     pub(super) fn warn_of_ignored(&self, method: &Method, response: &mut HttpResponse) {
         let headers = response.headers_mut();
-        let is_stream = headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|it| it == lists::EVENT_STREAM);
+        let is_stream = headers.get(CONTENT_TYPE).is_some_and(|it| it == lists::EVENT_STREAM);
         if let Some(warning) = self.query.warning(self.route.parameters(method, is_stream)) {
             headers.insert(WARNING, warning);
         }
@@ -93,10 +91,7 @@ pub(crate) struct HttpApi {
 
 impl HttpApi {
     pub(super) fn new(gateway: Rc<Gateway>) -> Self {
-        Self {
-            lists: ListResponder::new(Rc::clone(&gateway)),
-            gateway,
-        }
+        Self { lists: ListResponder::new(Rc::clone(&gateway)), gateway }
     }
 
     /// Examines a head whose method the path allows. It holds all parameters and credentials, so a
@@ -105,14 +100,8 @@ impl HttpApi {
         let route = V1Route::parse(head.uri.path())?;
         let query = V1Query::parse(head.uri.query())?;
         let credentials = query.credentials();
-        let caller = self
-            .gateway
-            .authenticate_http(Protocol::V1, head, peer, &credentials)?;
-        let call = V1Call {
-            route,
-            query,
-            caller,
-        };
+        let caller = self.gateway.authenticate_http(Protocol::V1, head, peer, &credentials)?;
+        let call = V1Call { route, query, caller };
         // An operator needs no permission on a service to change its overrides.
         let is_exempt = call.caller.is_operator && matches!(call.route, V1Route::Override(..));
         if head.method == Method::PUT && !is_exempt {
@@ -166,9 +155,7 @@ impl HttpApi {
             }
             (V1Route::Override(name, address), method) => {
                 let change = overrides::requested_change(method, &request.body)?;
-                gateway
-                    .change_override(caller, &id(name)?, address.clone(), change)
-                    .await?;
+                gateway.change_override(caller, &id(name)?, address.clone(), change).await?;
                 Ok(success())
             }
         }
@@ -205,10 +192,7 @@ fn check_body(head: &RequestHead) -> Result<(), HttpError> {
 
 /// Renders an error of this API.
 pub(super) fn error_response(HttpError(status, reason): HttpError) -> HttpResponse {
-    reply::json_with(
-        status,
-        &json!({"success": false, "message": redact_echo(&reason)}),
-    )
+    reply::json_with(status, &json!({"success": false, "message": redact_echo(&reason)}))
 }
 
 fn success() -> HttpResponse {

@@ -111,11 +111,7 @@ impl HttpPort {
         let server = HttpServer::start(sources.listeners, sources.capacity, self.clone())?;
         let handoff = AdminPortHandoff {
             // The admin port hands over no Nacos requests, even if their context path is the root.
-            port: Self {
-                context_path: ContextPath::default(),
-                is_handoff: true,
-                ..self
-            },
+            port: Self { context_path: ContextPath::default(), is_handoff: true, ..self },
             to_admin_port: sources.from_admin_port.clone(),
         };
         server.accept_handoffs(sources.from_admin_port, handoff);
@@ -153,13 +149,9 @@ impl HttpPort {
             _ => {}
         }
         let is_tls = head.extensions.get::<OverTls>().is_some();
-        let is_browser = if self.is_handoff {
-            is_from_browser(&head.headers)
-        } else {
-            may_be_from_page(head)
-        };
-        self.gateway
-            .admit_http(target.protocol(), head, peer, is_tls, is_browser)?;
+        let is_browser =
+            if self.is_handoff { is_from_browser(&head.headers) } else { may_be_from_page(head) };
+        self.gateway.admit_http(target.protocol(), head, peer, is_tls, is_browser)?;
         if let Some(allowed) = allowed
             && !allowed.split(", ").any(|it| it == head.method.as_str())
         {
@@ -169,10 +161,9 @@ impl HttpPort {
         match target {
             Target::V1 => self.http.admit(head, peer).map(Destination::V1),
             Target::Console => Ok(Destination::Console),
-            Target::Nacos(path) => Ok(Destination::Nacos(NacosOperation::find(
-                head.method.as_str(),
-                path,
-            ))),
+            Target::Nacos(path) => {
+                Ok(Destination::Nacos(NacosOperation::find(head.method.as_str(), path)))
+            }
         }
     }
 
@@ -188,11 +179,8 @@ impl HttpPort {
             preparation.await;
         }
         let caller =
-            self.gateway
-                .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
-        let response = self
-            .nacos
-            .on_http_request(&caller, operation, &form, request);
+            self.gateway.authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
+        let response = self.nacos.on_http_request(&caller, operation, &form, request);
         Ok(response.await)
     }
 
@@ -318,9 +306,7 @@ impl HttpService for HttpPort {
             Destination::AdminPort(_) | Destination::Console => return None,
         };
         let started = self.gateway.await_turn(request.peer.ip(), work)?;
-        Some(Box::pin(async move {
-            started.await.map_err(|_| Box::new(self.shed(destination)))
-        }))
+        Some(Box::pin(async move { started.await.map_err(|_| Box::new(self.shed(destination))) }))
     }
 
     async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {

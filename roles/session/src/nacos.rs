@@ -109,8 +109,7 @@ impl Nacos {
     pub fn on_settings(&self, meta: &MetaState) {
         // The clients of an upgraded registry may use names that earlier releases accepted.
         let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
-        self.checks_names
-            .set(self.configured_check.unwrap_or(is_new));
+        self.checks_names.set(self.configured_check.unwrap_or(is_new));
         self.load_switches(meta);
     }
 
@@ -121,12 +120,7 @@ impl Nacos {
         transport: TransportKind,
         settings: NetOptions,
     ) -> std::io::Result<()> {
-        let Gateway {
-            core,
-            wake_handle,
-            admission,
-            ..
-        } = &*self.gateway;
+        let Gateway { core, wake_handle, admission, .. } = &*self.gateway;
         let server = GrpcServer::new(
             *core,
             listeners,
@@ -162,17 +156,13 @@ impl Nacos {
     /// The TLS handshakes of the gRPC port that could not start at once.
     pub fn handshake_counts(&self) -> AdmissionCounts {
         let server = self.server.borrow();
-        server
-            .as_ref()
-            .map(|it| it.handshakes().counts())
-            .unwrap_or_default()
+        server.as_ref().map(|it| it.handshakes().counts()).unwrap_or_default()
     }
 
     /// Passes the input lag of the gRPC connections to the gateway, which probes them.
     pub(crate) fn report_input_lag(&self, now: Instant) {
         let lag = self.server.borrow().as_ref().map(|it| it.input_lag(now));
-        self.gateway
-            .update_untimed(|table| table.set_grpc_input_lag(lag.unwrap_or_default()));
+        self.gateway.update_untimed(|table| table.set_grpc_input_lag(lag.unwrap_or_default()));
     }
 
     /// Writes the pending output of the gRPC connections.
@@ -192,10 +182,7 @@ impl Nacos {
     /// The bytes of a gRPC connection.
     pub fn traffic_of(&self, id: ConnectId) -> Option<ClientTraffic> {
         let client = self.gateway.grpc_client(id)?;
-        self.server
-            .borrow_mut()
-            .as_mut()?
-            .traffic_of(&client.outbox)
+        self.server.borrow_mut().as_mut()?.traffic_of(&client.outbox)
     }
 
     /// Sets the peer nodes, for the server list.
@@ -207,9 +194,7 @@ impl Nacos {
     /// core.
     pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
         let mut server = self.server.borrow_mut();
-        server
-            .as_mut()
-            .is_none_or(|server| server.prepare_sleep(now, deadline))
+        server.as_mut().is_none_or(|server| server.prepare_sleep(now, deadline))
     }
 
     /// Closes the gRPC listeners.
@@ -264,8 +249,7 @@ impl Nacos {
         permission: Permission,
         service: &NacosService,
     ) -> Result<Grant, Refusal> {
-        self.gateway
-            .authorize(caller, permission, &self.id_of(service))
+        self.gateway.authorize(caller, permission, &self.id_of(service))
     }
 
     /// Like [`Self::authorize`], for what an SDK keeps even if it is denied. The client is made to
@@ -278,13 +262,9 @@ impl Nacos {
         service: &NacosService,
     ) -> Result<Grant, Refusal> {
         let grant = self.authorize(caller, permission, service);
-        if grant
-            .as_ref()
-            .is_err_and(|it| it.kind == RefusalKind::Denied)
-        {
+        if grant.as_ref().is_err_and(|it| it.kind == RefusalKind::Denied) {
             let service = self.id_of(service);
-            self.gateway
-                .update_untimed(|table| table.on_denied(id, caller, permission, &service));
+            self.gateway.update_untimed(|table| table.on_denied(id, caller, permission, &service));
         }
         grant
     }
@@ -319,23 +299,16 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_stream_message(&self, connection: &GrpcClient, message: &[u8]) {
-        self.gateway
-            .update(|table| table.mark_active(connection.id()));
+        self.gateway.update(|table| table.mark_active(connection.id()));
         let decoded = NacosStreamMessage::decode(message);
         match decoded {
-            Ok(NacosStreamMessage::Setup {
-                app,
-                client_version,
-                labels,
-                wants_abilities,
-            }) => {
+            Ok(NacosStreamMessage::Setup { app, client_version, labels, wants_abilities }) => {
                 let is_first = connection.app_permit.borrow().is_none();
                 if !self.admit(connection, &app) {
                     return;
                 }
                 if is_first {
-                    self.gateway
-                        .set_sdk(connection.id(), Sdk::parse(&client_version));
+                    self.gateway.set_sdk(connection.id(), Sdk::parse(&client_version));
                 }
                 let mut names = self.gateway.names.borrow_mut();
                 let labels = labels.iter();
@@ -346,16 +319,12 @@ impl grpc::GrpcService for Nacos {
                     connection: Some(self.gateway.table().name_of(connection.id()).into()),
                 };
                 connection.client_info.replace(client_info);
-                self.gateway
-                    .update_untimed(|table| table.set_app(connection.id(), &app));
+                self.gateway.update_untimed(|table| table.set_app(connection.id(), &app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);
                 }
             }
-            Ok(NacosStreamMessage::Response {
-                request_id,
-                is_accepted,
-            }) => {
+            Ok(NacosStreamMessage::Response { request_id, is_accepted }) => {
                 if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
                     self.gateway.on_config_acknowledged(connection.id(), number);
                 } else if let Ok(number) = request_id.parse() {
@@ -376,25 +345,21 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_refused(&self, connection: &GrpcClient, refusal: &Refusal) {
-        self.gateway
-            .refuse(Protocol::NacosGrpc, connection.peer, refusal);
+        self.gateway.refuse(Protocol::NacosGrpc, connection.peer, refusal);
     }
 
     fn sent(&self, connection: &GrpcClient, number: u32) {
-        self.gateway
-            .update_untimed(|table| table.on_sent(connection.id(), number));
+        self.gateway.update_untimed(|table| table.on_sent(connection.id(), number));
     }
 
     fn on_writable(&self, connection: &GrpcClient) {
         self.gateway.resume_config_notifications(connection);
-        self.gateway
-            .update_untimed(|table| table.on_writable(connection.id()));
+        self.gateway.update_untimed(|table| table.on_writable(connection.id()));
     }
 
     fn closed(self: &Rc<Self>, connection: &GrpcClient, ended_by: SocketEndedBy) {
         self.end_held_calls(connection);
         self.gateway.close_config_listener(connection.id());
-        self.gateway
-            .update(|table| table.on_closed(connection.id(), ended_by));
+        self.gateway.update(|table| table.on_closed(connection.id(), ended_by));
     }
 }

@@ -44,9 +44,7 @@ struct UnmatchedSignature {
 
 impl std::fmt::Debug for UnmatchedSignature {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("UnmatchedSignature")
-            .field(&self.principal)
-            .finish()
+        f.debug_tuple("UnmatchedSignature").field(&self.principal).finish()
     }
 }
 
@@ -63,11 +61,7 @@ struct BoltClient {
 impl BoltPermissions {
     /// Creates a table that checks requests with these guards.
     pub fn new(guard: SharedGuard, node_guard: Arc<NodeGuard>) -> Self {
-        Self {
-            guard,
-            node_guard,
-            ..Self::default()
-        }
+        Self { guard, node_guard, ..Self::default() }
     }
 
     /// Records that a client presented the certificate `name`.
@@ -96,10 +90,7 @@ impl BoltPermissions {
             if let Some(principal) = checked.and_then(|it| it.principal) {
                 signature.principal = Some(principal);
             }
-            principals
-                .entry(id)
-                .or_default()
-                .extend(signature.principal.clone());
+            principals.entry(id).or_default().extend(signature.principal.clone());
         }
         principals
     }
@@ -116,8 +107,7 @@ impl BoltPermissions {
         if self.searched.get(slot) == Some(&Some(id)) || request.required_permission().is_none() {
             return;
         }
-        self.searched
-            .resize(self.searched.len().max(slot + 1), None);
+        self.searched.resize(self.searched.len().max(slot + 1), None);
         self.searched[slot] = Some(id);
         if let Some(credentials) = Credentials::of(frame) {
             self.keep_unmatched(id, &credentials);
@@ -126,12 +116,7 @@ impl BoltPermissions {
 
     #[cold]
     fn keep_unmatched(&mut self, id: ConnectId, signed: &Credentials<'_>) {
-        let parts = [
-            &signed.access_key,
-            &signed.instance_id,
-            &signed.timestamp,
-            &signed.signature,
-        ];
+        let parts = [&signed.access_key, &signed.instance_id, &signed.timestamp, &signed.signature];
         if parts.iter().map(|it| it.len()).sum::<usize>() > limits::KEPT_CREDENTIAL_BYTES_MAX {
             return;
         }
@@ -139,12 +124,7 @@ impl BoltPermissions {
             let [access_key, instance_id, timestamp, signature] =
                 parts.map(|it| it.to_string().into());
             UnmatchedSignature {
-                credentials: Credentials {
-                    access_key,
-                    instance_id,
-                    timestamp,
-                    signature,
-                },
+                credentials: Credentials { access_key, instance_id, timestamp, signature },
                 received_ms: Clock::now().wall_ms,
                 principal: None,
             }
@@ -169,10 +149,9 @@ impl BoltPermissions {
             return;
         };
         let credentials = Credentials::of(frame);
-        let throttled = credentials.as_ref().and_then(|it| {
-            self.authenticate(id, Credential::Signature(it), session)
-                .err()
-        });
+        let throttled = credentials
+            .as_ref()
+            .and_then(|it| self.authenticate(id, Credential::Signature(it), session).err());
         let (guard, principal) = (self.guard.borrow(), self.principal(id));
         let is_allowed = match &*request {
             ClientRequest::Configurator { .. } => guard.allows_value(principal, service),
@@ -248,10 +227,8 @@ impl BoltPermissions {
         let client = self.clients.entry(id).or_default();
         let former_owners = client.former_owners.iter().filter(|&&it| it != owner);
         let withdrawals = former_owners.map(|&former| {
-            let info = RegistrationInfo {
-                register_id: client_id.scoped_to(former),
-                ..info.clone()
-            };
+            let info =
+                RegistrationInfo { register_id: client_id.scoped_to(former), ..info.clone() };
             ClientRequest::Withdraw(info, Cause::Replaced)
         });
         let withdrawals = withdrawals.collect();
@@ -320,11 +297,7 @@ mod tests {
     const ID: &str = "6ed653d2-e57c-4947-a14d-f8d1319bf4d4";
 
     fn connection(slot: u32) -> ConnectId {
-        ConnectId {
-            core: CoreId(0),
-            slot,
-            generation: 0,
-        }
+        ConnectId { core: CoreId(0), slot, generation: 0 }
     }
 
     /// Publishes an id on a connection, checks the id in the response, and returns the stored one.

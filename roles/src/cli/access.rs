@@ -58,11 +58,7 @@ impl CommandClient {
         file: Option<&Path>,
     ) -> Result<Output, Error> {
         let body = file.map(|it| secret_body("password", it)).transpose()?;
-        let path = format!(
-            "/api/access/rotate?name={}&{}",
-            escaped(name),
-            overlap.parameter()
-        );
+        let path = format!("/api/access/rotate?name={}&{}", escaped(name), overlap.parameter());
         let rotated: RotatedKey =
             self.data(self.post_for_data(&path, &body.unwrap_or_default())?)?;
         let overlap = match rotated.overlap_until_ms {
@@ -95,9 +91,7 @@ impl CommandClient {
 fn secret_body(field: &str, path: &Path) -> Result<String, Error> {
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
-        std::io::stdin()
-            .take(SECRET_FILE_BYTES_MAX)
-            .read_to_end(&mut bytes)
+        std::io::stdin().take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes)
     } else {
         File::open(path).and_then(|it| it.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes))
     };

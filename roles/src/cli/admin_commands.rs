@@ -107,17 +107,13 @@ impl CommandClient {
     /// Lets a drained node hold slots again.
     pub fn undrain(&self, node: &str) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/undrain?node={}", escaped(node)))?;
-        Ok(Output::line(format!(
-            "{node} is not drained and can hold slots"
-        )))
+        Ok(Output::line(format!("{node} is not drained and can hold slots")))
     }
 
     /// Declares that a node that is down or stopped will not return.
     pub fn forget(&self, node: &str) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/forget?node={}", escaped(node)))?;
-        Ok(Output::line(format!(
-            "Removed {node} from the list of nodes"
-        )))
+        Ok(Output::line(format!("Removed {node} from the list of nodes")))
     }
 
     /// Sets how many nodes store each service.
@@ -128,9 +124,7 @@ impl CommandClient {
                 "with one replica, a node that fails loses its lists until their publishers are registered again",
             );
         }
-        Ok(Output::line(format!(
-            "Set the number of replicas to {count}"
-        )))
+        Ok(Output::line(format!("Set the number of replicas to {count}")))
     }
 
     /// Pauses or resumes rebalancing.
@@ -196,9 +190,7 @@ impl CommandClient {
     pub fn add_center(&self, name: &str, servers: &str) -> Result<Output, StatusError> {
         let query = format!("name={}&servers={}", escaped(name), escaped(servers));
         self.post_change(&format!("/api/centers/add?{query}"))?;
-        Ok(Output::line(format!(
-            "Set the addresses of data center {name} to {servers}"
-        )))
+        Ok(Output::line(format!("Set the addresses of data center {name} to {servers}")))
     }
 
     /// Removes a remote data center.
@@ -253,44 +245,32 @@ impl CommandClient {
     /// Starts the meta role on a node.
     pub fn add_meta(&self, node: &str) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/meta/add?node={}", escaped(node)))?;
-        Ok(Output::line(format!(
-            "Added {node} to the meta nodes; {UPDATE_META}"
-        )))
+        Ok(Output::line(format!("Added {node} to the meta nodes; {UPDATE_META}")))
     }
 
     /// Stops the meta role on a node.
     pub fn remove_meta(&self, node: &str) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/meta/remove?node={}", escaped(node)))?;
-        Ok(Output::line(format!(
-            "Removed {node} from the meta nodes; {UPDATE_META}"
-        )))
+        Ok(Output::line(format!("Removed {node} from the meta nodes; {UPDATE_META}")))
     }
 
     /// Adds the meta node `new`, then removes the meta node `old`. The node refuses the first step
     /// if the second cannot follow.
     pub fn replace_meta(&self, old: &str, new: &str) -> Result<Output, StatusError> {
         let (node, replacing) = (escaped(new), escaped(old));
-        self.post_change(&format!(
-            "/api/cluster/meta/add?node={node}&replacing={replacing}"
-        ))?;
+        self.post_change(&format!("/api/cluster/meta/add?node={node}&replacing={replacing}"))?;
         self.remove_meta(old).map_err(|error| {
             error.with_consequence(&format!(
                 "{new} was added, but removing {old} failed; finish with `rollcall meta remove {old}`"
             ))
         })?;
-        Ok(Output::line(format!(
-            "Replaced meta node {old} with {new}; {UPDATE_META}"
-        )))
+        Ok(Output::line(format!("Replaced meta node {old} with {new}; {UPDATE_META}")))
     }
 
     /// Recovers the cluster from this node's state, and returns a report for the operator.
     pub fn recover(&self) -> Result<Output, StatusError> {
         let resumed = self.post_for_data("/api/cluster/meta/recover", "")?;
-        let RecoveryResponse {
-            generation,
-            place,
-            unsure,
-        } = self.data(resumed)?;
+        let RecoveryResponse { generation, place, unsure } = self.data(resumed)?;
         Ok(Output::local_text(&format!(
             "Recovered the cluster from Raft log index {place}, in generation {generation}. Later changes are lost.\n\
              The last {unsure} entries were not known to be committed; they were kept.\n\
@@ -315,11 +295,7 @@ impl CommandClient {
     /// Prints its warnings.
     pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
         match self.parse(body)? {
-            ChangeResponse {
-                success: true,
-                data,
-                warnings,
-            } => {
+            ChangeResponse { success: true, data, warnings } => {
                 warnings.iter().for_each(|warning| warn(warning));
                 Ok(data)
             }
@@ -345,10 +321,7 @@ pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: boo
         ("writeConfig", &permissions.write_config),
     ];
     let patterns = patterns.map(|(parameter, list)| {
-        format!(
-            "&{parameter}={}",
-            escaped(list.as_deref().unwrap_or_default())
-        )
+        format!("&{parameter}={}", escaped(list.as_deref().unwrap_or_default()))
     });
     let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
     format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}")
@@ -356,10 +329,8 @@ pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: boo
 
 /// Describes a key. One without a secret has a password.
 pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
-    let secret = secret.map_or_else(
-        || "password    set".to_owned(),
-        |it| format!("secret key  {it}"),
-    );
+    let secret =
+        secret.map_or_else(|| "password    set".to_owned(), |it| format!("secret key  {it}"));
     [format!("access key  {name}"), secret]
 }
 

@@ -99,10 +99,7 @@ pub fn restore(
                 "the settings were restored, but not all configuration entries; for a node whose release has none, use --without-configs",
             )
         })?;
-        let replaced = stored
-            .actions
-            .iter()
-            .filter(|it| **it == ImportAction::Overwrite);
+        let replaced = stored.actions.iter().filter(|it| **it == ImportAction::Overwrite);
         if let count @ 1.. = replaced.count() {
             warn(&format!(
                 "existing configuration entries were replaced, and their listeners notified: {count}"
@@ -120,10 +117,9 @@ fn read(path: &Path) -> Result<BackupFile, String> {
     let bytes = std::fs::read(path);
     let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let text = saved_text::decode(bytes).map_err(|why| format!("it {why}"));
-    text.and_then(|text| BackupFile::parse(&text))
-        .map_err(|why| {
-            format!("the file is not a backup ({why}); use a file written by `rollcall backup`")
-        })
+    text.and_then(|text| BackupFile::parse(&text)).map_err(|why| {
+        format!("the file is not a backup ({why}); use a file written by `rollcall backup`")
+    })
 }
 
 /// Returns the number of settings. They may be too large for one request, so they are sent in batches.
@@ -188,11 +184,7 @@ fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>>
     let (instances, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_instance);
     // A node may lack the memory for all instances, so only what needs them comes after them.
     let is_override = |value: &&Value| {
-        is_override_id(&DataInfoId::new(
-            "",
-            "",
-            value["group"].as_str().unwrap_or_default(),
-        ))
+        is_override_id(&DataInfoId::new("", "", value["group"].as_str().unwrap_or_default()))
     };
     let (overrides, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_override);
     batches.extend(others.into_iter().map(|value| vec![value]));

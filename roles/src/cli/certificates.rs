@@ -176,9 +176,7 @@ impl CertificateFolder {
             warn("--hosts has no effect without --for node");
         }
         if holder == CertificateKind::Operator {
-            warn(&format!(
-                "the certificate {name} gives full admin access to its holder"
-            ));
+            warn(&format!("the certificate {name} gives full admin access to its holder"));
         }
         if is_renewal {
             warn(&format!(
@@ -186,11 +184,7 @@ impl CertificateFolder {
             ));
         }
         let [certificate, key] = ["pem", "key"].map(|extension| self.file(name, extension));
-        Ok(Output::line(format!(
-            "Wrote {} and {}",
-            certificate.display(),
-            key.display()
-        )))
+        Ok(Output::line(format!("Wrote {} and {}", certificate.display(), key.display())))
     }
 
     fn issue(
@@ -249,13 +243,7 @@ impl CertificateFolder {
         {
             let files = file.parent().and_then(|it| it.read_dir().ok());
             let names = files.into_iter().flatten().filter_map(|it| {
-                Some(
-                    it.ok()?
-                        .file_name()
-                        .to_str()?
-                        .strip_suffix(".pem")?
-                        .to_owned(),
-                )
+                Some(it.ok()?.file_name().to_str()?.strip_suffix(".pem")?.to_owned())
             });
             let near = near_matches::among(name, names);
             return Err(CertificateError::Invalid(format!(
@@ -268,9 +256,7 @@ impl CertificateFolder {
         if is_node_name {
             files = format!("{} and {files}", self.revoke_at(NODES, name, of_node)?);
         }
-        Ok(Output::line(format!(
-            "Revoked {name}. Copy {files} to every node."
-        )))
+        Ok(Output::line(format!("Revoked {name}. Copy {files} to every node.")))
     }
 
     /// Adds a name to an authority's revocation list, and returns the path of the changed file.
@@ -314,10 +300,7 @@ impl CertificateFolder {
     }
 
     fn ledger(&self, authority: &str) -> Result<Ledger, CertificateError> {
-        Ledger::read(
-            self.file(authority, "issued"),
-            self.file(authority, "revoked"),
-        )
+        Ledger::read(self.file(authority, "issued"), self.file(authority, "revoked"))
     }
 
     fn certificate(&self, name: &str) -> Result<IssuedCertificate, CertificateError> {
@@ -333,10 +316,7 @@ impl CertificateFolder {
 
     fn issuer(&self, authority: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
         let key = KeyPair::from_pem(&self.read(authority, "key")?)?;
-        Ok(Issuer::from_ca_cert_pem(
-            &self.read(authority, "pem")?,
-            key,
-        )?)
+        Ok(Issuer::from_ca_cert_pem(&self.read(authority, "pem")?, key)?)
     }
 
     fn file(&self, name: &str, extension: &str) -> PathBuf {
@@ -345,21 +325,16 @@ impl CertificateFolder {
 
     fn read(&self, name: &str, extension: &str) -> Result<String, CertificateError> {
         let file = self.file(name, extension);
-        let normalize = if extension == "key" {
-            pem::normalize_key
-        } else {
-            pem::normalize
-        };
+        let normalize = if extension == "key" { pem::normalize_key } else { pem::normalize };
         let text = fs::read(&file).and_then(|bytes| normalize(&bytes).map_err(io::Error::other));
         text.map_err(|error| CertificateError::File(file, error))
     }
 
     /// Writes the key first, so that a reader of the new certificate finds the matching key.
     fn write(&self, name: &str, certificate: &str, key: &KeyPair) -> Result<(), CertificateError> {
-        for (extension, readers, text) in [
-            ("key", Readers::Owner, &*key.serialize_pem()),
-            ("pem", Readers::All, certificate),
-        ] {
+        for (extension, readers, text) in
+            [("key", Readers::Owner, &*key.serialize_pem()), ("pem", Readers::All, certificate)]
+        {
             let file = self.file(name, extension);
             replace(&file, readers, text).map_err(|error| CertificateError::File(file, error))?;
         }

@@ -24,7 +24,7 @@ pub fn run(flags: Flags, as_json: bool, is_strict: bool) -> Result<Output, Error
         check_start(&config, is_strict)?;
     } else if is_strict {
         return Err(
-            StartError::Unavailable(format!("--strict needs all files of {}", unit.name)).into(),
+            StartError::Unavailable(format!("--strict needs all files of {}", unit.name)).into()
         );
     }
     format(&config, as_json)
@@ -65,7 +65,5 @@ fn format(config: &Config, as_json: bool) -> Result<Output, Error> {
         return Ok(Output::local_text(&config.to_string()));
     }
     let json = serde_json::to_string(config);
-    Ok(Output::json(
-        &json.map_err(|error| Error::input(error.to_string()))?,
-    ))
+    Ok(Output::json(&json.map_err(|error| Error::input(error.to_string()))?))
 }

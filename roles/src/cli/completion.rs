@@ -91,12 +91,7 @@ pub fn answer(
             let words = words_of(&line.to_string_lossy());
             let last = words.len() - 1;
             let prefix_len = words[last].len().saturating_sub(replaced.len());
-            let found = complete(
-                &mut command_with_completers(&words, load),
-                words,
-                last,
-                None,
-            )?;
+            let found = complete(&mut command_with_completers(&words, load), words, last, None)?;
             let values = found.iter().map(|it| it.get_value().to_string_lossy());
             let ends = values.filter_map(|it| it.get(prefix_len..).map(|end| format!("{end}\n")));
             out.extend(ends.collect::<String>().into_bytes());
@@ -219,14 +214,8 @@ impl NameQuery {
         let (sender, receiver) = mpsc::sync_channel(1);
         let (query, of) = (self.clone(), prefix.to_owned());
         thread::spawn(move || sender.send(query.names(names, &of)));
-        let found = receiver
-            .recv_timeout(QUERY_TIMEOUT)
-            .ok()
-            .flatten()
-            .unwrap_or_default();
-        let matching = found
-            .into_iter()
-            .filter(|it| it.starts_with(prefix) && is_shell_safe(it));
+        let found = receiver.recv_timeout(QUERY_TIMEOUT).ok().flatten().unwrap_or_default();
+        let matching = found.into_iter().filter(|it| it.starts_with(prefix) && is_shell_safe(it));
         matching.map(CompletionCandidate::new).collect()
     }
 
@@ -247,11 +236,7 @@ impl NameQuery {
                 nodes.map(|node| node.name).collect()
             }),
             NameKind::Configs => {
-                let namespace = self
-                    .service
-                    .namespace
-                    .as_deref()
-                    .unwrap_or(DEFAULT_NAMESPACE);
+                let namespace = self.service.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
                 let group = Some(&*self.service.group).filter(|it| !it.is_empty());
                 configs::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
                     .map(BTreeSet::from_iter)
@@ -274,12 +259,10 @@ impl CommandClient {
     /// The clients' hosts or, once a host is fully typed, its addresses with ports.
     fn addresses(&self, prefix: &str) -> Result<BTreeSet<String>, StatusError> {
         let all: Vec<String> = self.request_json("GET", "/connections/query", "")?;
-        let addresses = all
-            .into_iter()
-            .map(|address| match address.rsplit_once(':') {
-                Some((host, _)) if !prefix.starts_with(host) => host.to_owned(),
-                _ => address,
-            });
+        let addresses = all.into_iter().map(|address| match address.rsplit_once(':') {
+            Some((host, _)) if !prefix.starts_with(host) => host.to_owned(),
+            _ => address,
+        });
         Ok(addresses.collect())
     }
 
@@ -311,10 +294,7 @@ mod tests {
     #[test]
     fn commands_flags_and_values_are_completed_without_a_node() {
         assert_eq!(completed("rollcall subs", "subs"), ["subscribe"]);
-        assert_eq!(
-            completed("rollcall meta re", "re"),
-            ["remove", "replace", "recover"]
-        );
+        assert_eq!(completed("rollcall meta re", "re"), ["remove", "replace", "recover"]);
         assert_eq!(completed("rollcall moves p", "p"), ["pause"]);
         assert_eq!(completed("rollcall top --on", "--on"), ["--once"]);
         assert_eq!(completed("rollcall subscribe com.", "com."), [""; 0]);
@@ -325,16 +305,10 @@ mod tests {
         let kind_of =
             |parent: &str, command: &str, argument| NameKind::of(parent, command, argument);
 
-        assert_eq!(
-            kind_of("rollcall", "publish", "service"),
-            Some(NameKind::Services)
-        );
+        assert_eq!(kind_of("rollcall", "publish", "service"), Some(NameKind::Services));
         assert_eq!(kind_of("rollcall", "publish", "provider"), None);
         assert_eq!(kind_of("meta", "replace", "old"), Some(NameKind::Nodes));
-        assert_eq!(
-            kind_of("access", "remove-key", "name"),
-            Some(NameKind::Keys)
-        );
+        assert_eq!(kind_of("access", "remove-key", "name"), Some(NameKind::Keys));
         assert_eq!(kind_of("center", "add", "name"), None);
     }
 

@@ -125,9 +125,7 @@ fn request(
     match response.message() {
         Some(why)
             if response.status == 404
-                && [NO_SUCH_ENTRY, NO_SUCH_VERSION]
-                    .iter()
-                    .any(|it| why.starts_with(it)) =>
+                && [NO_SUCH_ENTRY, NO_SUCH_VERSION].iter().any(|it| why.starts_with(it)) =>
         {
             let wanted = ScopedName::entry(key.data_id(), key.namespace(), key.group());
             Err(StatusError::Refused(why + &client.near_entries(&wanted)))
@@ -163,21 +161,12 @@ fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
         "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
     });
     // An earlier release refuses these fields even if they are null.
-    for (name, value) in [
-        ("tags", &args.tags),
-        ("encryptedDataKey", &args.encrypted_data_key),
-    ] {
+    for (name, value) in [("tags", &args.tags), ("encryptedDataKey", &args.encrypted_data_key)] {
         if let Some(value) = value {
             body[name] = value.as_str().into();
         }
     }
-    let response = request(
-        client,
-        "POST",
-        "/api/config/set",
-        &key,
-        &request_json(&body),
-    )?;
+    let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
     let ParsedChange { md5, changed } = client.data(client.confirmed(&response)?)?;
     Ok(Output::line(match changed {
         true => format!("Stored {key} with MD5 {md5}"),
@@ -189,10 +178,7 @@ fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
 fn looks_like_file_name(text: &str) -> bool {
     // curl reads a file for `@NAME`.
     let path = Path::new(text.strip_prefix('@').unwrap_or(text));
-    let extension = path
-        .extension()
-        .and_then(|it| it.to_str())
-        .unwrap_or_default();
+    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
     let is_known =
         record::known_kind(extension).is_ok() || ["conf", "cfg", "ini", "env"].contains(&extension);
     let is_word = !text.contains(|it: char| it.is_whitespace() || "=:,{<\"".contains(it));
@@ -265,11 +251,7 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         warn(&format!("no configuration entry matches{scope}{near}"));
     }
     if args.json {
-        let list = Value::Object(
-            [("configs".to_owned(), configs.into())]
-                .into_iter()
-                .collect(),
-        );
+        let list = Value::Object([("configs".to_owned(), configs.into())].into_iter().collect());
         return Ok(Output::json(&list.to_string()));
     }
     let entries: Vec<ParsedEntry> = client.data(Some(configs.into()))?;
@@ -279,15 +261,7 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         let (size, changed) = (it.bytes.to_string(), figures::ago(now_ms, it.modified_ms));
         [it.namespace, it.group, it.data_id, kind, size, app, changed]
     });
-    let head = [
-        "NAMESPACE",
-        "GROUP",
-        "DATA_ID",
-        "TYPE",
-        "BYTES",
-        "APP",
-        "CHANGED",
-    ];
+    let head = ["NAMESPACE", "GROUP", "DATA_ID", "TYPE", "BYTES", "APP", "CHANGED"];
     Ok(table(head, rows))
 }
 
@@ -322,16 +296,9 @@ mod tests {
         for text in ["orders.YML", "@a.json", "/etc/absent.conf", "./absent"] {
             assert!(looks_like_file_name(text), "{text}");
         }
-        for text in [
-            "1.5",
-            "-",
-            "json",
-            "example.com",
-            "log=a.xml",
-            "file: a.yml",
-            "http://a/b.json",
-            "/",
-        ] {
+        for text in
+            ["1.5", "-", "json", "example.com", "log=a.xml", "file: a.yml", "http://a/b.json", "/"]
+        {
             assert!(!looks_like_file_name(text), "{text}");
         }
     }

@@ -91,20 +91,12 @@ fn is_configured_host(address: &str, config: &Config) -> bool {
         Some(address.trim_start_matches(HTTPS).rsplit_once(':')?.0)
     }
     let own = [Listener::Meta, Listener::Session].map(|it| configured_address(config, it));
-    config
-        .cluster
-        .listed()
-        .chain(own)
-        .any(|it| host(&it) == host(address))
+    config.cluster.listed().chain(own).any(|it| host(&it) == host(address))
 }
 
 pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os().map(|(name, value)| {
-        (
-            name.to_string_lossy().into(),
-            value.to_string_lossy().into(),
-        )
-    })
+    std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
 }
 
 /// A client for the first node that accepts a connection, or else for the last.
@@ -150,9 +142,7 @@ fn installed_node(
     let config = load_with_unit(flags, &[]).map_err(warn_all).ok()?;
     let address = configured_address(&config, listener);
     (address != default.address).then(|| {
-        report(&format!(
-            "using the node at {address}, from {INSTALLED_FILE}"
-        ));
+        report(&format!("using the node at {address}, from {INSTALLED_FILE}"));
         CommandClient::for_command(address, &config)
     })
 }
@@ -169,10 +159,7 @@ pub(super) fn clients(http: &[String], config: &Config, listener: Listener) -> V
 
 fn addresses(http: &[String]) -> impl Iterator<Item = String> {
     let entries = http.iter().flat_map(|list| unquote(trim(list)).split(','));
-    entries
-        .map(str::trim)
-        .filter(|it| !it.is_empty())
-        .map(with_port)
+    entries.map(str::trim).filter(|it| !it.is_empty()).map(with_port)
 }
 
 /// A host or URL as `host:port`, prefixed with `https://` for TLS. The other parts of a URL are
@@ -202,12 +189,7 @@ fn locating_flags(http: &[String], config: &Config, listener: Listener) -> Vec<&
         Listener::Session => vec!["--bind", "--session-http"],
     };
     if config.tls.http == TlsMode::Require {
-        flags.extend([
-            "--advertise",
-            "--cluster-advertise",
-            "--meta",
-            "--node-name",
-        ]);
+        flags.extend(["--advertise", "--cluster-advertise", "--meta", "--node-name"]);
     }
     flags
 }
@@ -229,11 +211,7 @@ fn configured_address(config: &Config, listener: Listener) -> String {
         return local;
     }
     // A certificate is valid for the name by which others know the node.
-    let advertised = config
-        .cluster
-        .advertise
-        .as_ref()
-        .or(config.node.advertise.as_ref());
+    let advertised = config.cluster.advertise.as_ref().or(config.node.advertise.as_ref());
     let at = match advertised {
         Some(it) if ip.is_unspecified() => it.without_port().with_port(port),
         _ if listen.second(port).is_some() => listen.to_string(),
@@ -247,9 +225,8 @@ mod tests {
     use super::*;
 
     fn found(http: &str, settings: &[(&str, &str)], listener: Listener) -> String {
-        let variables = settings
-            .iter()
-            .map(|(key, value)| (format!("ROLLCALL__{key}"), (*value).to_owned()));
+        let variables =
+            settings.iter().map(|(key, value)| (format!("ROLLCALL__{key}"), (*value).to_owned()));
         let config = Config::load_for_command(None, variables, []).expect("valid values");
         let nodes = clients(&[http.to_owned()], &config, listener).into_iter();
         let addresses: Vec<_> = nodes.map(|it| it.address.clone()).collect();
@@ -265,19 +242,13 @@ mod tests {
             ("https://a/", "https://a:9603"),
             ("::1,[::1],[::1]:1", "[::1]:9603 [::1]:9603 [::1]:1"),
         ] {
-            assert_eq!(
-                found(http, &[("NODE__BIND", "10.0.0.1")], Listener::Meta),
-                expected
-            );
+            assert_eq!(found(http, &[("NODE__BIND", "10.0.0.1")], Listener::Meta), expected);
         }
     }
 
     #[test]
     fn the_token_of_a_unit_goes_only_to_its_cluster() {
-        let meta = (
-            "ROLLCALL__CLUSTER__META".to_owned(),
-            "127.0.0.1,127.0.0.2".to_owned(),
-        );
+        let meta = ("ROLLCALL__CLUSTER__META".to_owned(), "127.0.0.1,127.0.0.2".to_owned());
         let config = Config::load_for_command(None, [meta], []).expect("valid values");
 
         assert!(is_configured_host("https://127.0.0.2:9615", &config));
@@ -296,14 +267,8 @@ mod tests {
 
         assert_eq!(found("", &[], Listener::Meta), "127.0.0.1:9615");
         assert_eq!(found("", &[], Listener::Session), "127.0.0.1:9603");
-        assert_eq!(
-            found("", &[("NODE__BIND", "10.0.0.1")], Listener::Meta),
-            "10.0.0.1:9615"
-        );
-        assert_eq!(
-            found("", &[("SESSION__HTTP", "0.0.0.0:7")], Listener::Session),
-            "127.0.0.1:7"
-        );
+        assert_eq!(found("", &[("NODE__BIND", "10.0.0.1")], Listener::Meta), "10.0.0.1:9615");
+        assert_eq!(found("", &[("SESSION__HTTP", "0.0.0.0:7")], Listener::Session), "127.0.0.1:7");
         assert_eq!(found("", &tls, Listener::Meta), "https://n1.example:9615");
     }
 }

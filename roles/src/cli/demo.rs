@@ -26,17 +26,11 @@ use crate::cli::output::Output;
 use crate::cli::status::StatusError;
 use processes::{DemoNodes, Process, rollcall};
 
-const SERVICES: [&str; 3] = [
-    "com.example.Orders",
-    "com.example.Payments",
-    "com.example.Search",
-];
+const SERVICES: [&str; 3] = ["com.example.Orders", "com.example.Payments", "com.example.Search"];
 const PROVIDERS: usize = 9;
 /// The configuration entries, each with its content up to a number that changes.
-const ENTRIES: [(&str, &str); 2] = [
-    ("orders.yaml", "timeout-ms: "),
-    ("payments.properties", "batch.size="),
-];
+const ENTRIES: [(&str, &str); 2] =
+    [("orders.yaml", "timeout-ms: "), ("payments.properties", "batch.size=")];
 /// The number of steps between two changes of an entry.
 const STEPS_PER_ENTRY: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -66,12 +60,8 @@ struct Demo {
 /// The address that `--bind` asks for, or else a loopback address from the other settings. Those
 /// may describe another registry, so they need not be valid.
 pub fn requested_address(flags: Flags) -> Result<Option<IpAddr>, Error> {
-    let by_flag = Config::load_for_command(None, [], flags.clone().values())?
-        .node
-        .bind;
-    let configured = connect::load_for_command(flags)
-        .ok()
-        .and_then(|it| it.node.bind);
+    let by_flag = Config::load_for_command(None, [], flags.clone().values())?.node.bind;
+    let configured = connect::load_for_command(flags).ok().and_then(|it| it.node.bind);
     Ok(by_flag.or(configured.filter(IpAddr::is_loopback)))
 }
 
@@ -143,11 +133,7 @@ impl Demo {
                     // Ctrl-C reaches the nodes too.
                     let mut rest = std::iter::from_fn(|| events.recv_timeout(STEP).ok());
                     let is_stopped = rest.any(|it| matches!(it, DemoEvent::Stop));
-                    return if is_stopped {
-                        Ok(())
-                    } else {
-                        Err(failed(why).into())
-                    };
+                    return if is_stopped { Ok(()) } else { Err(failed(why).into()) };
                 }
             }
         }
@@ -167,8 +153,7 @@ impl Demo {
             "deregisters"
         };
         for number in (0..PROVIDERS).filter(|it| self.is_running[*it]) {
-            self.client
-                .request("PUT", &(provider_path(number) + "?ttl=10"), "")?;
+            self.client.request("PUT", &(provider_path(number) + "?ttl=10"), "")?;
         }
         let (service, address) = provider(number);
         let output = line(service, &format!("{address} {action}"));
@@ -182,14 +167,7 @@ impl Demo {
     fn set_entry(&self, change: usize) -> Result<Output, StatusError> {
         let (name, key) = ENTRIES[change % ENTRIES.len()];
         let content = format!("{key}{}", 100 * (1 + change % 9));
-        let command = rollcall(&[
-            "config",
-            "set",
-            name,
-            &content,
-            "--http",
-            &self.client.address,
-        ]);
+        let command = rollcall(&["config", "set", name, &content, "--http", &self.client.address]);
         let status = command.and_then(|mut it| it.status()).map_err(failed)?;
         if !status.success() {
             return Err(StatusError::Refused(format!("cannot write {name}")));
@@ -200,10 +178,7 @@ impl Demo {
 
 /// The service and the address of a provider.
 fn provider(number: usize) -> (&'static str, String) {
-    (
-        SERVICES[number % SERVICES.len()],
-        format!("127.0.0.1:{}", 8080 + number),
-    )
+    (SERVICES[number % SERVICES.len()], format!("127.0.0.1:{}", 8080 + number))
 }
 
 /// The path of a provider, whose parameters are its metadata.
@@ -214,10 +189,7 @@ fn provider_path(number: usize) -> String {
     } else {
         "version=1.5&track=canary"
     };
-    format!(
-        "/v1/services/{service}/{}",
-        escaped(&format!("{address}?{metadata}"))
-    )
+    format!("/v1/services/{service}/{}", escaped(&format!("{address}?{metadata}")))
 }
 
 /// A failed request does not end the demo: its user may have stopped a node or added a key.

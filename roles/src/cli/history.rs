@@ -58,9 +58,7 @@ impl HistoryArgs {
         if history.entries.is_empty() {
             return Ok(Output::line("No changes found"));
         }
-        let head = [
-            "TIME", "SERVICE", "CHANGE", "ADDRESS", "APP", "NODE", "VERSION", "CAUSE",
-        ];
+        let head = ["TIME", "SERVICE", "CHANGE", "ADDRESS", "APP", "NODE", "VERSION", "CAUSE"];
         Ok(table(head, history.entries.into_iter().map(row)))
     }
 
@@ -84,10 +82,7 @@ impl HistoryArgs {
 
     fn fetch(&self, client: &CommandClient) -> Result<String, StatusError> {
         let [group, instance_id] = [&*self.scope.group, self.scope.instance_id()].map(escaped);
-        let mut query = format!(
-            "limit={}&group={group}&instanceId={instance_id}",
-            self.limit
-        );
+        let mut query = format!("limit={}&group={group}&instanceId={instance_id}", self.limit);
         for (name, value) in [
             ("address", &self.address),
             ("app", &self.app),
@@ -111,9 +106,7 @@ impl HistoryArgs {
             if group.is_empty() || instance_id.is_empty() {
                 let id = DataInfoId::new("", self.scope.instance_id(), &self.scope.group);
                 let scope = ScopedName::from(&id).scope();
-                warn(&format!(
-                    "without an admin role, only changes{scope} are searched"
-                ));
+                warn(&format!("without an admin role, only changes{scope} are searched"));
             }
             return Ok(json);
         }
@@ -129,11 +122,7 @@ fn row(entry: ParsedEntry) -> [String; 8] {
     cause.extend(entry.detail.map(|detail| format!(" ({detail})")));
     let cells = [
         entry.time,
-        if is_default {
-            entry.service
-        } else {
-            id.to_string()
-        },
+        if is_default { entry.service } else { id.to_string() },
         entry.change,
         entry.address,
         entry.app,
@@ -141,11 +130,5 @@ fn row(entry: ParsedEntry) -> [String; 8] {
         entry.version.map(|it| it.to_string()).unwrap_or_default(),
         cause,
     ];
-    cells.map(|cell| {
-        if cell.is_empty() {
-            "-".to_owned()
-        } else {
-            cell
-        }
-    })
+    cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
 }

@@ -46,25 +46,14 @@ type Fallible<T = ()> = Result<T, StatusError>;
 /// Runs the command. The error lists what was not copied.
 pub fn run(flags: Flags, args: &ImportNacosArgs) -> Result<(), Error> {
     // A verification finds the differences in the stored data by a dry run.
-    let args = &ImportNacosArgs {
-        dry_run: args.dry_run || args.verify,
-        ..args.clone()
-    };
+    let args = &ImportNacosArgs { dry_run: args.dry_run || args.verify, ..args.clone() };
     let source = NacosSource::new(args).map_err(Error::input)?;
-    let target = ImportTarget::new(connect::open_all(
-        flags,
-        &args.node.http,
-        Listener::Session,
-    )?);
+    let target = ImportTarget::new(connect::open_all(flags, &args.node.http, Listener::Session)?);
     let job = ImportJob::new(args, source, target)?;
     if args.verify {
         return verify::run(&job);
     }
-    let result = if args.follow {
-        follow::run(&job)
-    } else {
-        import_once(&job)
-    };
+    let result = if args.follow { follow::run(&job) } else { import_once(&job) };
     let result = result.and(job.save_ledger());
     let mut problems = job.tally.problems();
     let summary = match result {
@@ -76,11 +65,7 @@ pub fn run(flags: Flags, args: &ImportNacosArgs) -> Result<(), Error> {
     };
     let event = json!({"event": "summary", "counts": job.tally.counts(), "problems": problems});
     job.print(&summary, &event)?;
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(StatusError::Explained(problems).into())
-    }
+    if problems.is_empty() { Ok(()) } else { Err(StatusError::Explained(problems).into()) }
 }
 
 /// Copies once, and names what is left to do before and after the switch.

@@ -76,9 +76,7 @@ impl CommandClient {
         }
         let asked = DataInfoId::new("", args.scope.instance_id(), &args.scope.group);
         let services = list.services.iter();
-        Ok(Output::lines(
-            services.map(|it| arguments_of(&id_of(it), &asked)),
-        ))
+        Ok(Output::lines(services.map(|it| arguments_of(&id_of(it), &asked))))
     }
 
     /// Lists through the client API, which needs no admin role and shows one group at a time.
@@ -134,10 +132,7 @@ impl CommandClient {
         }
         let mut rows = RegistrationRows::default();
         for id in &ids {
-            let path = format!(
-                "/digest/all/data/query?dataInfoId={}",
-                escaped(&id.to_string())
-            );
+            let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id.to_string()));
             let [name, instance_id, group] =
                 [id.data_id(), id.instance_id(), id.group()].map(escaped);
             let subscribers = format!("service={name}&instanceId={instance_id}&group={group}");
@@ -148,9 +143,7 @@ impl CommandClient {
             let name = &service.service;
             let wanted = ScopedName::service(name, service.instance_id(), &service.group);
             let (scope, near) = (wanted.scope(), self.near_services(&wanted));
-            warn(&format!(
-                "{name} has no publishers or subscribers{scope}{near}"
-            ));
+            warn(&format!("{name} has no publishers or subscribers{scope}{near}"));
         }
         if json {
             return Ok(rows.json(&silent));
@@ -174,11 +167,7 @@ impl CommandClient {
         if clients.is_empty() {
             warn("no client is connected");
         }
-        Ok(if json {
-            Output::json(&body)
-        } else {
-            client_table(clients)
-        })
+        Ok(if json { Output::json(&body) } else { client_table(clients) })
     }
 
     /// The publishers of an address, and all that the clients at the address have registered.
@@ -201,25 +190,16 @@ impl CommandClient {
             }
             warn(&format!("the clients at {address} have registered nothing"));
         }
-        let (selected, others): (Vec<_>, Vec<_>) = list
-            .registrations
-            .into_iter()
-            .partition(|it| scope.includes(&it.id()));
+        let (selected, others): (Vec<_>, Vec<_>) =
+            list.registrations.into_iter().partition(|it| scope.includes(&it.id()));
         if selected.is_empty() && !others.is_empty() {
             let wanted = ScopedName::service("", scope.instance_id(), &scope.group);
             let near = wanted.hint(others.iter().map(|it| ScopedName::from(&it.id())));
-            warn(&format!(
-                "{address} has registered nothing{}{near}",
-                wanted.scope()
-            ));
+            warn(&format!("{address} has registered nothing{}{near}", wanted.scope()));
         }
         let mut rows = RegistrationRows::default();
         rows.add(self, selected, &query);
-        Ok(if json {
-            rows.json(&list.silent)
-        } else {
-            rows.by_client()
-        })
+        Ok(if json { rows.json(&list.silent) } else { rows.by_client() })
     }
 
     fn has_client_at(&self, query: &str) -> Result<bool, StatusError> {

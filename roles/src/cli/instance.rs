@@ -98,15 +98,9 @@ impl InstanceCommand {
                 let result = format!("has weight {}", weight.as_f64().unwrap_or_default());
                 set(client, target, json!({ "weight": weight }), &result)
             }
-            Self::Metadata {
-                target,
-                entries,
-                remove,
-            } => {
+            Self::Metadata { target, entries, remove } => {
                 let removed = remove.iter().map(|key| (key.clone(), None));
-                let entries = entries
-                    .iter()
-                    .map(|(key, value)| (key.clone(), Some(value.clone())));
+                let entries = entries.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
                 let edits: BTreeMap<_, _> = removed.chain(entries).collect();
                 let result = format!("has its metadata changed: {}", metadata_edits(&edits));
                 set(client, target, json!({ "metadata": edits }), &result)
@@ -152,19 +146,11 @@ fn set(
 fn lift(client: &CommandClient, instance: &InstanceArgs) -> Result<Output, StatusError> {
     let before = (!has_key(client)).then(|| listed(client, instance));
     let before = before.flatten().unwrap_or_default();
-    send_change(
-        client,
-        instance,
-        &change_routes(instance, "lift", "DELETE"),
-        "",
-    )?;
+    send_change(client, instance, &change_routes(instance, "lift", "DELETE"), "")?;
     if !before.is_empty() && before.iter().all(|it| !it.overridden) {
         let (address, service) = (&instance.address, &instance.service);
         let scope = ScopedName::from(&service.id()).scope();
-        warn(&format!(
-            "{address} of {}{scope} had no override",
-            service.service
-        ));
+        warn(&format!("{address} of {}{scope} had no override", service.service));
     }
     Ok(confirmation(instance, "has its override lifted"))
 }
@@ -179,9 +165,7 @@ fn send_change(
         Err(StatusError::Refused(why))
             if why.contains(&OverrideRefusal::NoInstance.to_string()) =>
         {
-            Err(StatusError::Refused(
-                why + &near_instances(client, instance),
-            ))
+            Err(StatusError::Refused(why + &near_instances(client, instance)))
         }
         response => client.confirmed(&response?).map(drop),
     }
@@ -196,19 +180,15 @@ fn listed(client: &CommandClient, instance: &InstanceArgs) -> Option<Vec<ParsedI
 }
 
 fn near_instances(client: &CommandClient, instance: &InstanceArgs) -> String {
-    let (wanted, address) = (
-        ScopedName::from(&instance.service.id()),
-        instance.address.to_string(),
-    );
+    let (wanted, address) =
+        (ScopedName::from(&instance.service.id()), instance.address.to_string());
     let in_service = || {
         let (others, _) = fetch(client, &instance.service).unwrap_or_default();
         near_matches::among(&address, others.iter().map(|it| &it.address))
     };
-    first_hint(&[
-        &|| client.near_services_at(&wanted, &address),
-        &in_service,
-        &|| client.near_services(&wanted),
-    ])
+    first_hint(&[&|| client.near_services_at(&wanted, &address), &in_service, &|| {
+        client.near_services(&wanted)
+    }])
 }
 
 fn confirmation(instance: &InstanceArgs, result: &str) -> Output {
@@ -239,19 +219,13 @@ fn list(
     if instances.is_empty() {
         let wanted = ScopedName::from(&service.id());
         let (scope, near) = (wanted.scope(), client.near_services(&wanted));
-        warn(&format!(
-            "{} has no instances{scope}{near}",
-            service.service
-        ));
+        warn(&format!("{} has no instances{scope}{near}", service.service));
     }
     if as_json {
         return Ok(Output::json(&json));
     }
     let rows = instances.into_iter().map(|it| {
-        let metadata = it
-            .metadata
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"));
+        let metadata = it.metadata.iter().map(|(key, value)| format!("{key}={value}"));
         let kind = match (it.overridden, it.pinned) {
             (_, true) => "pinned",
             (true, false) => "yes",
@@ -267,9 +241,7 @@ fn list(
             or_dash(metadata.collect::<Vec<_>>().join(" ")),
         ]
     });
-    let head = [
-        "ADDRESS", "STATE", "HEALTH", "WEIGHT", "OVERRIDE", "APP", "METADATA",
-    ];
+    let head = ["ADDRESS", "STATE", "HEALTH", "WEIGHT", "OVERRIDE", "APP", "METADATA"];
     Ok(table(head, rows))
 }
 
@@ -281,10 +253,8 @@ fn list_overrides(
     // The command filters, because not every release of a node does.
     let OverrideList { overrides } = client.request_json("GET", "/api/instances/overrides", "")?;
     let parsed: Vec<ParsedOverride> = client.data(Some(overrides.clone().into()))?;
-    let (selected, others): (Vec<_>, Vec<_>) = parsed
-        .into_iter()
-        .zip(overrides)
-        .partition(|(it, _)| scope.includes(&it.id()));
+    let (selected, others): (Vec<_>, Vec<_>) =
+        parsed.into_iter().zip(overrides).partition(|(it, _)| scope.includes(&it.id()));
     if selected.is_empty() {
         let wanted = ScopedName::service("", scope.instance_id(), &scope.group);
         let near = wanted.hint(others.iter().map(|(it, _)| ScopedName::from(&it.id())));
@@ -298,11 +268,7 @@ fn list_overrides(
         let id = it.id();
         let is_default = id == DataInfoId::new(&it.service, "", "");
         [
-            if is_default {
-                it.service
-            } else {
-                id.to_string()
-            },
+            if is_default { it.service } else { id.to_string() },
             it.address,
             it.enabled.map_or("-", state).to_owned(),
             or_dash(it.weight.map(|it| it.to_string()).unwrap_or_default()),
@@ -311,9 +277,7 @@ fn list_overrides(
             or_dash(metadata_edits(&it.metadata)),
         ]
     });
-    let head = [
-        "SERVICE", "ADDRESS", "STATE", "WEIGHT", "PINNED", "AUTHOR", "METADATA",
-    ];
+    let head = ["SERVICE", "ADDRESS", "STATE", "WEIGHT", "PINNED", "AUTHOR", "METADATA"];
     Ok(table(head, rows))
 }
 
@@ -322,11 +286,7 @@ fn state(is_enabled: bool) -> &'static str {
 }
 
 fn or_dash(text: String) -> String {
-    if text.is_empty() {
-        "-".to_owned()
-    } else {
-        text
-    }
+    if text.is_empty() { "-".to_owned() } else { text }
 }
 
 fn metadata_edits(edits: &BTreeMap<String, Option<String>>) -> String {
@@ -350,19 +310,13 @@ fn change_routes(instance: &InstanceArgs, admin_action: &str, v1_method: &'stati
             "POST",
             format!("/api/instances/{admin_action}?service={name}&address={address}&{scope}"),
         ),
-        v1: (
-            v1_method,
-            format!("/v1/services/{name}/{address}/override?{scope}"),
-        ),
+        v1: (v1_method, format!("/v1/services/{name}/{address}/override?{scope}")),
     }
 }
 
 /// A key may be allowed to change an instance but not to list it, and a node logs each refusal.
 fn has_key(client: &CommandClient) -> bool {
-    client
-        .token
-        .as_ref()
-        .is_some_and(|it| it.reveal().contains(':'))
+    client.token.as_ref().is_some_and(|it| it.reveal().contains(':'))
 }
 
 /// Sends a request to the API that admits this client, and returns the body of the response.
@@ -373,10 +327,7 @@ pub(super) fn request(
 ) -> Result<String, StatusError> {
     let send = |(method, path): &(&str, String)| client.send(method, path, body);
     let lacks_v1 = |response: &AdminResponse| {
-        response.status == 404
-            && response
-                .message()
-                .is_none_or(|it| it.starts_with(NO_SUCH_PATH))
+        response.status == 404 && response.message().is_none_or(|it| it.starts_with(NO_SUCH_PATH))
     };
     let accept_v1 = |response: AdminResponse| match response.message() {
         Some(message) if response.status == 404 => Err(StatusError::Refused(message)),

@@ -107,13 +107,7 @@ pub fn inspect(data_directory: &Path) -> Result<JournalReport, JournalError> {
     let path = data_directory.join(JOURNAL);
     let mut faults = Vec::new();
     let current = current(&path, &mut faults)?;
-    let mut report = JournalReport {
-        current,
-        cluster: None,
-        shards: Vec::new(),
-        faults,
-        path,
-    };
+    let mut report = JournalReport { current, cluster: None, shards: Vec::new(), faults, path };
     for core in 0..current.cores {
         report.read_shard(core)?;
     }
@@ -139,18 +133,13 @@ fn current(path: &Path, faults: &mut Vec<JournalFault>) -> Result<CurrentGenerat
     let generation = generation.ok_or_else(|| JournalError::NotFound(path.to_owned()))?;
     // A directory whose number is too large for a core is not a shard.
     let shards = numbered(&path.join(generation.to_string()))?.into_iter();
-    let cores = shards
-        .filter_map(|core| u16::try_from(core).ok()?.checked_add(1))
-        .max();
+    let cores = shards.filter_map(|core| u16::try_from(core).ok()?.checked_add(1)).max();
     faults.push(JournalFault {
         path: file,
         range: None,
         why: format!("{damaged}; assuming that generation {generation} is current"),
     });
-    Ok(CurrentGeneration {
-        generation,
-        cores: cores.unwrap_or(0),
-    })
+    Ok(CurrentGeneration { generation, cores: cores.unwrap_or(0) })
 }
 
 fn numbered(path: &Path) -> Result<Vec<u64>, JournalError> {
@@ -165,10 +154,7 @@ impl JournalReport {
     }
 
     fn read_shard(&mut self, core: u16) -> Result<(), JournalError> {
-        let path = self
-            .path
-            .join(self.current.generation.to_string())
-            .join(core.to_string());
+        let path = self.path.join(self.current.generation.to_string()).join(core.to_string());
         let folder = JournalFolder::new(&path);
         let mut manifest = read_file(&folder, JournalFile::Manifest)?;
         for _ in 0..READS_MAX {
@@ -205,10 +191,7 @@ impl<'a> ShardReader<'a> {
         Self {
             path,
             cluster,
-            shard: ShardReport {
-                core,
-                ..ShardReport::default()
-            },
+            shard: ShardReport { core, ..ShardReport::default() },
             faults: Vec::new(),
             replay: Replay::new(seed),
             names: Interner::new(seed),
@@ -239,11 +222,7 @@ impl<'a> ShardReader<'a> {
                 ));
             }
             Err(error) => {
-                self.fault(
-                    JournalFile::Manifest,
-                    None,
-                    format!("{error}; reading all segments"),
-                );
+                self.fault(JournalFile::Manifest, None, format!("{error}; reading all segments"));
                 return present
                     .into_iter()
                     .try_for_each(|number| self.read_segment(folder, number, None));
@@ -257,17 +236,10 @@ impl<'a> ShardReader<'a> {
                 self.add(number, 0, 0, SegmentEnd::NotCreated);
             } else {
                 self.add(number, 0, 0, SegmentEnd::Lost);
-                self.fault(
-                    JournalFile::Segment(number),
-                    None,
-                    "empty or missing".to_owned(),
-                );
+                self.fault(JournalFile::Segment(number), None, "empty or missing".to_owned());
             }
         }
-        for number in present
-            .into_iter()
-            .filter(|number| !manifest.segments.contains(number))
-        {
+        for number in present.into_iter().filter(|number| !manifest.segments.contains(number)) {
             let bytes = folder.len(JournalFile::Segment(number))?;
             self.add(number, bytes, 0, SegmentEnd::Stray);
         }
@@ -302,9 +274,7 @@ impl<'a> ShardReader<'a> {
             });
             refused = read.err();
         })?;
-        self.cluster = self
-            .cluster
-            .or(scanner.header().map(|header| header.cluster));
+        self.cluster = self.cluster.or(scanner.header().map(|header| header.cluster));
         let end = match &refused {
             Some(_) => SegmentEnd::Refused,
             None => SegmentEnd::At(scanner.finish()),
@@ -330,29 +300,16 @@ impl<'a> ShardReader<'a> {
     }
 
     fn add(&mut self, number: u64, bytes: u64, records: u64, end: SegmentEnd) {
-        self.shard.segments.push(SegmentReport {
-            number,
-            bytes,
-            records,
-            damaged: 0,
-            end,
-        });
+        self.shard.segments.push(SegmentReport { number, bytes, records, damaged: 0, end });
     }
 
     fn fault(&mut self, file: JournalFile, range: Option<(u64, u64)>, why: String) {
-        self.faults.push(JournalFault {
-            path: self.path.join(file.to_string()),
-            range,
-            why,
-        });
+        self.faults.push(JournalFault { path: self.path.join(file.to_string()), range, why });
     }
 
     fn finish(self) -> (ShardReport, Vec<JournalFault>) {
         let replayed = self.replay.finish();
-        let publishers = replayed
-            .services
-            .iter()
-            .map(|service| service.publishers.len());
+        let publishers = replayed.services.iter().map(|service| service.publishers.len());
         let shard = ShardReport {
             publishers: publishers.clone().sum(),
             services: publishers.filter(|&count| count > 0).count(),
@@ -369,10 +326,7 @@ fn live_bytes(replayed: &Replayed) -> u64 {
     let mut writer = SegmentWriter::new(&SegmentHeader::default(), &mut out);
     for service in &replayed.services {
         if service.publishers.is_empty() {
-            writer.append(
-                &JournalEntry::empty(&service.data_info_id, service.version),
-                &mut out,
-            );
+            writer.append(&JournalEntry::empty(&service.data_info_id, service.version), &mut out);
         }
         for publisher in &service.publishers {
             let entry = JournalEntry::put(&service.data_info_id, publisher, service.version);

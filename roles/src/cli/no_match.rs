@@ -39,18 +39,13 @@ struct KnownEntries {
 impl CommandClient {
     /// The services with providers that resemble `wanted`.
     pub(super) fn near_services(&self, wanted: &ScopedName) -> String {
-        wanted.hint(
-            self.provided_at("")
-                .unwrap_or_else(|| self.visible_around(wanted)),
-        )
+        wanted.hint(self.provided_at("").unwrap_or_else(|| self.visible_around(wanted)))
     }
 
     /// The other services that have a provider at `address`.
     pub(super) fn near_services_at(&self, wanted: &ScopedName, address: &str) -> String {
         let known = self.provided_at(address).unwrap_or_default();
-        let ranked = known
-            .iter()
-            .map(|it| (wanted.likeness(it), wanted.arguments_for(it)));
+        let ranked = known.iter().map(|it| (wanted.likeness(it), wanted.arguments_for(it)));
         hint(ranked.filter(|(rank, _)| *rank != [Likeness::Equal; 3]))
     }
 
@@ -66,9 +61,7 @@ impl CommandClient {
         let rows = list.iter().flat_map(|it| &it.registrations);
         let addresses = rows.flat_map(|row| {
             let published = row.values.iter().filter_map(|value| {
-                let rest = value
-                    .split_once("://")
-                    .map_or(value.as_str(), |(_, rest)| rest);
+                let rest = value.split_once("://").map_or(value.as_str(), |(_, rest)| rest);
                 rest.split(['/', '?']).next()
             });
             published.chain(row.client.rsplit_once(':').map(|(host, _)| host))
@@ -91,10 +84,7 @@ impl CommandClient {
             self.listing::<KnownEntries>(&format!("/api/configs?named={part}&after={after}"))
         };
         let pages = std::iter::successors(page(""), |previous| page(previous.next.as_deref()?));
-        pages
-            .take(ENTRY_PAGES_MAX)
-            .flat_map(|it| it.configs)
-            .collect()
+        pages.take(ENTRY_PAGES_MAX).flat_map(|it| it.configs).collect()
     }
 
     /// The services with a provider at `address`, or anywhere if it is empty. Needs an admin role.
@@ -118,9 +108,7 @@ impl CommandClient {
         for scope in BTreeSet::from_iter(scopes.as_flattened()) {
             let names = self.for_hints().services(scope).unwrap_or_default();
             known.extend(
-                names
-                    .iter()
-                    .map(|it| ScopedName::service(it, scope.instance_id(), scope.group())),
+                names.iter().map(|it| ScopedName::service(it, scope.instance_id(), scope.group())),
             );
         }
         known

@@ -38,9 +38,7 @@ pub(super) fn replace_with(
         Readers::All => 0o644,
     });
     let directory = directory_of(path);
-    let file = tempfile::Builder::new()
-        .permissions(permissions)
-        .tempfile_in(directory)?;
+    let file = tempfile::Builder::new().permissions(permissions).tempfile_in(directory)?;
     let mut sink = BufWriter::new(file.as_file());
     write(&mut sink)?;
     sink.into_inner()?.sync_all()?;

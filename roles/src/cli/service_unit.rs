@@ -42,10 +42,7 @@ impl ServiceUnit {
     pub(super) fn of(file: &Path) -> Option<Self> {
         let unit = Self::find(&UNIT_DIRECTORIES.map(Path::new), file)?;
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        groups
-            .split(['/', '\n'])
-            .all(|it| it != unit.name)
-            .then_some(unit)
+        groups.split(['/', '\n']).all(|it| it != unit.name).then_some(unit)
     }
 
     fn find(directories: &[&Path], file: &Path) -> Option<Self> {
@@ -65,28 +62,21 @@ impl ServiceUnit {
     }
 
     fn read(file: &UnitFile) -> Self {
-        let mut unit = Self {
-            name: file.name.clone(),
-            ..Self::default()
-        };
+        let mut unit = Self { name: file.name.clone(), ..Self::default() };
         unit.set("CREDENTIALS_DIRECTORY", &file.credentials_directory());
         for word in file.values("Environment").flat_map(unit_file::words) {
             if let Some((name, value)) = word.split_once('=') {
                 unit.set(name, value);
             }
         }
-        for path in file
-            .values("EnvironmentFile")
-            .map(|it| it.trim_start_matches('-'))
-        {
+        for path in file.values("EnvironmentFile").map(|it| it.trim_start_matches('-')) {
             match fs::read_to_string(path) {
                 Ok(text) => unit.variables.extend(unit_file::environment(&text)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(_) => unit.unreadable.push(path.to_owned()),
             }
         }
-        file.values("ExecStart")
-            .for_each(|line| unit.add_flags(line));
+        file.values("ExecStart").for_each(|line| unit.add_flags(line));
         unit.locate_credentials(file);
         unit
     }
@@ -104,9 +94,7 @@ impl ServiceUnit {
     fn add_flags(&mut self, line: &str) {
         let expand = |word: String| {
             let variables = self.variables.iter();
-            variables.fold(word, |it, (name, value)| {
-                it.replace(&format!("${{{name}}}"), value)
-            })
+            variables.fold(word, |it, (name, value)| it.replace(&format!("${{{name}}}"), value))
         };
         let words = unit_file::words(line).into_iter().map(expand);
         let Ok(CommandLine { flags, .. }) = CommandLine::from_words(words.map(OsString::from))
@@ -124,9 +112,7 @@ impl ServiceUnit {
 
     /// The next start reads the sources, and the service's copies exist only while it runs.
     fn locate_credentials(&mut self, file: &UnitFile) {
-        let sources = file
-            .values("LoadCredential")
-            .filter_map(|it| it.split_once(':'));
+        let sources = file.values("LoadCredential").filter_map(|it| it.split_once(':'));
         let sources: BTreeMap<_, _> = sources.collect();
         let prefix = file.credentials_directory() + "/";
         for value in self.variables.values_mut() {
@@ -150,18 +136,14 @@ impl ServiceUnit {
         let own: Vec<_> = own.collect();
         let mut variables = self.variables.clone();
         let mut remove_unreadable = |name: &str| {
-            let is_unreadable = variables
-                .get(name)
-                .is_some_and(|it| self.unreadable.contains(it));
+            let is_unreadable = variables.get(name).is_some_and(|it| self.unreadable.contains(it));
             is_unreadable && variables.remove(name).is_some()
         };
         remove_unreadable("ROLLCALL__ADMIN__TOKEN_FILE");
         if remove_unreadable("ROLLCALL__CLUSTER__SECRET_FILE") {
             // No command uses the secret, but other settings are valid only if there is one.
-            variables.insert(
-                "ROLLCALL__CLUSTER__SECRET".to_owned(),
-                "unknown-to-this-user".to_owned(),
-            );
+            variables
+                .insert("ROLLCALL__CLUSTER__SECRET".to_owned(), "unknown-to-this-user".to_owned());
         }
         variables.retain(|name, _| !own.iter().any(|(it, _)| is_same_setting(it, name)));
         variables.into_iter().chain(own).collect()
@@ -185,14 +167,8 @@ mod tests {
             fs::create_dir(root.join(name)).expect("a directory of ours");
         }
         for (name, text) in [
-            (
-                "rollcall@.service",
-                include_str!("../../../tuning/systemd/rollcall@.service"),
-            ),
-            (
-                "rollcall@a.service.d/1.conf",
-                "[Service]\nEnvironment=RESET=1",
-            ),
+            ("rollcall@.service", include_str!("../../../tuning/systemd/rollcall@.service")),
+            ("rollcall@a.service.d/1.conf", "[Service]\nEnvironment=RESET=1"),
             (
                 "rollcall@a.service.d/2.conf",
                 "[Service]\nEnvironment=\nEnvironment=\"A=%i %%i\" B=unit",
@@ -210,10 +186,7 @@ mod tests {
 
         let own = [("ROLLCALL__ADMIN__TOKEN_FILE".to_owned(), "mine".to_owned())];
         let found = BTreeMap::from_iter(unit.environment(own.into_iter()));
-        assert_eq!(
-            found["ROLLCALL__CLUSTER__SECRET_FILE"],
-            format!("{at}/secret")
-        );
+        assert_eq!(found["ROLLCALL__CLUSTER__SECRET_FILE"], format!("{at}/secret"));
         assert_eq!(found["ROLLCALL__NODE__NAME"], "a");
         assert_eq!((found["A"].as_str(), found["B"].as_str()), ("a %i", "file"));
         assert!(!found.contains_key("RESET") && !found.contains_key("ROLLCALL__ADMIN__TOKEN"));

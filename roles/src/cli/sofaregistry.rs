@@ -137,9 +137,7 @@ impl SessionServer {
 
     fn bolt_address(&self) -> Result<String, StatusError> {
         let servers = self.request("/api/servers/query", "")?;
-        let first = servers
-            .split(';')
-            .find(|it| it.parse::<Advertise>().is_ok());
+        let first = servers.split(';').find(|it| it.parse::<Advertise>().is_ok());
         let first = first.ok_or_else(|| self.failed("it lists no session server"))?;
         Ok(first.to_owned())
     }
@@ -186,9 +184,7 @@ fn read_values(address: &str, ids: &BTreeSet<DataInfoId>) -> io::Result<Values> 
     let mut reader = ValueReader::new(ids);
     let (mut deadline, mut chunk) = (Clock::monotonic() + TIMEOUT, vec![0; 64 << 10]);
     while let Some(missing) = ids.iter().find(|id| !reader.values.contains_key(id)) {
-        let polled = reader
-            .client
-            .poll_transmit(Clock::now(), &mut reader.outgoing);
+        let polled = reader.client.poll_transmit(Clock::now(), &mut reader.outgoing);
         if polled.is_err() || Clock::monotonic() >= deadline {
             let why =
                 format!("{missing} was not pushed in time; check that pushes are not stopped");
@@ -234,12 +230,7 @@ impl ValueReader {
             client.register(Clock::monotonic(), configurator, Boxes::default());
         }
         client.on_connected(Clock::monotonic());
-        Self {
-            client,
-            incoming: Vec::new(),
-            outgoing: Vec::new(),
-            values: Values::new(),
-        }
+        Self { client, incoming: Vec::new(), outgoing: Vec::new(), values: Values::new() }
     }
 
     fn on_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -250,22 +241,12 @@ impl ValueReader {
                 .map_err(io::Error::other)?
         {
             consumed += len;
-            let event = self
-                .client
-                .on_frame(Clock::monotonic(), &frame, &mut self.outgoing);
+            let event = self.client.on_frame(Clock::monotonic(), &frame, &mut self.outgoing);
             match event.map_err(io::Error::other)? {
-                Some(ServerEvent::Value {
-                    data_info_id,
-                    version,
-                    value,
-                }) => {
+                Some(ServerEvent::Value { data_info_id, version, value }) => {
                     self.values.insert(data_info_id, (version, value));
                 }
-                Some(ServerEvent::Refused {
-                    registration,
-                    reason,
-                    is_permanent: true,
-                }) => {
+                Some(ServerEvent::Refused { registration, reason, is_permanent: true }) => {
                     let id = registration.service();
                     return Err(io::Error::other(format!("{id} was refused: {reason}")));
                 }

@@ -79,22 +79,10 @@ struct SlotStatus {
 
 impl SlotStatus {
     fn line(&self) -> String {
-        let Self {
-            count,
-            moving,
-            incomplete,
-            not_level,
-            short,
-            lacking_copies,
-            copies,
-            are_kept,
-        } = self;
+        let Self { count, moving, incomplete, not_level, short, lacking_copies, copies, are_kept } =
+            self;
         let short = short.max(lacking_copies);
-        let paused = if *are_kept {
-            "; rebalancing is paused"
-        } else {
-            ""
-        };
+        let paused = if *are_kept { "; rebalancing is paused" } else { "" };
         format!(
             "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
         )
@@ -159,10 +147,7 @@ pub(crate) struct NodeStatus {
 
 impl NodeStatus {
     fn release(&self) -> Release<'_> {
-        Release {
-            version: &self.version,
-            commit: self.commit.as_deref(),
-        }
+        Release { version: &self.version, commit: self.commit.as_deref() }
     }
 
     /// Its name and address, as messages show it.
@@ -229,10 +214,8 @@ impl ClusterStatus {
         }));
         // Nodes without the meta role are not all linked to each other, so a missing response is no
         // fault there.
-        let unresponsive = self
-            .nodes
-            .iter()
-            .filter(|node| node.counts.is_none() && self.raft.is_some());
+        let unresponsive =
+            self.nodes.iter().filter(|node| node.counts.is_none() && self.raft.is_some());
         faults.extend(unresponsive.map(|node| format!("node {} is not responding", node.label())));
         faults
     }
@@ -280,12 +263,7 @@ impl ClusterStatus {
                 "the meta nodes have a majority, so no recovery is needed; `rollcall status` shows which nodes are down",
             );
         }
-        let ParsedRaftState {
-            voters,
-            written,
-            applied,
-            ..
-        } = raft;
+        let ParsedRaftState { voters, written, applied, .. } = raft;
         Ok(Output::local_text(&format!(
             "This node is one of {} meta nodes. Its Raft log ends at index {written}; entries up to index {applied} are known to be committed.\n\
              Recovery would lose all changes after index {written}. Run this command on each surviving meta node and recover from the one with the highest index.\n\
@@ -325,11 +303,7 @@ impl ClusterStatus {
         let mut lines = vec![self.cluster_line()];
         lines.extend(self.slots.as_ref().map(SlotStatus::line));
         lines.extend(self.queried_node_lines());
-        lines.extend(
-            self.overload
-                .iter()
-                .map(|notice| format!("Overload: {notice}")),
-        );
+        lines.extend(self.overload.iter().map(|notice| format!("Overload: {notice}")));
         let head = [
             "ID",
             "NAME",
@@ -356,15 +330,11 @@ impl ClusterStatus {
         let id = self.id.as_ref();
         let id = id.map_or("not formed yet".to_owned(), |id| format!("id {id}"));
         let leader = self.leader.as_ref();
-        let leader = leader.map_or("no leader".to_owned(), |id| {
-            format!("leader {}", self.name_of(id))
-        });
+        let leader =
+            leader.map_or("no leader".to_owned(), |id| format!("leader {}", self.name_of(id)));
         let raft = self.raft.as_ref();
         let term = raft.map_or(String::new(), |raft| format!(", term {}", raft.term));
-        format!(
-            "Cluster {name} ({id}): epoch {}, {leader}{term}",
-            self.epoch
-        )
+        format!("Cluster {name} ({id}): epoch {}, {leader}{term}", self.epoch)
     }
 
     /// The lines that apply only to the queried node.
@@ -373,19 +343,13 @@ impl ClusterStatus {
         let mut nodes = self.nodes.iter().chain(&self.absent);
         let queried = nodes.find(|node| Some(&node.id) == self.node.as_ref());
         let queried = queried.map_or(String::new(), |node| format!(" on {}", node.label()));
-        let runtime = self
-            .runtime
-            .iter()
-            .map(|runtime| format!("Runtime{queried}: {runtime}"));
+        let runtime = self.runtime.iter().map(|runtime| format!("Runtime{queried}: {runtime}"));
         let degraded = self.degraded_mode.then(|| {
             format!(
                 "Degraded mode{queried}: isolated from the cluster, serving its last known lists"
             )
         });
-        let warnings = self
-            .warnings
-            .iter()
-            .map(|warning| format!("Warning{queried}: {warning}"));
+        let warnings = self.warnings.iter().map(|warning| format!("Warning{queried}: {warning}"));
         runtime.chain(degraded).chain(warnings).collect()
     }
 
@@ -429,13 +393,7 @@ impl ClusterStatus {
             count(|counts| counts.subscribers),
             node.release().to_string(),
         ];
-        cells.map(|cell| {
-            if cell.is_empty() {
-                "-".to_owned()
-            } else {
-                cell
-            }
-        })
+        cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     }
 }
 
@@ -455,10 +413,7 @@ mod tests {
         let table = status.summary().as_str().to_owned();
 
         let lines: Vec<_> = table.lines().collect();
-        assert_eq!(
-            lines[0],
-            "Cluster prod (id 07): epoch 5, leader b (10.0.0.2:9614), term 3"
-        );
+        assert_eq!(lines[0], "Cluster prod (id 07): epoch 5, leader b (10.0.0.2:9614), term 3");
         assert_eq!(lines.len(), 4, "{table}");
         assert!(lines[2].contains("voter"), "{table}");
         assert!(lines[3].contains("leader"), "{table}");
@@ -481,16 +436,8 @@ mod tests {
 
         let status: ClusterStatus = serde_json::from_str(json).expect("a status");
 
-        assert_eq!(
-            status.faults(),
-            ["node a (10.0.0.1:9614) is unready: isolated"]
-        );
-        assert!(
-            status
-                .summary()
-                .as_str()
-                .contains("\nDegraded mode: isolated")
-        );
+        assert_eq!(status.faults(), ["node a (10.0.0.1:9614) is unready: isolated"]);
+        assert!(status.summary().as_str().contains("\nDegraded mode: isolated"));
     }
 
     #[test]
@@ -513,10 +460,7 @@ mod tests {
 
         let text = status.summary().as_str().to_owned();
 
-        assert!(
-            text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"),
-            "{text}"
-        );
+        assert!(text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"), "{text}");
         assert!(status.blockers().is_empty());
     }
 

@@ -14,9 +14,7 @@ pub(crate) fn table<const COLUMNS: usize>(
 ) -> Output {
     // The widths are those of the escaped cells.
     let rows = rows.into_iter().map(|row| row.map(|cell| printable(&cell)));
-    let rows: Vec<_> = std::iter::once(head.map(str::to_owned))
-        .chain(rows)
-        .collect();
+    let rows: Vec<_> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
     let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
         let cells = rows.iter().map(|row| row[column].chars().count());
         let aligned = cells.filter(|chars| *chars <= ALIGNED_CHARS_MAX);
@@ -24,9 +22,7 @@ pub(crate) fn table<const COLUMNS: usize>(
     });
     Output::lines(rows.iter().map(|row| {
         let cells = row.iter().zip(widths);
-        let line: String = cells
-            .map(|(cell, width)| format!("{cell:width$}  "))
-            .collect();
+        let line: String = cells.map(|(cell, width)| format!("{cell:width$}  ")).collect();
         line.trim_end().to_owned()
     }))
 }

@@ -106,18 +106,12 @@ impl TopSession {
         requests: &SyncSender<TopOptions>,
     ) -> Result<(), Error> {
         loop {
-            let view = TopView::new(
-                self.before.as_ref(),
-                &self.now,
-                &self.options,
-                self.error.as_ref(),
-            );
-            terminal
-                .draw(|frame| draw::draw(frame, &view))
-                .map_err(Error::Output)?;
-            let left = self.due.map_or(SAMPLE_INTERVAL, |due| {
-                due.saturating_duration_since(Instant::now())
-            });
+            let view =
+                TopView::new(self.before.as_ref(), &self.now, &self.options, self.error.as_ref());
+            terminal.draw(|frame| draw::draw(frame, &view)).map_err(Error::Output)?;
+            let left = self
+                .due
+                .map_or(SAMPLE_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
             match events.recv_timeout(left) {
                 Ok(TopEvent::Key(key)) if !self.on_key(key) => return Ok(()),
                 Ok(TopEvent::Key(_) | TopEvent::Resized) => {}
@@ -147,11 +141,7 @@ impl TopSession {
             }
             Err(error) => return Err(error),
         }
-        let rest = if self.is_outdated {
-            Duration::ZERO
-        } else {
-            SAMPLE_INTERVAL
-        };
+        let rest = if self.is_outdated { Duration::ZERO } else { SAMPLE_INTERVAL };
         self.due = Some(Instant::now() + rest);
         Ok(())
     }
@@ -200,9 +190,7 @@ impl TopSession {
 fn spawn_sampler(client: CommandClient, sender: SyncSender<TopEvent>) -> SyncSender<TopOptions> {
     let (requests, receiver) = mpsc::sync_channel::<TopOptions>(1);
     thread::spawn(move || {
-        let result = receiver
-            .iter()
-            .map(|options| TopSample::fetch(&client, &options));
+        let result = receiver.iter().map(|options| TopSample::fetch(&client, &options));
         let mut result = result.map(|result| sender.send(TopEvent::Sampled(Box::new(result))));
         result.all(|sent| sent.is_ok())
     });

@@ -131,34 +131,21 @@ impl AdminSettings {
 
     /// The memory that persistent instances may take.
     pub(crate) fn instance_memory(&self) -> InstanceMemory {
-        self.config_memory
-            .borrow()
-            .for_instances(&self.state(), self.config_feeds.len())
+        self.config_memory.borrow().for_instances(&self.state(), self.config_feeds.len())
     }
 
     /// Checks the limits that are not part of applying a command.
     pub(crate) fn admit(&self, command: &MetaCommand) -> Result<(), ProposalError> {
-        self.state()
-            .admit(command)
-            .map_err(ProposalError::Oversized)?;
-        let MetaCommand::Put {
-            data_info_id,
-            value,
-            ..
-        } = command
-        else {
+        self.state().admit(command).map_err(ProposalError::Oversized)?;
+        let MetaCommand::Put { data_info_id, value, .. } = command else {
             return Ok(());
         };
-        let room = self
-            .state()
-            .check_memory(data_info_id, value.len(), self.instance_memory());
+        let room = self.state().check_memory(data_info_id, value.len(), self.instance_memory());
         room.map_err(|full| ProposalError::Refused(MetaRefusal::Full(full)))
     }
 
     fn charge_values(&self, state: &MetaState) {
-        self.config_memory
-            .borrow_mut()
-            .set_values(state, self.config_feeds.len());
+        self.config_memory.borrow_mut().set_values(state, self.config_feeds.len());
     }
 
     /// Applies a command that the cluster has committed.
@@ -181,8 +168,7 @@ impl AdminSettings {
 
     /// The replies arrive when all cores have applied the current stored values.
     pub(crate) fn sync_values(&self) -> CoreReplies {
-        self.cores
-            .request_all(|ticket| ToCore::Apply(ticket, StoredWriter::barrier()))
+        self.cores.request_all(|ticket| ToCore::Apply(ticket, StoredWriter::barrier()))
     }
 
     /// Replaces the whole state, here and on the cores.
@@ -214,10 +200,8 @@ impl AdminSettings {
                 let store = Arc::clone(&settings.store);
                 let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
                 let state = settings.state_after(unsaved.as_ref());
-                let (versions, retention) = (
-                    settings.history.take_unsaved(),
-                    settings.history.retention(),
-                );
+                let (versions, retention) =
+                    (settings.history.take_unsaved(), settings.history.retention());
                 let written = rt::spawn_blocking(move || {
                     let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
                     store.stage(versions, retention);
@@ -265,11 +249,7 @@ impl AdminSettings {
     /// [`Self::flush`] before the node stops.
     pub(crate) async fn wait_until_saved(&self, is_hurried: impl Fn() -> bool) {
         if !self.flush(&is_hurried).await {
-            let reason = if is_hurried() {
-                "second signal"
-            } else {
-                "timeout"
-            };
+            let reason = if is_hurried() { "second signal" } else { "timeout" };
             tracing::warn!(target: "rollcall::control", reason, "stopping before the admin settings are saved; a restart without the cluster would use older ones");
         }
     }
@@ -292,9 +272,10 @@ impl AdminSettings {
     ) -> Result<T, QueryError> {
         let result = match self.flush(|| false).await {
             true => self.history.read(read).await,
-            false => Err(
-                "this node has not saved its latest changes; retry, or ask another node".to_owned(),
-            ),
+            false => {
+                Err("this node has not saved its latest changes; retry, or ask another node"
+                    .to_owned())
+            }
         };
         result.map_err(|why| QueryError {
             core: None,
@@ -341,14 +322,8 @@ impl AdminSettings {
             let _ = reply.send(result);
         });
         Box::pin(async {
-            let stopped = |_| QueryError {
-                core: None,
-                why: "the node has stopped".to_owned(),
-            };
-            response
-                .await
-                .map_err(stopped)
-                .map_err(ProposalError::NoResponse)?
+            let stopped = |_| QueryError { core: None, why: "the node has stopped".to_owned() };
+            response.await.map_err(stopped).map_err(ProposalError::NoResponse)?
         })
     }
 
@@ -413,9 +388,7 @@ impl AdminSettings {
             return self.send_configs(Some(&keys), |feed, store| feed.leave(store, &keys, bytes));
         }
         self.charge_values(&self.state());
-        let replies = self
-            .cores
-            .request_all(|ticket| ToCore::Apply(ticket, command.clone()));
+        let replies = self.cores.request_all(|ticket| ToCore::Apply(ticket, command.clone()));
         if command.value_id().is_some_and(AccessKey::is_key_id) {
             self.keys_version.update(|version| version + 1);
             // No later write may overtake this, or a revoked key could read it.
@@ -431,18 +404,13 @@ impl AdminSettings {
         leave: impl Fn(&ConfigFeed, &Arc<ConfigStore>) -> bool,
     ) -> CoreReplies {
         let store = Arc::new(self.state().configs().clone());
-        self.config_memory
-            .borrow_mut()
-            .set_used(store.memory_bytes());
+        self.config_memory.borrow_mut().set_used(store.memory_bytes());
         let feeds = self.config_feeds.iter().zip((0..).map(CoreId));
-        let replies = feeds
-            .filter(|(feed, _)| !leave(feed, &store))
-            .map(|(feed, core)| {
-                feed.on_sent();
-                let message =
-                    |ticket| ToCore::Configs(ticket, Arc::clone(&store), written.cloned());
-                (core, self.cores.request(core, message))
-            });
+        let replies = feeds.filter(|(feed, _)| !leave(feed, &store)).map(|(feed, core)| {
+            feed.on_sent();
+            let message = |ticket| ToCore::Configs(ticket, Arc::clone(&store), written.cloned());
+            (core, self.cores.request(core, message))
+        });
         replies.collect()
     }
 }

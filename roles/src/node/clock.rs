@@ -49,10 +49,6 @@ mod tests {
                 .is_some_and(|why| why.contains("synchronised"))
         );
         assert_eq!(unreliable_reason(built_at, Some(true)), None);
-        assert_eq!(
-            unreliable_reason(built_at, None),
-            None,
-            "the kernel does not say"
-        );
+        assert_eq!(unreliable_reason(built_at, None), None, "the kernel does not say");
     }
 }

@@ -156,17 +156,12 @@ impl Control {
             }
             // Config writes can use up a CPU quota while the cores have little to do.
             if cpu_wait.was_starved() == Some(true) {
-                self.on_load(LoadSigns {
-                    is_slow: true,
-                    ..LoadSigns::default()
-                });
+                self.on_load(LoadSigns { is_slow: true, ..LoadSigns::default() });
             }
             self.update_load(now);
             self.check_health(now);
             self.feed_watchdog(now);
-            let stage = stop
-                .as_mut()
-                .map(|stop| self.advance_stop(now, stop, drained));
+            let stage = stop.as_mut().map(|stop| self.advance_stop(now, stop, drained));
             self.cores.flush();
             match stage {
                 Some(StopStage::Finished) => break,
@@ -186,9 +181,7 @@ impl Control {
             self.cores.receive(drop);
             self.cores.flush();
         }
-        self.settings
-            .wait_until_saved(|| signals.is_hurried())
-            .await;
+        self.settings.wait_until_saved(|| signals.is_hurried()).await;
     }
 
     /// Handles the messages from the cores. Returns how many cores finished draining.
@@ -203,9 +196,7 @@ impl Control {
             ToControl::Drained => drained += 1,
             ToControl::Owner(report) => events.push(Event::Owner(report)),
             ToControl::Probed(core, links, stored) => {
-                self.core_health
-                    .borrow_mut()
-                    .on_reply(Clock::monotonic(), core);
+                self.core_health.borrow_mut().on_reply(Clock::monotonic(), core);
                 events.push(Event::CoreStores(core, stored));
                 events.push(Event::CoreProbed { core, links });
             }
@@ -243,9 +234,7 @@ impl Control {
     }
 
     fn on_load(&self, signs: LoadSigns) {
-        self.core_health
-            .borrow_mut()
-            .on_load(Clock::monotonic(), signs);
+        self.core_health.borrow_mut().on_load(Clock::monotonic(), signs);
         if let Some(member) = self.member.get() {
             member.handle(Event::CoreLoad(signs));
         }
@@ -272,11 +261,7 @@ impl Control {
         loop {
             let cursor = self.settings.state().configs().cursor();
             if let Some(cursor) = cursor
-                && let Err(error) = self
-                    .settings
-                    .history
-                    .amend(cursor.history, Vec::new())
-                    .await
+                && let Err(error) = self.settings.history.amend(cursor.history, Vec::new()).await
             {
                 tracing::warn!(target: "rollcall::control", error, "cannot delete expired versions of config entries");
             }
@@ -304,9 +289,7 @@ impl Control {
             return;
         }
         self.checked_at.set(now);
-        self.pressure
-            .borrow_mut()
-            .check(now, self.core_health.borrow().load());
+        self.pressure.borrow_mut().check(now, self.core_health.borrow().load());
         if let Some(member) = self.member.get() {
             return member.set_status(self.local_warnings());
         }
@@ -339,9 +322,7 @@ impl Control {
             return;
         }
         self.probed_at.set(now);
-        let replies = self
-            .cores
-            .request_all(|ticket| ToCore::Query(ticket, Query::Counts));
+        let replies = self.cores.request_all(|ticket| ToCore::Query(ticket, Query::Counts));
         rt::spawn(async move {
             for (_, reply) in replies {
                 if reply.await.is_err() {

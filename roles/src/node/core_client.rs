@@ -56,10 +56,7 @@ impl CoreClient {
     pub(crate) fn broadcast(&self, mut message: impl FnMut() -> ToCore) {
         let mut mesh = self.mesh.borrow_mut();
         for core in 0..self.cores {
-            mesh.send(
-                MeshAddress::Core(CoreId(core)),
-                MeshMessage::ToCore(message()),
-            );
+            mesh.send(MeshAddress::Core(CoreId(core)), MeshMessage::ToCore(message()));
         }
         mesh.flush();
     }
@@ -88,9 +85,7 @@ impl CoreClient {
     /// Sends a request to every core.
     pub(crate) fn request_all(&self, request: impl Fn(Ticket) -> ToCore) -> CoreReplies {
         let cores = (0..self.cores).map(CoreId);
-        cores
-            .map(|core| (core, self.request(core, &request)))
-            .collect()
+        cores.map(|core| (core, self.request(core, &request))).collect()
     }
 
     /// Sends the control executor a reply from itself, which arrives in its next loop iteration.
@@ -181,8 +176,5 @@ pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, QueryErr
 
 /// The error for a core that did not reply.
 pub(crate) fn timed_out(core: CoreId) -> QueryError {
-    QueryError {
-        core: Some(core),
-        why: format!("timed out after {} s", REPLY_TIMEOUT.as_secs()),
-    }
+    QueryError { core: Some(core), why: format!("timed out after {} s", REPLY_TIMEOUT.as_secs()) }
 }

@@ -85,19 +85,13 @@ pub(super) fn start_cores(
         let (gate, go) = mpsc::sync_channel(1);
         gates.push(gate);
         let (plan, on) = (plan.clone(), assignment.clone());
-        let starting = StartupChannels {
-            ready: ready.clone(),
-            go,
-        };
+        let starting = StartupChannels { ready: ready.clone(), go };
         let main = move |wakeup| run_core(plan, on, listeners, mesh, starting, wakeup);
         cores.push(executor::start_core(&assignment, main).map_err(StartError::unavailable)?);
     }
     drop(ready);
     systemd::still_starting("replaying the journal", STARTUP_EXTENSION);
-    let mut recovered = Recovered {
-        has_previous_data: true,
-        publishers: 0,
-    };
+    let mut recovered = Recovered { has_previous_data: true, publishers: 0 };
     let mut notified_at = Instant::now();
     for _ in &cores {
         match wait_for_one(&readiness, signals, &mut notified_at)? {
@@ -109,14 +103,8 @@ pub(super) fn start_cores(
         }
     }
     let journals = &plan.setup.journals;
-    journals
-        .commit_generation()
-        .map_err(StartError::unavailable)?;
-    let cores_wait = StartGate {
-        cores: gates,
-        refuser,
-        recovered,
-    };
+    journals.commit_generation().map_err(StartError::unavailable)?;
+    let cores_wait = StartGate { cores: gates, refuser, recovered };
     Ok(Some((cores, cores_wait)))
 }
 
@@ -206,19 +194,11 @@ async fn open_core(
         Rc::new(RefCell::new(requests)),
     );
     let worker = prepare_core(&plan, assignment, listeners.bolt, &apis, mesh, wakeup).await?;
-    let settings = NetOptions {
-        tls: plan.nacos_tls,
-        ..plan.settings
-    };
+    let settings = NetOptions { tls: plan.nacos_tls, ..plan.settings };
     let served = apis.serve(listeners.nacos, plan.transport, settings);
     served.map_err(|error| listener_failed("gRPC and HTTP", assignment, &error))?;
-    let dns = Dns::start(
-        &apis.gateway,
-        listeners.dns,
-        plan.seed,
-        plan.dns,
-        &assignment.wake_handle,
-    );
+    let dns =
+        Dns::start(&apis.gateway, listeners.dns, plan.seed, plan.dns, &assignment.wake_handle);
     Ok(worker.with_dns(dns.map_err(|error| listener_failed("DNS", assignment, &error))?))
 }
 
@@ -273,17 +253,9 @@ async fn prepare_core(
         CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone(), charge)
     });
     let data_center = &plan.setup.session_options.data_center;
-    let federation = Federation::new(
-        assignment.wake_handle.clone(),
-        data_center,
-        plan.trust.clone(),
-    );
-    let frontends = Frontends {
-        bolt: net,
-        apis: Rc::clone(apis),
-        dns: None,
-        federation,
-    };
+    let federation =
+        Federation::new(assignment.wake_handle.clone(), data_center, plan.trust.clone());
+    let frontends = Frontends { bolt: net, apis: Rc::clone(apis), dns: None, federation };
     let transport = CoreTransport::new(mesh, links);
     let worker = Worker::new(assignment.core, handler, frontends, transport, files);
     let mut worker = worker.with_history(plan.history.clone());
@@ -319,10 +291,7 @@ mod tests {
         ready.send(Ok(Recovered::default())).expect("room");
         let mut notified_at = Instant::now();
         let first = wait_for_one(&readiness, &mut signals, &mut notified_at);
-        assert_eq!(
-            first.expect("a core that is ready"),
-            Some(Recovered::default())
-        );
+        assert_eq!(first.expect("a core that is ready"), Some(Recovered::default()));
 
         kill_process(getpid(), Signal::TERM).expect("a signal to ourselves");
 

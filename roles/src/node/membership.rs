@@ -91,15 +91,9 @@ impl ClusterSetup {
         cores: u16,
         endpoints: ClusterEndpoints,
     ) -> Result<Self, NodeIdError> {
-        let ClusterEndpoints {
-            listeners,
-            tls,
-            bolt,
-        } = endpoints;
+        let ClusterEndpoints { listeners, tls, bolt } = endpoints;
         let cluster = &config.cluster;
-        let advertised = config
-            .serves_clients()
-            .then(|| client_address(config, bolt));
+        let advertised = config.serves_clients().then(|| client_address(config, bolt));
         if let Some(advertised_address) = &advertised {
             warn_of_loopback(config, advertised_address);
         }
@@ -119,10 +113,7 @@ impl ClusterSetup {
             node: node_id::load_or_create(directory, runs_meta)?,
             name: config.node.name().into(),
             incarnation,
-            roles: Roles {
-                meta: runs_meta,
-                ..config.node.roles
-            },
+            roles: Roles { meta: runs_meta, ..config.node.roles },
             protocols: ProtocolRange::SUPPORTED,
             advertised: Advertised {
                 links: cluster.advertised().into(),
@@ -196,17 +187,10 @@ impl ClusterSetup {
             "starting in cluster mode"
         );
         let log: Box<dyn LinkObserver> = Box::new(LinkLog);
-        let peer_service = Rc::new(MembershipService {
-            member: OnceCell::new(),
-        });
+        let peer_service = Rc::new(MembershipService { member: OnceCell::new() });
         let suspects: Box<dyn LinkObserver> = Box::new(ExitWatcher::new(Rc::clone(&peer_service)));
         let service = Rc::clone(&peer_service) as Rc<dyn LinkService>;
-        let links = Links::start(
-            &self.local,
-            LinkPurpose::PRESENCE,
-            service,
-            vec![log, suspects],
-        )?;
+        let links = Links::start(&self.local, LinkPurpose::PRESENCE, service, vec![log, suspects])?;
         let me = NodeRecord {
             id: identity.node,
             incarnation: identity.incarnation,
@@ -268,9 +252,8 @@ fn client_address(config: &Config, bolt: SocketAddr) -> String {
 
 /// Other nodes pass this address to their clients, which would then connect to their own host.
 fn warn_of_loopback(config: &Config, advertised_address: &str) {
-    let is_loopback = advertised_address
-        .parse::<SocketAddr>()
-        .is_ok_and(|it| it.ip().is_loopback());
+    let is_loopback =
+        advertised_address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
     if is_loopback && !config.cluster.listen.is_loopback() {
         tracing::warn!(
             target: "rollcall::cluster",
@@ -316,21 +299,12 @@ mod tests {
         let advertised_address =
             |config: &Config, bolt: &str| client_address(config, bolt.parse().expect(bolt));
 
-        assert_eq!(
-            advertised_address(&config, "10.0.0.2:9600"),
-            "10.0.0.2:9600"
-        );
+        assert_eq!(advertised_address(&config, "10.0.0.2:9600"), "10.0.0.2:9600");
         assert_eq!(advertised_address(&config, "0.0.0.0:9600"), "10.0.0.1:9600");
         assert_eq!(advertised_address(&config, "[::]:9600"), "10.0.0.1:9600");
         config.cluster.advertise = Some("node-a.example".parse().expect("a name"));
-        assert_eq!(
-            advertised_address(&config, "0.0.0.0:9600"),
-            "node-a.example:9600"
-        );
+        assert_eq!(advertised_address(&config, "0.0.0.0:9600"), "node-a.example:9600");
         config.node.advertise = Some("registry.example".parse().expect("a name"));
-        assert_eq!(
-            advertised_address(&config, "10.0.0.2:9600"),
-            "registry.example:9600"
-        );
+        assert_eq!(advertised_address(&config, "10.0.0.2:9600"), "registry.example:9600");
     }
 }

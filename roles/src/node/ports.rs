@@ -70,9 +70,8 @@ impl BoundPorts {
         let mut http = Vec::new();
         for (role, listen) in roles {
             let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port())?;
-            let bound = bound
-                .into_iter()
-                .map(|port| port.with_tls(tls.http()).with_admission(&admission));
+            let bound =
+                bound.into_iter().map(|port| port.with_tls(tls.http()).with_admission(&admission));
             http.push((role, bound.collect()));
         }
         let bind_grpc = |listen| bind_shared(listen, cores);
@@ -314,14 +313,8 @@ mod tests {
         let config = Config::load(
             None,
             [
-                (
-                    "ROLLCALL__SESSION__LISTEN".to_owned(),
-                    "localhost:0".to_owned(),
-                ),
-                (
-                    "ROLLCALL__SESSION__HTTP".to_owned(),
-                    "localhost:0".to_owned(),
-                ),
+                ("ROLLCALL__SESSION__LISTEN".to_owned(), "localhost:0".to_owned()),
+                ("ROLLCALL__SESSION__HTTP".to_owned(), "localhost:0".to_owned()),
                 ("ROLLCALL__META__HTTP".to_owned(), "127.0.0.1:0".to_owned()),
                 ("ROLLCALL__DATA__HTTP".to_owned(), "127.0.0.1:0".to_owned()),
                 ("ROLLCALL__NACOS__GRPC".to_owned(), "off".to_owned()),
@@ -335,12 +328,7 @@ mod tests {
 
         let addresses = if has_ipv6_loopback() { 2 } else { 1 };
         assert_eq!(ports.bolt.len(), addresses);
-        assert!(
-            ports
-                .bolt
-                .iter()
-                .all(|bolt| bolt.port() == ports.bolt[0].port())
-        );
+        assert!(ports.bolt.iter().all(|bolt| bolt.port() == ports.bolt[0].port()));
         let mut cores = ports.clients.iter();
         assert!(cores.all(|core| core.bolt.len() == addresses));
         assert_eq!(ports.http[0].1.len(), addresses);

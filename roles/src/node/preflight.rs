@@ -61,10 +61,7 @@ pub(crate) fn check(config: &Config) -> Result<Findings, StartError> {
         }
     }
 
-    let links = config
-        .cluster
-        .is_enabled()
-        .then_some(("[cluster] listen", config.cluster.listen));
+    let links = config.cluster.is_enabled().then_some(("[cluster] listen", config.cluster.listen));
     for (key, listen) in config.listeners().into_iter().chain(links) {
         match listener::check(listen.first()) {
             // The node that has the data directory has the ports too.
@@ -73,10 +70,7 @@ pub(crate) fn check(config: &Config) -> Result<Findings, StartError> {
             Ok(()) => {}
         }
     }
-    Ok(Findings {
-        obstacles,
-        warnings: Vec::from_iter(tls.expiry_warning()),
-    })
+    Ok(Findings { obstacles, warnings: Vec::from_iter(tls.expiry_warning()) })
 }
 
 /// Checks that this user can write the directory, or create it.
@@ -95,9 +89,7 @@ fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let path = entry.path();
-        let is_state = path
-            .extension()
-            .is_none_or(|it| it == "redb" || it == "root");
+        let is_state = path.extension().is_none_or(|it| it == "redb" || it == "root");
         if is_state && path.is_file() {
             fs::copy(path, copy.path().join(entry.file_name()))?;
         }

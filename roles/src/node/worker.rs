@@ -104,12 +104,7 @@ struct ShutdownState {
 
 impl CoreTransport {
     pub(crate) fn new(mesh: Mesh<MeshMessage>, links: Option<CoreLinks>) -> Self {
-        Self {
-            congested: vec![false; mesh.cores()],
-            mesh,
-            links,
-            has_forwarded_request: false,
-        }
+        Self { congested: vec![false; mesh.cores()], mesh, links, has_forwarded_request: false }
     }
 }
 
@@ -153,9 +148,7 @@ impl Worker {
             self.handler.engine.handle_timeouts();
             self.submit_disk_operations();
             let files = &mut self.journal_files;
-            wakeup
-                .wait(|| files.as_mut().is_none_or(AsyncDirectory::prepare_sleep))
-                .await;
+            wakeup.wait(|| files.as_mut().is_none_or(AsyncDirectory::prepare_sleep)).await;
         }
         let journal = self.handler.engine.data().journal();
         journal.failure().map(str::to_owned)
@@ -200,9 +193,7 @@ impl Worker {
                 let deadline = self.next_timeout();
                 due_at = deadline.unwrap_or(NEVER).max(now);
                 let takes_input = self.transport.mesh.has_room();
-                wakeup
-                    .wait(|| self.prepare_sleep(takes_input, deadline))
-                    .await;
+                wakeup.wait(|| self.prepare_sleep(takes_input, deadline)).await;
             }
         }
         self.flush_history();
@@ -221,8 +212,7 @@ impl Worker {
     /// Step 1: reads the clock, then the input whose memory is still in the cache.
     fn begin_turn(&mut self, shares_cpu: bool) -> bool {
         self.tick();
-        self.admission
-            .begin_turn(&self.handler, &self.frontends.bolt, &self.frontends.apis);
+        self.admission.begin_turn(&self.handler, &self.frontends.bolt, &self.frontends.apis);
         // The previous turn's write has completed, and its buffer takes this turn's records.
         let mut worked = self.poll_disk() || self.is_deferring_flush;
         if shares_cpu {
@@ -301,10 +291,7 @@ impl Worker {
             self.frontends.apis.nacos.flush();
         }
         let mut worked = self.transport.mesh.flush() || self.is_deferring_flush;
-        if self
-            .history_due_at()
-            .is_some_and(|at| at <= self.now().monotonic)
-        {
+        if self.history_due_at().is_some_and(|at| at <= self.now().monotonic) {
             self.flush_history();
         }
         worked |= self.answer_next_query();
@@ -338,11 +325,7 @@ impl Worker {
     /// Passes the results of completed disk operations to the journal.
     fn poll_disk(&mut self) -> bool {
         let mut worked = false;
-        for finished in self
-            .journal_files
-            .iter_mut()
-            .flat_map(AsyncDirectory::finished)
-        {
+        for finished in self.journal_files.iter_mut().flat_map(AsyncDirectory::finished) {
             worked = true;
             self.handler.engine.handle_data_event(data::Event::Disk {
                 queue: finished.queue,
@@ -403,19 +386,14 @@ impl Worker {
         }
         for (core, message) in messages.drain(..) {
             transport.has_forwarded_request |= matches!(message, CoreMessage::ToHome(_));
-            transport
-                .mesh
-                .send(MeshAddress::Core(core), MeshMessage::Session(message));
+            transport.mesh.send(MeshAddress::Core(core), MeshMessage::Session(message));
         }
     }
 
     /// Writes responses and pushes to the send buffers of their connections.
     fn send_to_clients(&mut self) {
         if !self.handler.engine.output.barriers.is_empty() {
-            self.frontends
-                .apis
-                .gateway
-                .take_barriers(&mut self.handler.engine);
+            self.frontends.apis.gateway.take_barriers(&mut self.handler.engine);
         }
         if self.handler.engine.output.clients.is_empty() {
             return;
@@ -433,10 +411,7 @@ impl Worker {
                 self.handler.log_refusal(*connect_id, refused);
             }
             if effect.connect_id().is_gateway() {
-                self.frontends
-                    .apis
-                    .gateway
-                    .apply_effect(effect, &mut self.handler.engine);
+                self.frontends.apis.gateway.apply_effect(effect, &mut self.handler.engine);
             } else {
                 self.handler.perform(effect, &mut self.frontends.bolt);
             }
@@ -451,17 +426,12 @@ impl Worker {
         }
         for effect in effects.drain(..) {
             match effect {
-                FederationEffect::Follow {
-                    center,
-                    data_info_id,
-                } => self.frontends.federation.subscribe(&center, data_info_id),
-                FederationEffect::Unfollow {
-                    center,
-                    data_info_id,
-                } => self
-                    .frontends
-                    .federation
-                    .unsubscribe(&center, &data_info_id),
+                FederationEffect::Follow { center, data_info_id } => {
+                    self.frontends.federation.subscribe(&center, data_info_id)
+                }
+                FederationEffect::Unfollow { center, data_info_id } => {
+                    self.frontends.federation.unsubscribe(&center, &data_info_id)
+                }
             }
         }
     }
@@ -504,26 +474,14 @@ impl Worker {
     fn next_timeout(&self) -> Option<Instant> {
         let handover = self.handover.as_ref().and_then(ClientHandover::next_due_at);
         let gateway = self.frontends.apis.next_timeout();
-        let dns = self
-            .frontends
-            .dns
-            .as_ref()
-            .and_then(|dns| dns.next_timeout());
+        let dns = self.frontends.dns.as_ref().and_then(|dns| dns.next_timeout());
         let engine = self.handler.engine.next_timeout();
         let history = self.history_due_at();
         let admission = self.frontends.apis.gateway.requests.borrow().next_timeout();
-        [
-            admission,
-            engine,
-            handover,
-            gateway,
-            dns,
-            history,
-            self.shutdown.deadline,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [admission, engine, handover, gateway, dns, history, self.shutdown.deadline]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether the core was told to stop, and the journal is sealed or the deadline has passed.

@@ -23,21 +23,12 @@ const RENAMED: [Renamed; 3] = [
         names: ["client_certificate_optional", "lets_strangers_in"],
         value: "true",
     },
-    Renamed {
-        section: "log",
-        names: ["trace_one_in", "follow_one_in"],
-        value: "23",
-    },
+    Renamed { section: "log", names: ["trace_one_in", "follow_one_in"], value: "23" },
 ];
 
 #[test]
 fn both_names_have_the_same_effect_in_a_file_and_as_a_variable() {
-    for Renamed {
-        section,
-        names,
-        value,
-    } in RENAMED
-    {
+    for Renamed { section, names, value } in RENAMED {
         let from_file =
             |name: &str| parse("file", &format!("{section}.{name} = {value:?}")).expect("valid");
         let expected = from_file(names[0]);
@@ -53,10 +44,9 @@ fn both_names_have_the_same_effect_in_a_file_and_as_a_variable() {
 
 #[test]
 fn a_variable_overrides_the_other_name_in_the_file() {
-    for [in_file, in_variable] in [
-        ["trace_one_in", "follow_one_in"],
-        ["follow_one_in", "trace_one_in"],
-    ] {
+    for [in_file, in_variable] in
+        [["trace_one_in", "follow_one_in"], ["follow_one_in", "trace_one_in"]]
+    {
         let mut settings = RawSettings::default();
         settings.add_text("file", &format!("log.{in_file} = 1"));
         settings.add_environment([(environment_variable("log", in_variable), "2".to_owned())]);
@@ -85,10 +75,7 @@ fn printed_settings_keep_the_alias_and_name_the_key() {
 
     for renamed in RENAMED {
         let [key, alias] = renamed.names;
-        assert!(
-            printed.contains(&format!("\n# alias of {key}\n{alias} = ")),
-            "{printed}"
-        );
+        assert!(printed.contains(&format!("\n# alias of {key}\n{alias} = ")), "{printed}");
         assert!(json[renamed.section].get(alias).is_some(), "{json}");
     }
 }

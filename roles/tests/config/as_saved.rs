@@ -10,22 +10,14 @@ use super::{parse, variable};
 const TOKEN: &str = "a-token-nobody-guesses";
 
 fn load(variables: &[(&str, &str)]) -> Result<Config, ConfigErrors> {
-    Config::load(
-        None,
-        variables.iter().map(|(name, value)| variable(name, value)),
-        [],
-    )
+    Config::load(None, variables.iter().map(|(name, value)| variable(name, value)), [])
 }
 
 /// The text as UTF-8 and UTF-16 with a byte order mark, and with Windows line breaks.
 fn saved(text: &str) -> [Vec<u8>; 3] {
     let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
-    [
-        utf16(u16::to_le_bytes),
-        utf16(u16::to_be_bytes),
-        marked.into_bytes(),
-    ]
+    [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), marked.into_bytes()]
 }
 
 #[test]
@@ -59,41 +51,23 @@ fn a_token_overrides_the_token_file_of_an_earlier_source_only() {
     let both = load(&[token, ("ROLLCALL__ADMIN__TOKEN_FILE", "missing")]);
 
     assert!(overridden.is_ok());
-    assert!(
-        both.expect_err("a conflict")
-            .to_string()
-            .contains("are both set")
-    );
+    assert!(both.expect_err("a conflict").to_string().contains("are both set"));
 }
 
 #[test]
 fn whitespace_quotes_and_the_syntax_of_the_file_do_not_change_a_variable() {
     for (name, plain, saved, warnings) in [
-        (
-            "ROLLCALL__ADMIN__TOKEN",
-            TOKEN,
-            "a-token-nobody-guesses\n",
-            0,
-        ),
+        ("ROLLCALL__ADMIN__TOKEN", TOKEN, "a-token-nobody-guesses\n", 0),
         ("ROLLCALL__NODE__ZONE", "east", "\"east\"\r", 1),
         ("ROLLCALL__NODE__DATA_DIR", "/data", "'/data'", 1),
         ("ROLLCALL__SESSION__GRACE_MS", "5000", "\"5s\"", 1),
-        (
-            "ROLLCALL__ACCESS__OPEN",
-            "bolt,nacos",
-            "[\"bolt\", \"nacos\"]",
-            0,
-        ),
+        ("ROLLCALL__ACCESS__OPEN", "bolt,nacos", "[\"bolt\", \"nacos\"]", 0),
         ("ROLLCALL__ACCESS__OPEN", "", "[]", 0),
         ("ROLLCALL__NACOS__CONFIG_API", "false", "False", 0),
     ] {
         let mut config = load(&[(name, saved)]).expect(saved);
 
-        assert_eq!(
-            std::mem::take(&mut config.input_warnings).len(),
-            warnings,
-            "{saved}"
-        );
+        assert_eq!(std::mem::take(&mut config.input_warnings).len(), warnings, "{saved}");
         assert_eq!(Ok(config), load(&[(name, plain)]), "{saved}");
     }
 }
@@ -101,21 +75,13 @@ fn whitespace_quotes_and_the_syntax_of_the_file_do_not_change_a_variable() {
 #[test]
 fn quotes_that_a_running_cluster_depends_on_keep_working() {
     let quoted = format!("\"{TOKEN}\"");
-    let variables = [
-        ("ROLLCALL__ADMIN__TOKEN", &*quoted),
-        ("ROLLCALL__CLUSTER__NAME", "\"prod\""),
-    ];
+    let variables = [("ROLLCALL__ADMIN__TOKEN", &*quoted), ("ROLLCALL__CLUSTER__NAME", "\"prod\"")];
 
     let config = load(&variables).expect("valid");
 
     assert_eq!(config.cluster.name(), "\"prod\"");
     assert!(config.input_warnings[0].contains("part of the name"));
-    assert!(
-        config
-            .admin
-            .token
-            .is_some_and(|it| it.matches(TOKEN) && it.matches(&quoted))
-    );
+    assert!(config.admin.token.is_some_and(|it| it.matches(TOKEN) && it.matches(&quoted)));
 }
 
 #[test]
@@ -132,12 +98,7 @@ fn a_misspelled_variable_is_named_and_those_of_others_are_ignored() {
     ] {
         let warnings = load(&[(name, "x")]).expect(name).warnings();
 
-        assert_eq!(
-            warnings,
-            [format!(
-                "the variable {name} is ignored; did you mean {intended}?"
-            )]
-        );
+        assert_eq!(warnings, [format!("the variable {name} is ignored; did you mean {intended}?")]);
     }
     let others = load(&[
         ("ROLLCALL_SERVICE_HOST", "10.0.0.1"),
@@ -164,10 +125,7 @@ fn durations_and_sizes_take_units() {
     let config = parse("file", text).expect("valid");
 
     assert_eq!(config.session.drain, Duration::from_secs(90));
-    assert_eq!(
-        (config.session.published_bytes_max, config.dns.ttl_s),
-        (4 << 30, 60)
-    );
+    assert_eq!((config.session.published_bytes_max, config.dns.ttl_s), (4 << 30, 60));
     for (text, cause) in [
         ("dns.ttl_s = \"500ms\"", "whole number of seconds"),
         ("session.drain_ms = \"1h\"", "600000 or less"),
@@ -175,9 +133,6 @@ fn durations_and_sizes_take_units() {
         ("session.published_bytes_max = \"4G\"", "ambiguous"),
         ("session.connections_max = \"5s\"", "whole number"),
     ] {
-        assert!(
-            parse("file", text).expect_err(text)[0].contains(cause),
-            "{text}"
-        );
+        assert!(parse("file", text).expect_err(text)[0].contains(cause), "{text}");
     }
 }

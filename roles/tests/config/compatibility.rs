@@ -64,10 +64,7 @@ fn bind_and_the_nacos_and_dns_ports_need_an_explicit_open() {
         let errors = parse("file", &format!("{EXPOSED}{more}")).expect_err(more);
 
         assert_eq!(errors.len(), 1, "{errors:?}");
-        assert!(
-            errors[0].contains(key) && errors[0].contains("--open"),
-            "{errors:?}"
-        );
+        assert!(errors[0].contains(key) && errors[0].contains("--open"), "{errors:?}");
     }
 }
 

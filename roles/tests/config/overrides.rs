@@ -22,14 +22,10 @@ fn load(file: &str, variables: &[(&str, &str)], flag: Option<FlagValue>) -> Conf
 
 /// Loads a file with this `data_dir` as `unit` does, with `state` as its state directory.
 fn under(unit: &str, state: &Path, data_dir: &Path) -> Config {
-    let name = unit
-        .lines()
-        .find_map(|it| it.strip_prefix("StateDirectory="));
+    let name = unit.lines().find_map(|it| it.strip_prefix("StateDirectory="));
     let shipped = format!("/var/lib/{}", name.expect("a state directory"));
     let unit = unit.replace(&shipped, &state.to_string_lossy());
-    let variables = unit
-        .lines()
-        .filter_map(|it| it.strip_prefix("Environment=")?.split_once('='));
+    let variables = unit.lines().filter_map(|it| it.strip_prefix("Environment=")?.split_once('='));
     let value = unit.split(' ').skip_while(|it| *it != "--data-dir").nth(1);
     let flag = value.map(|value| FlagValue {
         flag: "--data-dir",
@@ -68,10 +64,8 @@ fn under_a_unit_the_file_chooses_the_directory_unless_data_would_stay_behind() {
 #[test]
 fn a_variable_that_is_not_the_default_overrides_the_directory_of_the_file() {
     for default in ["", "/state"] {
-        let variables = [
-            ("ROLLCALL_DEFAULT_DATA_DIR", default),
-            ("ROLLCALL__NODE__DATA_DIR", "/given"),
-        ];
+        let variables =
+            [("ROLLCALL_DEFAULT_DATA_DIR", default), ("ROLLCALL__NODE__DATA_DIR", "/given")];
         let config = load("[node]\ndata_dir = '/disk'", &variables, None);
 
         assert_eq!(config.node.data_dir, Path::new("/given"));

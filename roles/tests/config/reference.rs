@@ -141,15 +141,8 @@ fn page() -> Result<String, std::fmt::Error> {
     assert_eq!(flags.get(&("node", "cores")), Some(&"--cores"));
     let mut page = INTRODUCTION.to_owned();
     for section in sections() {
-        writeln!(
-            page,
-            "\n## `[{}]`\n\n{}\n",
-            section.name, section.description
-        )?;
-        writeln!(
-            page,
-            "| Key | Default | Flag | Description |\n|---|---|---|---|"
-        )?;
+        writeln!(page, "\n## `[{}]`\n\n{}\n", section.name, section.description)?;
+        writeln!(page, "| Key | Default | Flag | Description |\n|---|---|---|---|")?;
         for key in &section.keys {
             let (default, example) = if key.is_default {
                 (format!("`{}`", key.value), String::new())
@@ -159,10 +152,7 @@ fn page() -> Result<String, std::fmt::Error> {
             let flag = flags.get(&(section.name, key.name));
             let flag = flag.map(|flag| format!("`{flag}`")).unwrap_or_default();
             let (name, description) = (key.name, &key.description);
-            writeln!(
-                page,
-                "| `{name}` | {default} | {flag} | {description}{example} |"
-            )?;
+            writeln!(page, "| `{name}` | {default} | {flag} | {description}{example} |")?;
         }
     }
     Ok(page)
@@ -188,11 +178,7 @@ fn the_configuration_page_is_current() {
 fn every_numeric_key_accepts_exactly_its_documented_range() {
     let mut checked = 0;
     for section in sections() {
-        for key in section
-            .keys
-            .iter()
-            .filter(|key| key.value.parse::<i64>().is_ok())
-        {
+        for key in section.keys.iter().filter(|key| key.value.parse::<i64>().is_ok()) {
             let name = key.name;
             let (low, high) = key.range().unwrap_or_else(|| panic!("{name} has no range"));
             let accepts =

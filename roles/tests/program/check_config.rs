@@ -17,22 +17,13 @@ pub(super) const FREE_PORTS: [&str; 4] = [
 fn command(name: &str, folder: &Path, settings: &[(&str, &str)]) -> Command {
     let mut command = rollcall(&[name, "--cores=1", "--log=off"]);
     command.current_dir(folder);
-    for key in [
-        "SESSION__LISTEN",
-        "SESSION__HTTP",
-        "META__HTTP",
-        "DATA__HTTP",
-    ] {
+    for key in ["SESSION__LISTEN", "SESSION__HTTP", "META__HTTP", "DATA__HTTP"] {
         command.env(format!("ROLLCALL__{key}"), "127.0.0.1:0");
     }
     for key in ["NACOS__HTTP", "NACOS__GRPC", "DNS__LISTEN"] {
         command.env(format!("ROLLCALL__{key}"), "off");
     }
-    command.envs(
-        settings
-            .iter()
-            .map(|(key, value)| (format!("ROLLCALL__{key}"), value)),
-    );
+    command.envs(settings.iter().map(|(key, value)| (format!("ROLLCALL__{key}"), value)));
     command
 }
 
@@ -40,10 +31,7 @@ fn command(name: &str, folder: &Path, settings: &[(&str, &str)]) -> Command {
 fn assert_both_refuse(folder: &Path, settings: &[(&str, &str)], cause: &str) {
     let checked = output(&mut command("check-config", folder, settings));
 
-    assert!(
-        checked.0 == Some(69) && checked.2.contains(cause),
-        "{cause}: {checked:?}"
-    );
+    assert!(checked.0 == Some(69) && checked.2.contains(cause), "{cause}: {checked:?}");
     assert_eq!(output(&mut command("serve", folder, settings)), checked);
 }
 
@@ -51,25 +39,15 @@ fn assert_both_refuse(folder: &Path, settings: &[(&str, &str)], cause: &str) {
 fn tls_files_are_read_as_a_start_reads_them() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let folder = folder.path();
-    let init = [
-        "tls",
-        "init",
-        "--name=prod",
-        "--hosts=localhost",
-        "--folder=.",
-    ];
+    let init = ["tls", "init", "--name=prod", "--hosts=localhost", "--folder=."];
     assert_eq!(output(rollcall(&init).current_dir(folder)).0, Some(0));
     let save = |from: &str, to: &str, change: fn(String) -> String| {
         let text = fs::read_to_string(folder.join(from)).expect("it was written");
         fs::write(folder.join(to), change(text)).expect("a file of ours");
     };
-    save("node.key", "encrypted.key", |it| {
-        it.replace("PRIVATE", "ENCRYPTED PRIVATE")
-    });
+    save("node.key", "encrypted.key", |it| it.replace("PRIVATE", "ENCRYPTED PRIVATE"));
     for name in ["node.pem", "node.key", "nodes-ca.pem"] {
-        save(name, name, |it| {
-            format!("\u{feff}{}", it.replace('\n', "\r\n"))
-        });
+        save(name, name, |it| format!("\u{feff}{}", it.replace('\n', "\r\n")));
     }
     let files = [
         ("TLS__CERTIFICATE", "node.pem"),
@@ -86,11 +64,7 @@ fn tls_files_are_read_as_a_start_reads_them() {
     assert!(!folder.join("rollcall.data").exists());
     for (key, file, cause) in [
         ("TLS__KEY", "missing.key", "missing.key: cannot be read"),
-        (
-            "TLS__KEY",
-            "client.key",
-            "is not the key of the first certificate",
-        ),
+        ("TLS__KEY", "client.key", "is not the key of the first certificate"),
         ("TLS__KEY", "encrypted.key", "is encrypted"),
         ("TLS__KEY", "node.pem", "contains no private key"),
         ("TLS__AUTHORITY", "operator.toml", "not in PEM format"),
@@ -114,10 +88,7 @@ fn a_damaged_data_directory_is_refused() {
 
         assert_both_refuse(folder.path(), &[], cause);
         let as_directory = [("NODE__DATA_DIR", file.to_str().expect("plain letters"))];
-        assert_eq!(
-            output(&mut command("check-config", folder.path(), &as_directory)).0,
-            Some(69)
-        );
+        assert_eq!(output(&mut command("check-config", folder.path(), &as_directory)).0, Some(69));
     }
 }
 
@@ -127,18 +98,14 @@ fn what_depends_on_the_host_is_an_error_only_with_strict() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let taken = taken.local_addr().expect("it is bound").to_string();
 
-    for (address, cause) in [
-        (&*taken, "is in use"),
-        ("192.0.2.1:9615", "not an address of this host"),
-    ] {
+    for (address, cause) in
+        [(&*taken, "is in use"), ("192.0.2.1:9615", "not an address of this host")]
+    {
         let check = || command("check-config", folder.path(), &[("META__HTTP", address)]);
 
         let (lenient, strict) = (output(&mut check()), output(check().arg("--strict")));
 
         assert_eq!((lenient.0, strict.0), (Some(0), Some(69)));
-        assert!(
-            lenient.2.contains(cause) && strict.2.contains(cause),
-            "{lenient:?} {strict:?}"
-        );
+        assert!(lenient.2.contains(cause) && strict.2.contains(cause), "{lenient:?} {strict:?}");
     }
 }

@@ -9,19 +9,14 @@ use super::{output, rollcall};
 
 fn paths() -> Vec<String> {
     let commands = help::all_commands();
-    let paths = commands
-        .iter()
-        .map(|it| it.get_bin_name().expect("it is built"));
+    let paths = commands.iter().map(|it| it.get_bin_name().expect("it is built"));
     paths.map(str::to_owned).collect()
 }
 
 /// The arguments that an example passes to the program.
 fn words(example: &str) -> Vec<OsString> {
     let start = example.find("rollcall").expect("it runs the program");
-    let line = example[start..]
-        .split(['>', '|', ')'])
-        .next()
-        .expect("a first part");
+    let line = example[start..].split(['>', '|', ')']).next().expect("a first part");
     let parts = line.split('\'').enumerate();
     let words = parts.flat_map(|(number, part)| match number % 2 {
         0 => part.split_whitespace().collect(),
@@ -44,18 +39,10 @@ fn every_command_shows_its_own_options_and_its_examples() {
             "{printed}"
         );
         let runs_a_node = ["rollcall", "rollcall serve"].contains(&path.as_str());
-        assert_eq!(
-            printed.contains("--cluster-listen"),
-            runs_a_node,
-            "{printed}"
-        );
+        assert_eq!(printed.contains("--cluster-listen"), runs_a_node, "{printed}");
         let reads_the_file =
             runs_a_node || path == "rollcall check-config" || printed.contains("--http <ADDR>");
-        assert_eq!(
-            printed.contains("--config <FILE>"),
-            reads_the_file,
-            "{printed}"
-        );
+        assert_eq!(printed.contains("--config <FILE>"), reads_the_file, "{printed}");
     }
 }
 
@@ -75,9 +62,7 @@ fn every_example_parses_with_server_flags_in_any_position() {
 
                 let flags = parsed.flags.values();
                 assert!(
-                    flags
-                        .iter()
-                        .any(|it| it.key == "runtime" && it.value == "epoll"),
+                    flags.iter().any(|it| it.key == "runtime" && it.value == "epoll"),
                     "{example}"
                 );
             }
@@ -103,10 +88,7 @@ fn a_group_without_its_subcommand_prints_its_help_and_exits_with_64() {
 fn a_usage_error_points_to_the_help_of_its_command() {
     let (_, _, stderr) = output(&mut rollcall(&["meta", "add"]));
 
-    assert!(
-        stderr.ends_with(": <NODE>; see `rollcall meta add --help`\n"),
-        "{stderr}"
-    );
+    assert!(stderr.ends_with(": <NODE>; see `rollcall meta add --help`\n"), "{stderr}");
 }
 
 #[test]
@@ -119,10 +101,7 @@ fn every_manual_page_that_another_refers_to_is_written() {
     assert_eq!((code, printed.as_str()), (Some(0), ""));
     assert!(stderr.contains("wrote the manual pages"), "{stderr}");
     let read = |name: &str| std::fs::read_to_string(directory.join(format!("{name}.1")));
-    assert_eq!(
-        read("rollcall").expect("the main page"),
-        output(&mut rollcall(&["man"])).1
-    );
+    assert_eq!(read("rollcall").expect("the main page"), output(&mut rollcall(&["man"])).1);
     let mut referred = 0;
     for path in paths() {
         let page = read(&path.replace(' ', "-")).expect("a page per command");
@@ -153,10 +132,7 @@ fn a_usual_guess_works_or_gets_a_tip() {
     let parse =
         |line| CommandLine::from_words(words(&format!("rollcall {line}"))).map(|it| it.command);
 
-    assert_eq!(
-        output(&mut rollcall(&["version"])),
-        output(&mut rollcall(&["--version"]))
-    );
+    assert_eq!(output(&mut rollcall(&["version"])), output(&mut rollcall(&["--version"])));
     for (guess, command) in [
         ("members", "status"),
         ("services --json", "list --json"),

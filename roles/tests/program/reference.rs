@@ -3,10 +3,7 @@
 use clap::{Arg, Command};
 use rollcall::cli::args::help::{self, EXIT_CODES, HelpTopic, SERVER_OPTIONS, SIGNALS};
 
-const PAGE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../docs/reference/command-line.md"
-);
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/command-line.md");
 const UPDATE: &str = "ROLLCALL_UPDATE_DOCS=1 cargo test --workspace --test program reference";
 
 #[test]
@@ -85,34 +82,23 @@ fn options(command: &Command) -> String {
 }
 
 fn option(argument: &Arg) -> [String; 4] {
-    let help = argument
-        .get_help()
-        .expect("every argument has help")
-        .to_string();
+    let help = argument.get_help().expect("every argument has help").to_string();
     let note = |label: &str| {
         let (_, rest) = help.split_once(&format!(" [{label}: "))?;
         rest.split_once(']').map(|(value, _)| value.to_owned())
     };
     let text = help.split(" [default: ").next().expect("a first part");
     let values = argument.get_possible_values();
-    let values: Vec<_> = values
-        .iter()
-        .map(|it| format!("`{}`", it.get_name()))
-        .collect();
+    let values: Vec<_> = values.iter().map(|it| format!("`{}`", it.get_name())).collect();
     let takes_value = argument.get_action().takes_values();
     let description = if takes_value && !values.is_empty() {
         format!("{text}. One of {}", values.join(", "))
     } else {
         text.to_owned()
     };
-    let default = argument
-        .get_default_values()
-        .first()
-        .filter(|_| takes_value);
+    let default = argument.get_default_values().first().filter(|_| takes_value);
     let default = note("default").or(default.map(|it| it.to_string_lossy().into_owned()));
-    let variable = note("env").or(argument
-        .get_env()
-        .map(|it| it.to_string_lossy().into_owned()));
+    let variable = note("env").or(argument.get_env().map(|it| it.to_string_lossy().into_owned()));
     [
         format!("`{argument}`"),
         description,
@@ -126,14 +112,8 @@ fn option(argument: &Arg) -> [String; 4] {
 }
 
 fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
-    let mut lines = vec![
-        format!("| {} |", head.join(" | ")),
-        format!("|{}", "---|".repeat(N)),
-    ];
-    lines.extend(
-        rows.into_iter()
-            .map(|row| format!("| {} |", row.join(" | "))),
-    );
+    let mut lines = vec![format!("| {} |", head.join(" | ")), format!("|{}", "---|".repeat(N))];
+    lines.extend(rows.into_iter().map(|row| format!("| {} |", row.join(" | "))));
     lines.join("\n")
 }
 

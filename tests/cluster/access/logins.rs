@@ -10,35 +10,23 @@ use serde_json::json;
 use super::passwords::{PASSWORD, import, user, with_file};
 use super::{ALL, grpc_client, listed, publish, send};
 
-const EVERYTHING: &[&str] = &[
-    "--publish=*",
-    "--subscribe=*",
-    "--read-config=*",
-    "--write-config=*",
-];
+const EVERYTHING: &[&str] =
+    &["--publish=*", "--subscribe=*", "--read-config=*", "--write-config=*"];
 
 fn add(node: &Rollcall, key: &Key) {
     with_file(&key.secret, |file| {
-        Key::add(
-            node,
-            &key.name,
-            &[EVERYTHING, &["--anyway", "--password-file", file]].concat(),
-        )
+        Key::add(node, &key.name, &[EVERYTHING, &["--anyway", "--password-file", file]].concat())
     });
 }
 
 /// Waits until the node has hashed the password, which a login on a busy host may not do.
 fn early_token(node: &Rollcall, key: &Key) -> String {
-    eventually("the token is provisional", || {
-        key.log_in(node).is_some_and(|it| it.contains(':'))
-    });
+    eventually("the token is provisional", || key.log_in(node).is_some_and(|it| it.contains(':')));
     key.log_in(node).expect("a token")
 }
 
 fn restore(node: &Rollcall, backup: &str) {
-    with_file(backup, |file| {
-        Cli::line("restore").arg(file).at(node.addresses.meta).ok()
-    });
+    with_file(backup, |file| Cli::line("restore").arg(file).at(node.addresses.meta).ok());
 }
 
 /// Subscribes, listens, and registers five instances: over gRPC, over HTTP at each node, and a persistent one.
@@ -51,25 +39,16 @@ fn start_application(
     let node = &nodes[number];
     let (token, ip) = (early_token(node, key), format!("127.0.0.1{number}"));
     let mut grpc = grpc_client(node, key);
-    assert_eq!(
-        grpc.register("shop", &json!({"ip": ip, "port": 1}))["resultCode"],
-        200
-    );
+    assert_eq!(grpc.register("shop", &json!({"ip": ip, "port": 1}))["resultCode"], 200);
     grpc.subscribe("later");
     config::listen(&mut grpc, &["entry"]);
     let persistent = probed.local_addr().expect("an address").port();
-    for (port, node) in [2, 3, 4, persistent]
-        .into_iter()
-        .zip(nodes.iter().chain([node]))
-    {
+    for (port, node) in [2, 3, 4, persistent].into_iter().zip(nodes.iter().chain([node])) {
         let form = format!(
             "serviceName=shop&ip={ip}&port={port}&ephemeral={}&accessToken={token}&metadata=preserved.ip.delete.timeout=900000",
             port != persistent
         );
-        assert_eq!(
-            http::post_form(node.nacos(), "/nacos/v1/ns/instance", &form).status,
-            200
-        );
+        assert_eq!(http::post_form(node.nacos(), "/nacos/v1/ns/instance", &form).status, 200);
     }
     grpc
 }
@@ -79,11 +58,7 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
     let first = &nodes[0];
-    let users = [
-        user("shop", PASSWORD),
-        user("pay", "another"),
-        user("shop", "wrong"),
-    ];
+    let users = [user("shop", PASSWORD), user("pay", "another"), user("shop", "wrong")];
     let probed =
         [10, 11, 12].map(|it| TcpListener::bind(format!("127.0.0.{it}:0")).expect("a free port"));
     let start = |number: usize| start_application(&nodes, number, &users[number], &probed[number]);
@@ -102,21 +77,12 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
             list.len() == 10 && !list.concat().contains("127.0.0.12")
         });
     }
-    assert_eq!(
-        shop.register("later", &json!({"ip": "127.0.0.1", "port": 7}))["resultCode"],
-        200
-    );
-    let path = format!(
-        "{}?dataId=entry&group={}&content=1",
-        config::V1,
-        config::GROUP
-    );
+    assert_eq!(shop.register("later", &json!({"ip": "127.0.0.1", "port": 7}))["resultCode"], 200);
+    let path = format!("{}?dataId=entry&group={}&content=1", config::V1, config::GROUP);
     assert_eq!(send(first, &users[0], "POST", &path).status, 200);
     for (client, status) in [(shop, 200), (pay, 200), (wrong, 403)] {
-        let path = format!(
-            "/v1/services/shop?accessToken={}",
-            client.token.as_ref().expect("a token")
-        );
+        let path =
+            format!("/v1/services/shop?accessToken={}", client.token.as_ref().expect("a token"));
         assert_eq!(http::get(first.nacos(), &path).status, status);
         if status == 200 {
             client.wait_for_ports(&[7]);
@@ -127,10 +93,7 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
 
 #[test]
 fn one_login_links_the_early_clients_of_an_imported_user() {
-    let (node, shop) = (
-        Rollcall::with(Options::cores(1).with_nacos()),
-        user("shop", PASSWORD),
-    );
+    let (node, shop) = (Rollcall::with(Options::cores(1).with_nacos()), user("shop", PASSWORD));
     early_token(&node, &shop);
     let mut early = grpc_client(&node, &shop);
     early.subscribe("shop");
@@ -140,9 +103,7 @@ fn one_login_links_the_early_clients_of_an_imported_user() {
     shop.log_in(&node).expect("a token");
 
     eventually("the key has the link", || {
-        http::get(node.addresses.meta, "/api/operators")
-            .body
-            .contains("aliases")
+        http::get(node.addresses.meta, "/api/operators").body.contains("aliases")
     });
     run_access_ok(&node, &["remove-key", "anonymous"]);
     assert_eq!(early.subscribe("other")["resultCode"], 200);
@@ -151,14 +112,9 @@ fn one_login_links_the_early_clients_of_an_imported_user() {
 
 #[test]
 fn a_password_keeps_its_providers_when_its_key_is_created_again_and_restored() {
-    let (node, shop) = (
-        Rollcall::with(Options::cores(1).with_nacos()),
-        user("shop", PASSWORD),
-    );
-    let (reader, instance) = (
-        Key::add(&node, "reader", ALL),
-        json!({"ip": "127.0.0.1", "port": 1}),
-    );
+    let (node, shop) = (Rollcall::with(Options::cores(1).with_nacos()), user("shop", PASSWORD));
+    let (reader, instance) =
+        (Key::add(&node, "reader", ALL), json!({"ip": "127.0.0.1", "port": 1}));
     import(&node, "shop", "nothing");
     add(&node, &shop);
     let backup = Cli::line("backup").at(node.addresses.meta).ok();

@@ -40,9 +40,7 @@ fn a_bolt_client_cannot_name_the_publisher_of_another_key() {
 
         assert_eq!(stored_id(&node), stored);
         client.register_ok(&own.version(2).publish(None));
-        eventually("the publisher is removed", || {
-            listed(&node, &owner, "shop").is_empty()
-        });
+        eventually("the publisher is removed", || listed(&node, &owner, "shop").is_empty());
     }
 }
 
@@ -77,16 +75,12 @@ fn the_same_address_under_two_keys_is_two_registrations() {
         for key in [&one, &other] {
             assert_eq!(send(&node, key, method, &path).status, 200, "{path}");
         }
-        eventually("both instances are listed", || {
-            listed(&node, &one, service).len() == 2
-        });
+        eventually("both instances are listed", || listed(&node, &one, service).len() == 2);
 
         for _ in 0..2 {
             send(&node, &other, "DELETE", &path);
         }
 
-        eventually("one registration is left", || {
-            listed(&node, &one, service).len() == 1
-        });
+        eventually("one registration is left", || listed(&node, &one, service).len() == 1);
     }
 }

@@ -27,10 +27,7 @@ const REFUSED_TOKENS: [&str; 3] = [
 ];
 
 pub(super) fn user(name: &str, password: &str) -> Key {
-    Key {
-        name: name.to_owned(),
-        secret: password.to_owned(),
-    }
+    Key { name: name.to_owned(), secret: password.to_owned() }
 }
 
 /// Calls `run` with the path of a file that has this line.
@@ -61,17 +58,7 @@ fn a_fleet_logs_in_with_one_password_and_a_guesser_does_not_end_its_tokens() {
     let node = Rollcall::with(Options::cores(2).with_nacos());
     let shop = user("shop", " ends in a space ");
     let add = |file: &str| {
-        run_access_ok(
-            &node,
-            &[
-                "add-key",
-                "shop",
-                "--subscribe",
-                "*",
-                "--password-file",
-                file,
-            ],
-        )
+        run_access_ok(&node, &["add-key", "shop", "--subscribe", "*", "--password-file", file])
     };
     with_file(&shop.secret, add);
 
@@ -118,9 +105,7 @@ fn only_the_backup_of_an_administrator_has_hashes_and_it_restores_them_anywhere(
     }
 
     for backup in [Cli::line("backup").at(node.addresses.meta).ok(), partial] {
-        with_file(&backup, |file| {
-            Cli::line("restore").arg(file).at(fresh.addresses.meta).ok()
-        });
+        with_file(&backup, |file| Cli::line("restore").arg(file).at(fresh.addresses.meta).ok());
         assert_eq!(send(&fresh, &shop, "GET", "/v1/services").status, 200);
     }
     assert!(![node.log(), fresh.log()].concat().concat().contains(HASH));
@@ -133,19 +118,12 @@ fn a_rotation_keeps_registrations_and_stale_tokens_are_no_guesses() {
     let mut provider = node.client();
     publish(&mut provider, &old, "shop", "10.0.0.1:80");
     let rotate = |flags: &[&str]| {
-        run_access_ok(
-            &node,
-            &[&["rotate-key", "shop", "--overlap"], flags].concat(),
-        )
+        run_access_ok(&node, &[&["rotate-key", "shop", "--overlap"], flags].concat())
     };
 
     with_file(PASSWORD, |file| rotate(&["1h", "--password-file", file]));
     let keys = [old, user("shop", PASSWORD)];
-    let logins = keys
-        .iter()
-        .cycle()
-        .take(10)
-        .filter_map(|key| key.log_in(&node));
+    let logins = keys.iter().cycle().take(10).filter_map(|key| key.log_in(&node));
     let tokens: Vec<_> = logins.filter(|token| accepts(&node, token)).collect();
     assert_eq!(tokens.len(), 10);
     let output = rotate(&["0"]);
@@ -164,11 +142,7 @@ fn every_node_accepts_the_nacos_tokens_of_imported_users_only_while_asked_to() {
     import(first, "shop", "nothing");
     Key::add(first, "native", ALL);
     let enable = |file: &str| {
-        run_access(
-            first,
-            &["accept-nacos-tokens", "--until", "6h", "--key-file", file],
-        )
-        .status
+        run_access(first, &["accept-nacos-tokens", "--until", "6h", "--key-file", file]).status
     };
     assert!(!with_file("VGhpc0lzTXlDdXN0b21TZWNyZXRLZXkwMTIzNDU2Nzg=", enable).success());
     assert!(!accepts(first, TOKENS[0]));

@@ -23,10 +23,7 @@ fn if_clients_need_tls_no_other_port_serves_their_data_in_plaintext() {
         };
         let status = |method, path, headers| http::request_with(port, method, path, headers).status;
 
-        for (method, path) in [
-            ("PUT", "/v1/services/pay/10.0.0.1:80"),
-            ("GET", "/v1/services"),
-        ] {
+        for (method, path) in [("PUT", "/v1/services/pay/10.0.0.1:80"), ("GET", "/v1/services")] {
             let statuses = ["", REMOTE].map(|headers| status(method, path, headers));
             assert_eq!(statuses, [local_status, 403], "{setting} {path}");
         }
@@ -68,28 +65,18 @@ fn a_service_list_shows_only_what_the_caller_may_use() {
     for service in ["pay", "shop"] {
         publish(&mut client, &wide, service, "10.0.0.1:80");
     }
-    let (v1, nacos) = (
-        "/v1/services",
-        "/nacos/v1/ns/service/list?pageNo=1&pageSize=9",
-    );
+    let (v1, nacos) = ("/v1/services", "/nacos/v1/ns/service/list?pageNo=1&pageSize=9");
     eventually("both services are listed", || {
         send(&node, &wide, "GET", v1).json() == json!(["pay", "shop"])
     });
     let page = json!({"pageNo": 1, "pageSize": 9});
 
     assert_eq!(send(&node, &narrow, "GET", v1).json(), json!(["shop"]));
-    assert_eq!(
-        send(&node, &narrow, "GET", nacos).json(),
-        json!({"count": 1, "doms": ["shop"]})
-    );
+    assert_eq!(send(&node, &narrow, "GET", nacos).json(), json!({"count": 1, "doms": ["shop"]}));
     let by_grpc = grpc_client(&node, &narrow).call("ServiceListRequest", &page);
     assert_eq!(by_grpc["serviceNames"], json!(["shop"]));
 
-    for (port, path) in [
-        (node.addresses.session, v1),
-        (node.nacos(), v1),
-        (node.nacos(), nacos),
-    ] {
+    for (port, path) in [(node.addresses.session, v1), (node.nacos(), v1), (node.nacos(), nacos)] {
         let status = http::get(port, path).status;
         assert!([401, 403].contains(&status), "{path}: {status}");
     }

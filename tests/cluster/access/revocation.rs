@@ -16,9 +16,7 @@ use super::{ALL, grpc_client, listed, publish, send};
 /// Starts an event stream and reads its first list.
 fn stream(node: &Rollcall, key: &Key, service: &str) -> TcpStream {
     let mut socket = TcpStream::connect(node.nacos()).expect("an open port");
-    socket
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     let head = format!(
         "GET /v1/services/{service} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAccept: text/event-stream\r\n{}\r\n",
         key.bearer()
@@ -55,15 +53,9 @@ fn removing_a_key_ends_its_registrations_and_subscriptions_on_every_protocol() {
         assert_eq!(send(&node, &goes, method, &path).status, 200, "{path}");
     }
     let mut subscriber = node.client();
-    subscriber.register_ok(
-        &Registration::new("shop", "s")
-            .signed(&goes)
-            .subscribe("global"),
-    );
+    subscriber.register_ok(&Registration::new("shop", "s").signed(&goes).subscribe("global"));
     let mut events = stream(&node, &goes, "shop");
-    eventually("all instances are listed", || {
-        listed(&node, &stays, "shop").len() == 6
-    });
+    eventually("all instances are listed", || listed(&node, &stays, "shop").len() == 6);
 
     run_access_ok(&node, &["remove-key", "goes"]);
 
@@ -72,9 +64,7 @@ fn removing_a_key_ends_its_registrations_and_subscriptions_on_every_protocol() {
     });
     subscriber.until_closed(CLOSE_TIMEOUT);
     while grpc.next_push().is_some() {}
-    events
-        .read_to_end(&mut Vec::new())
-        .expect("the stream ends");
+    events.read_to_end(&mut Vec::new()).expect("the stream ends");
 }
 
 #[test]
@@ -89,22 +79,15 @@ fn narrowing_a_key_leaves_its_other_registrations_alone_and_widening_it_causes_a
         let path = format!("/v1/services/{service}/10.0.0.1:3?ttl=3600");
         assert_eq!(send(&node, &key, "PUT", &path).status, 200);
     }
-    eventually("all instances are listed", || {
-        listed(&node, &reader, "kept").len() == 3
-    });
+    eventually("all instances are listed", || listed(&node, &reader, "kept").len() == 3);
     let version = || send(&node, &reader, "GET", "/v1/services/kept").json()["version"].take();
     let before = version();
 
     Key::add(&node, "orders", &["--publish", "kept"]);
 
-    eventually("the lost service is empty", || {
-        listed(&node, &reader, "lost").is_empty()
-    });
+    eventually("the lost service is empty", || listed(&node, &reader, "lost").is_empty());
     bolt.heartbeat();
-    assert_eq!(
-        grpc.call("HealthCheckRequest", &json!({}))["resultCode"],
-        200
-    );
+    assert_eq!(grpc.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
     assert_eq!(version(), before);
 
     Key::add(&node, "orders", ALL);
@@ -149,40 +132,28 @@ fn the_first_key_ends_what_was_registered_without_one() {
         assert_eq!(http::request(node.nacos(), "PUT", &path, None).status, 200);
     }
 
-    let key = Key::add(
-        &node,
-        "anonymous",
-        &["--publish", "kept", "--subscribe", "*"],
-    );
+    let key = Key::add(&node, "anonymous", &["--publish", "kept", "--subscribe", "*"]);
 
-    eventually("the lost service is empty", || {
-        listed(&node, &key, "lost").is_empty()
-    });
+    eventually("the lost service is empty", || listed(&node, &key, "lost").is_empty());
     assert_eq!(listed(&node, &key, "kept").len(), 2);
 }
 
 #[test]
 fn publishers_restored_from_the_journal_end_with_their_key() {
-    let options = Options::cores(2)
-        .with_nacos()
-        .set("data.return_grace_ms", 300_000);
+    let options = Options::cores(2).with_nacos().set("data.return_grace_ms", 300_000);
     let mut node = Rollcall::with(options);
     let [stays, goes] = ["stays", "goes"].map(|name| Key::add(&node, name, ALL));
     let [mut one, mut other] = [node.client(), node.client()];
     publish(&mut one, &stays, "shop", "10.0.0.1:1");
     publish(&mut other, &goes, "shop", "10.0.0.1:2");
-    eventually("both instances are listed", || {
-        listed(&node, &stays, "shop").len() == 2
-    });
+    eventually("both instances are listed", || listed(&node, &stays, "shop").len() == 2);
     node.stop();
     node.restart();
     assert_eq!(listed(&node, &stays, "shop").len(), 2);
 
     run_access_ok(&node, &["remove-key", "goes"]);
 
-    eventually("one registration is left", || {
-        listed(&node, &stays, "shop") == ["10.0.0.1:1"]
-    });
+    eventually("one registration is left", || listed(&node, &stays, "shop") == ["10.0.0.1:1"]);
 }
 
 /// The node sees only that the key has another creation time.
@@ -193,14 +164,10 @@ fn a_node_that_learns_of_a_recreated_key_from_a_snapshot_ends_the_old_one() {
     let with_one_meta = |options: Options| options.set("cluster.meta", cluster.peer_addresses[0]);
     let meta = Rollcall::with(with_one_meta(cluster.options(0)));
     let key = Key::add(&meta, "orders", ALL);
-    let follower = cluster
-        .non_meta_options("late")
-        .set("node.roles", "session");
+    let follower = cluster.non_meta_options("late").set("node.roles", "session");
     let follower = Rollcall::with(with_one_meta(follower));
     let mut subscriber = follower.client();
-    let subscription = Registration::new("shop", "s")
-        .signed(&key)
-        .subscribe("global");
+    let subscription = Registration::new("shop", "s").signed(&key).subscribe("global");
     subscriber.register_ok(&subscription);
 
     freeze(follower.pid());

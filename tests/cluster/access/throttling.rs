@@ -10,10 +10,7 @@ const GUESSES: usize = 40;
 const LIST: &str = "/nacos/v1/ns/instance/list?serviceName=shop";
 
 fn wrong(name: &str, number: usize) -> Key {
-    Key {
-        name: name.to_owned(),
-        secret: format!("wrong-{number}"),
-    }
+    Key { name: name.to_owned(), secret: format!("wrong-{number}") }
 }
 
 fn forged_token(key: &Key) -> String {
@@ -31,19 +28,14 @@ type Guess = fn(&Rollcall, &Key);
 
 /// Each way to present a secret, with its protocol.
 const PATHS: [(&str, Guess); 9] = [
-    ("v1", |node, key| {
-        drop(send(node, key, "GET", "/v1/services/shop"))
-    }),
+    ("v1", |node, key| drop(send(node, key, "GET", "/v1/services/shop"))),
     ("nacos_http", |node, key| drop(key.log_in(node))),
     ("nacos_http", |node, key| {
         let path = format!("{LIST}&username={}&password={}", key.name, key.secret);
         http::get(node.nacos(), &path);
     }),
     ("nacos_http", |node, key| {
-        http::get(
-            node.nacos(),
-            &format!("{LIST}&accessToken={}", forged_token(key)),
-        );
+        http::get(node.nacos(), &format!("{LIST}&accessToken={}", forged_token(key)));
     }),
     ("nacos_grpc", |node, key| {
         let mut client = NacosGrpcClient::connect(node.nacos_grpc());
@@ -58,20 +50,12 @@ const PATHS: [(&str, Guess); 9] = [
         http::request_with(node.addresses.meta, "GET", "/api/access", &key.bearer());
     }),
     ("admin", |node, key| {
-        let head = format!(
-            "Host: other.invalid\r\nConnection: close\r\n{}",
-            key.bearer()
-        );
-        http::exchange(
-            node.addresses.meta,
-            &format!("GET /api/access HTTP/1.1\r\n{head}\r\n"),
-        );
+        let head = format!("Host: other.invalid\r\nConnection: close\r\n{}", key.bearer());
+        http::exchange(node.addresses.meta, &format!("GET /api/access HTTP/1.1\r\n{head}\r\n"));
     }),
     ("admin", |node, key| {
-        let (server, form) = (
-            node.addresses.session,
-            format!("secret={}:{}", key.name, key.secret),
-        );
+        let (server, form) =
+            (node.addresses.session, format!("secret={}:{}", key.name, key.secret));
         let request = format!(
             "POST /console/sign-in HTTP/1.1\r\nHost: {server}\r\nOrigin: http://{server}\r\nConnection: close\r\n\
              Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
@@ -92,10 +76,7 @@ fn guesses_are_throttled_counted_and_logged_on_every_path() {
         (0..GUESSES).for_each(|number| guess(&node, &wrong(&name, number)));
 
         let after = counts();
-        assert!(
-            after[0] > before[0] && after[1] > before[1],
-            "path {number}: {after:?}"
-        );
+        assert!(after[0] > before[0] && after[1] > before[1], "path {number}: {after:?}");
     }
     let lines = || {
         let lines =
@@ -103,9 +84,7 @@ fn guesses_are_throttled_counted_and_logged_on_every_path() {
         let lines = lines.into_iter().map(|line| line.to_string());
         lines.filter(|line| line.contains("throttled")).count()
     };
-    eventually("a refusal is logged for each protocol but Bolt", || {
-        lines() == 4
-    });
+    eventually("a refusal is logged for each protocol but Bolt", || lines() == 4);
 }
 
 #[test]

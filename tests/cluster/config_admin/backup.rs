@@ -32,10 +32,7 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
         None => target.succeeds("restore INPUT", backup.as_bytes()),
     };
 
-    assert_eq!(
-        report,
-        "Restored 1 setting and 1201 configuration entries\n"
-    );
+    assert_eq!(report, "Restored 1 setting and 1201 configuration entries\n");
     assert!(backup == target.succeeds("backup", b""));
     let line = "config get cipher-最大 --json";
     assert!(source.json(line) == target.json(line));

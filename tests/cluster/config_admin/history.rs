@@ -13,9 +13,7 @@ use super::{AWKWARD, Operator};
 fn column(operator: Operator<'_>, arguments: &str, field: &str) -> String {
     let list = operator.json(format!("config history --json {arguments}").trim_end());
     let versions = list["versions"].as_array().expect("a list").iter();
-    let cells: Vec<_> = versions
-        .map(|it| it[field].to_string().replace('"', ""))
-        .collect();
+    let cells: Vec<_> = versions.map(|it| it[field].to_string().replace('"', "")).collect();
     cells.join(",")
 }
 
@@ -36,15 +34,8 @@ fn a_change_is_traced_and_undone_and_a_rollback_never_deletes() {
     let outdated = format!("config rollback a --if-md5 {:032}", 0);
     operator.fails(&outdated, b"", 1, &["changed meanwhile"]);
     assert!(run("rollback a").contains("before version 2"));
-    assert_eq!(
-        (run("diff a 1"), run("diff a 2 --change")),
-        (String::new(), diff)
-    );
-    assert!(
-        operator
-            .succeeds("config diff a --file -", b"a\n")
-            .ends_with(" a\n-b\n")
-    );
+    assert_eq!((run("diff a 1"), run("diff a 2 --change")), (String::new(), diff));
+    assert!(operator.succeeds("config diff a --file -", b"a\n").ends_with(" a\n-b\n"));
 
     for (query, body) in [("&ifMd5=0", ""), ("&ifMd5=", ""), ("", r#"{"ifMd5":"0"}"#)] {
         let path = format!("/api/config/delete?dataId=a{query}");
@@ -77,38 +68,21 @@ fn history_names_each_author_and_needs_the_right_to_read() {
     let key = add_key(admin, "shop", "--read-config shop --write-config *");
     let shop = admin.with(&key);
     shop.succeeds("config set shop 1", b"");
-    let records: Vec<_> = (0..600)
-        .map(|it| format!(r#"{{"dataId":"e{it}","content":"1"}}"#))
-        .collect();
+    let records: Vec<_> =
+        (0..600).map(|it| format!(r#"{{"dataId":"e{it}","content":"1"}}"#)).collect();
     let backup = format!(r#"{{"configs":[{}]}}"#, records.join(","));
     let headers = format!("Authorization: Bearer {TOKEN}\r\n");
-    http::send(
-        node.addresses.meta,
-        "POST",
-        "/api/operators",
-        &headers,
-        &backup,
-    );
+    http::send(node.addresses.meta, "POST", "/api/operators", &headers, &backup);
 
     assert_eq!(column(shop, "--limit 1", "key"), "shop");
-    assert_eq!(
-        column(admin, "--limit 1000", "key"),
-        "admin token,".repeat(600) + "shop"
-    );
-    for line in [
-        "config history e0",
-        "config diff e0",
-        "config rollback e0 2",
-    ] {
+    assert_eq!(column(admin, "--limit 1000", "key"), "admin token,".repeat(600) + "shop");
+    for line in ["config history e0", "config diff e0", "config rollback e0 2"] {
         shop.fails(line, b"", 1, &["permission denied"]);
     }
     for line in ["config diff shop 2", "config rollback shop 2"] {
         shop.fails(line, b"", 1, &["no version 2"]);
     }
-    assert!(
-        shop.succeeds("config export a.zip", b"")
-            .starts_with("Exported 1 entry")
-    );
+    assert!(shop.succeeds("config export a.zip", b"").starts_with("Exported 1 entry"));
 }
 
 #[test]
@@ -125,21 +99,10 @@ fn an_export_is_private_and_imports_unchanged() {
     let export = format!("config export {}", file.display());
 
     let warnings = String::from_utf8(operator.run(&export, b"").stderr).expect("text");
-    operator.fails(
-        &format!("{export} --namespace absent"),
-        b"",
-        1,
-        &["no entry to export"],
-    );
+    operator.fails(&format!("{export} --namespace absent"), b"", 1, &["no entry to export"]);
 
-    assert!(
-        warnings.contains("--namespace: 1") && warnings.contains("data keys"),
-        "{warnings}"
-    );
-    assert_eq!(
-        file.metadata().expect("a file").permissions().mode() & 0o777,
-        0o600
-    );
+    assert!(warnings.contains("--namespace: 1") && warnings.contains("data keys"), "{warnings}");
+    assert_eq!(file.metadata().expect("a file").permissions().mode() & 0o777, 0o600);
     let report = operator.succeeds("config import INPUT", &std::fs::read(file).expect("a file"));
     assert!(report.ends_with(": 2 unchanged\n"), "{report}");
     let data_key =

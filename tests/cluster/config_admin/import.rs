@@ -18,13 +18,7 @@ fn every_layout_of_an_export_is_imported() {
     let described = ["text", "shop", "商店"];
     let cases = [
         ("", "/", ".DS_Store", "", ["yaml", "", ""]),
-        (
-            "",
-            "/",
-            ".meta.yml",
-            "G.a.b~yml.app=shop\r\n",
-            ["yaml", "shop", ""],
-        ),
+        ("", "/", ".meta.yml", "G.a.b~yml.app=shop\r\n", ["yaml", "shop", ""]),
         ("", "/", ".metadata.yml", METADATA, described),
         ("", "/", ".metadata.yml", &tagged, described),
         ("导出/", "/", ".metadata.yml", &marked, described),

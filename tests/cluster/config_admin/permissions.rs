@@ -46,10 +46,7 @@ fn assert_backup_warns(author: Operator<'_>, admin: Operator<'_>) {
     for output in [&taken, &restored] {
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{stderr}");
-        assert!(
-            stderr.contains("lacks the configuration entries"),
-            "{stderr}"
-        );
+        assert!(stderr.contains("lacks the configuration entries"), "{stderr}");
     }
     let backup: serde_json::Value = serde_json::from_slice(&taken.stdout).expect("JSON");
     assert_eq!(backup["omitted"][0], "configs");
@@ -60,11 +57,7 @@ fn assert_backup_warns(author: Operator<'_>, admin: Operator<'_>) {
 fn only_the_highest_role_or_a_config_permission_reveals_content() {
     let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
     let (nobody, admin) = (Operator::of(&node), Operator::of(&node).with(TOKEN));
-    for name in [
-        "shop.yml --namespace prod",
-        "pay.yml --namespace prod",
-        "shop.yml",
-    ] {
+    for name in ["shop.yml --namespace prod", "pay.yml --namespace prod", "shop.yml"] {
         admin.succeeds(&format!("config set {name}"), PASSWORD.as_bytes());
     }
     let md5 = admin.json("config get shop.yml --json")["md5"].take();
@@ -72,12 +65,8 @@ fn only_the_highest_role_or_a_config_permission_reveals_content() {
     let assert_hidden = |headers: &str| assert_hidden(&node, headers, md5);
 
     // Without keys, anyone may read the admin port.
-    let demanded = http::request_with(
-        node.addresses.meta,
-        "GET",
-        "/api/operators?configs=true",
-        "",
-    );
+    let demanded =
+        http::request_with(node.addresses.meta, "GET", "/api/operators?configs=true", "");
     assert!([401, 403].contains(&demanded.status), "{}", demanded.body);
     assert_hidden("");
     assert_eq!(nobody.names("").len(), 3);
@@ -91,12 +80,7 @@ fn only_the_highest_role_or_a_config_permission_reveals_content() {
     operates.fails("config delete shop.yml", b"", 1, &["--write-config"]);
     assert_backup_warns(operates, admin);
     let saves = add_key(admin, "saves", "--may read --read-config *");
-    assert!(
-        admin
-            .with(&saves)
-            .succeeds("backup", b"")
-            .contains(PASSWORD)
-    );
+    assert!(admin.with(&saves).succeeds("backup", b"").contains(PASSWORD));
 
     let flags = "--read-config shop*#@#prod --write-config *.json";
     let shop = add_key(admin, "shop", flags);
@@ -153,16 +137,10 @@ fn changes_are_audited_without_their_content() {
     operator.succeeds("config delete set.yml", b"");
 
     let log = || node.log().join("\n");
-    eventually("the last change is logged", || {
-        log().contains("/api/config/delete")
-    });
+    eventually("the last change is logged", || log().contains("/api/config/delete"));
     let log = log();
-    for entry in [
-        "dataId=set.yml bytes=17",
-        "public/G/imported.yml",
-        "restored.yml",
-        "edited.yml",
-    ] {
+    for entry in ["dataId=set.yml bytes=17", "public/G/imported.yml", "restored.yml", "edited.yml"]
+    {
         assert!(log.contains(entry), "{entry}: {log}");
     }
     assert!(!log.contains("hunter2"), "{log}");

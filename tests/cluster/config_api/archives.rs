@@ -7,24 +7,11 @@ use crate::config_admin::zipped;
 fn an_export_is_imported_with_its_attributes_under_each_policy() {
     let api = Api::start(Options::cores(1));
     let attributes = "type=json&appName=shop&desc=d&config_tags=x,y&encryptedDataKey=k";
-    api.send(
-        "POST",
-        V1,
-        "cipher-b",
-        "",
-        &format!("content=2&{attributes}"),
-    );
+    api.send("POST", V1, "cipher-b", "", &format!("content=2&{attributes}"));
     config::publish(&api.node, "a", "1");
     config::publish(&api.node, "d", "3");
     let detail = |namespace: &str| {
-        api.send(
-            "GET",
-            V1,
-            "cipher-b",
-            "",
-            &format!("show=all&tenant={namespace}"),
-        )
-        .json()
+        api.send("GET", V1, "cipher-b", "", &format!("show=all&tenant={namespace}")).json()
     };
     let id = detail("")["id"].as_str().expect("an id").to_owned();
     let one = config::export(api.node.nacos(), &format!("export=true&ids={id}"), "");
@@ -36,38 +23,17 @@ fn an_export_is_imported_with_its_attributes_under_each_policy() {
         (&all, "SKIP", [1, 2]),
         (&all, "OVERWRITE", [3, 0]),
     ] {
-        let reply = config::import(
-            api.node.nacos(),
-            &format!("namespace=dev&policy={policy}"),
-            "",
-            zip,
-        )
-        .json();
+        let reply =
+            config::import(api.node.nacos(), &format!("namespace=dev&policy={policy}"), "", zip)
+                .json();
 
         let data = &reply["data"];
-        assert_eq!(
-            [&data["succCount"], &data["skipCount"]],
-            expected,
-            "{reply}"
-        );
-        assert_eq!(
-            data["failData"][0]["dataId"] == "cipher-b",
-            policy == "ABORT"
-        );
+        assert_eq!([&data["succCount"], &data["skipCount"]], expected, "{reply}");
+        assert_eq!(data["failData"][0]["dataId"] == "cipher-b", policy == "ABORT");
     }
     let imported = detail("dev");
-    let fields = [
-        "content",
-        "type",
-        "appName",
-        "desc",
-        "configTags",
-        "encryptedDataKey",
-    ];
-    assert_eq!(
-        fields.map(|it| &imported[it]),
-        ["2", "json", "shop", "d", "x,y", "k"]
-    );
+    let fields = ["content", "type", "appName", "desc", "configTags", "encryptedDataKey"];
+    assert_eq!(fields.map(|it| &imported[it]), ["2", "json", "shop", "d", "x,y", "k"]);
 }
 
 #[test]

@@ -9,9 +9,7 @@ const LISTENERS: &str = "rollcall_config_listeners";
 const LONG_POLLS: &str = "rollcall_config_long_polls";
 
 fn wait_for(node: &Rollcall, metric: &str, value: u64) {
-    eventually(&format!("{metric} is {value}"), || {
-        node.metric(metric) == value
-    });
+    eventually(&format!("{metric} is {value}"), || node.metric(metric) == value);
 }
 
 /// Acknowledges notifications up to the first for `data_id`, and returns the dataIds before it.
@@ -35,10 +33,7 @@ fn a_listener_is_notified_until_it_has_acknowledged_the_last_change() {
     assert_eq!(response["changedConfigs"], json!([config::name("stale")]));
     config::listen(&mut client, &["same", "last"]);
     let spelled = json!({"dataId": "a", "group": GROUP, "tenant": "public"});
-    client.call(
-        "ConfigBatchListenRequest",
-        &json!({"configListenContexts": [spelled]}),
-    );
+    client.call("ConfigBatchListenRequest", &json!({"configListenContexts": [spelled]}));
     let cancel = json!({"listen": false, "configListenContexts": [config::name("canceled")]});
     client.call("ConfigBatchListenRequest", &cancel);
     assert_eq!(node.metric(LISTENERS), 4);
@@ -47,10 +42,7 @@ fn a_listener_is_notified_until_it_has_acknowledged_the_last_change() {
         config::publish(&node, data_id, "1");
     }
     let first = client.next_notification().expect("a notification");
-    assert_eq!(
-        [&first["dataId"], &first["tenant"], &first["module"]],
-        ["a", "public", "config"]
-    );
+    assert_eq!([&first["dataId"], &first["tenant"], &first["module"]], ["a", "public", "config"]);
     assert_eq!(client.next_notification().as_ref(), Some(&first), "a retry");
 
     // These changes come before the acknowledgement, which is not for them.
@@ -58,10 +50,7 @@ fn a_listener_is_notified_until_it_has_acknowledged_the_last_change() {
     client.acknowledge(&first);
     while client.next_notification().expect("a notification") == first {}
     let removal = format!("{V1}?dataId=stale&group={GROUP}");
-    assert_eq!(
-        http::request(node.nacos(), "DELETE", &removal, None).body,
-        "true"
-    );
+    assert_eq!(http::request(node.nacos(), "DELETE", &removal, None).body, "true");
     assert!(skip_to(&client, "stale").iter().all(|it| it == "a"));
     assert!(node.metric(r#"rollcall_config_notifications_total{kind="retry"}"#) > 0);
 
@@ -88,16 +77,10 @@ fn a_long_poll_ends_with_a_change_its_timeout_its_connection_or_the_node() {
     let changed = format!("a%02{GROUP}%01");
     let expected = [format!("{changed}\n"), format!("a%02{GROUP}%02public%01\n")];
     assert_eq!(polls.map(LongPoll::finish), expected.map(|it| (200, it)));
-    assert_eq!(
-        send(no_hangup, &poll_form(&["a", "b"])).body.trim(),
-        changed
-    );
+    assert_eq!(send(no_hangup, &poll_form(&["a", "b"])).body.trim(), changed);
     let short = send("", &poll_form(&["a"]));
     assert_eq!(short.header("probe-modify-response-new"), Some(&*changed));
-    assert_eq!(
-        short.header("probe-modify-response"),
-        Some("a:DEFAULT_GROUP;")
-    );
+    assert_eq!(short.header("probe-modify-response"), Some("a:DEFAULT_GROUP;"));
     cpu::release();
     assert_eq!(expiring.finish(), (200, String::new()));
 
@@ -116,18 +99,13 @@ fn a_change_on_any_node_reaches_the_listeners_of_every_node() {
     let mut nodes = cluster.start_all_with_nacos();
     let connect = |node: &Rollcall| {
         let mut client = NacosGrpcClient::connect(node.nacos_grpc());
-        assert_eq!(
-            config::listen(&mut client, &["from0", "from1", "from2"])["resultCode"],
-            200
-        );
+        assert_eq!(config::listen(&mut client, &["from0", "from1", "from2"])["resultCode"], 200);
         client
     };
 
     for (index, writer) in nodes.iter().enumerate() {
-        let (data_id, mut clients) = (
-            format!("from{index}"),
-            Vec::from_iter(nodes.iter().map(connect)),
-        );
+        let (data_id, mut clients) =
+            (format!("from{index}"), Vec::from_iter(nodes.iter().map(connect)));
         let poll = |node: &Rollcall| LongPoll::begin(node.nacos(), &poll_form(&[&data_id]));
         let polls: Vec<_> = nodes.iter().map(poll).collect();
 
@@ -140,17 +118,9 @@ fn a_change_on_any_node_reaches_the_listeners_of_every_node() {
         for ((node, poll), client) in nodes.iter().zip(polls).zip(&mut clients) {
             // A node that was isolated for a moment has asked its clients to move.
             let (status, body) = poll.finish();
-            assert!(
-                status == 503 || body.starts_with(&data_id),
-                "{status} {body}"
-            );
-            while client
-                .next_notification()
-                .is_some_and(|it| it["dataId"] != data_id)
-            {}
-            eventually("the node serves the entry", || {
-                config::get(node, &data_id).body == "1"
-            });
+            assert!(status == 503 || body.starts_with(&data_id), "{status} {body}");
+            while client.next_notification().is_some_and(|it| it["dataId"] != data_id) {}
+            eventually("the node serves the entry", || config::get(node, &data_id).body == "1");
         }
     }
 

@@ -17,14 +17,8 @@ fn labels_and_data_keys_are_stored_and_only_the_application_and_labels_outlast_a
         api.call("ConfigQueryRequest", "cipher-a", json!({"tenant": "null"}))["encryptedDataKey"],
         "k=="
     );
-    assert_eq!(
-        api.get(V1, "cipher-a").header("encrypted-data-key"),
-        Some("k==")
-    );
-    assert_eq!(
-        api.get(&format!("{V1}/catalog"), "cipher-a").json()["data"]["configTags"],
-        "x,y"
-    );
+    assert_eq!(api.get(V1, "cipher-a").header("encrypted-data-key"), Some("k=="));
+    assert_eq!(api.get(&format!("{V1}/catalog"), "cipher-a").json()["data"]["configTags"], "x,y");
     for (labels, count) in [("y", 1), ("z,x", 1), ("xy", 0)] {
         let page = api.send(
             "GET",
@@ -37,10 +31,7 @@ fn labels_and_data_keys_are_stored_and_only_the_application_and_labels_outlast_a
     }
     for (form, expected) in [
         ("content=2", json!(["shop", "x,y", null, "text", ""])),
-        (
-            "content=2&appName=&config_tags=",
-            json!(["", null, null, "text", ""]),
-        ),
+        ("content=2&appName=&config_tags=", json!(["", null, null, "text", ""])),
     ] {
         api.send("POST", V1, "cipher-a", "", form);
 
@@ -55,10 +46,7 @@ fn name_checks_refuse_only_the_creation_of_an_older_name() {
     let name = encode("商店");
     for checks_names in [false, true] {
         let api = Api::start(Options::cores(1).set("nacos.check_names", checks_names));
-        let publish = || {
-            api.send("POST", V1, &name, "", "content=2&tenant=a.b")
-                .status
-        };
+        let publish = || api.send("POST", V1, &name, "", "content=2&tenant=a.b").status;
         assert_eq!(publish(), if checks_names { 400 } else { 200 });
 
         config::import(
@@ -77,22 +65,12 @@ fn name_checks_refuse_only_the_creation_of_an_older_name() {
 fn only_a_publish_may_have_a_long_url() {
     let api = Api::start(Options::cores(1));
     let post = |path, content: &str| {
-        api.send(
-            "POST",
-            path,
-            &format!("a&content={content}"),
-            "",
-            "type=yaml",
-        )
-        .status
+        api.send("POST", path, &format!("a&content={content}"), "", "type=yaml").status
     };
 
     for bytes in [5_000, 20_000, 500_000] {
         assert_eq!(post(V1, &"%C3%A9+abc".repeat(bytes / 10)), 200);
-        assert!(
-            api.get(V2, "a").json()["data"] == "é abc".repeat(bytes / 10),
-            "{bytes}"
-        );
+        assert!(api.get(V2, "a").json()["data"] == "é abc".repeat(bytes / 10), "{bytes}");
     }
     assert_eq!(post(V1, &"x".repeat(limits::CONFIG_URL_BYTES_MAX)), 414);
     assert_eq!(post("/nacos/v1/ns/instance", &"x".repeat(20_000)), 414);

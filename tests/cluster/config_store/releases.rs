@@ -20,9 +20,7 @@ use super::{CONFLICT, content, set, try_set};
 const OLD_PROTOCOL: u8 = 3;
 
 fn wall_ms() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("a clock");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock");
     u64::try_from(now.as_millis()).expect("a clock")
 }
 
@@ -35,14 +33,8 @@ fn link_as_old_node(to: SocketAddr) -> Result<TcpStream, HandshakeError> {
         node: NodeId(9),
         name: "old-node".into(),
         incarnation: 9,
-        roles: Roles {
-            meta: false,
-            ..Roles::ALL
-        },
-        protocols: ProtocolRange {
-            lowest: 1,
-            highest: OLD_PROTOCOL,
-        },
+        roles: Roles { meta: false, ..Roles::ALL },
+        protocols: ProtocolRange { lowest: 1, highest: OLD_PROTOCOL },
         advertised: Advertised {
             links: free_port(Ipv4Addr::LOCALHOST).to_string().into(),
             clients: None,
@@ -60,9 +52,7 @@ fn link_as_old_node(to: SocketAddr) -> Result<TcpStream, HandshakeError> {
     let mut handshake = Handshake::dial(hello, None, [9; 32], &mut out);
     loop {
         let progress = handshake.receive(wall_ms(), &received, &mut out)?;
-        stream
-            .write_all(&std::mem::take(&mut out))
-            .expect("an open connection");
+        stream.write_all(&std::mem::take(&mut out)).expect("an open connection");
         if progress.peer.is_some() {
             return Ok(stream);
         }
@@ -98,11 +88,7 @@ fn keep_alive(mut stream: TcpStream) -> mpsc::Sender<()> {
 fn an_old_node_blocks_the_first_write_and_is_refused_after_it() {
     let links = free_port(Ipv4Addr::new(127, 0, 0, 2));
     let options = Options::cores(1).set("cluster.name", "tests");
-    let mut node = Rollcall::with(
-        options
-            .set("cluster.meta", links)
-            .set("cluster.listen", links),
-    );
+    let mut node = Rollcall::with(options.set("cluster.meta", links).set("cluster.listen", links));
     let old_node = keep_alive(link_as_old_node(links).expect("no entry exists"));
     eventually("the link is up", || !node.logged("link up").is_empty());
 

@@ -51,14 +51,9 @@ impl FrameClient {
     /// Connects, sends these settings and opens the client's stream.
     pub(super) fn connect(server: SocketAddr, settings: &[u8]) -> Self {
         let socket = TcpStream::connect(server).expect("the node listens");
-        socket
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a socket");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         socket.set_nodelay(true).expect("a socket");
-        let mut client = Self {
-            socket: BufReader::new(socket),
-            last_id: STREAM,
-        };
+        let mut client = Self { socket: BufReader::new(socket), last_id: STREAM };
         let setup = grpc::encode("ConnectionSetupRequest", &json!({}), None);
         client.send_bytes(&[PREFACE, &grpc::frame(SETTINGS, 0, 0, settings)].concat());
         client.send_bytes(&grpc::head(STREAM, "/BiRequestStream/requestBiStream"));
@@ -111,12 +106,7 @@ impl FrameClient {
         let mut payload = vec![0; u32::from_be_bytes([0, l0, l1, l2]) as usize];
         self.socket.read_exact(&mut payload).expect("a payload");
         let stream = u32::from_be_bytes(stream);
-        Some(Frame {
-            kind,
-            flags,
-            stream,
-            payload,
-        })
+        Some(Frame { kind, flags, stream, payload })
     }
 
     /// Skips frames until one matches.

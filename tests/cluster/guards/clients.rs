@@ -15,48 +15,33 @@ use serde_json::{Value as Json, json};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Bolt,
-    Grpc {
-        is_persistent: bool,
-    },
-    NacosHttp {
-        prefix: &'static str,
-        is_persistent: bool,
-    },
-    V1 {
-        on_admin_port: bool,
-    },
+    Grpc { is_persistent: bool },
+    NacosHttp { prefix: &'static str, is_persistent: bool },
+    V1 { on_admin_port: bool },
     Dns,
     Admin,
 }
 
 impl Entry {
     pub(super) fn all() -> impl Iterator<Item = (Protocol, Self)> {
-        let with_protocol = |protocol| {
-            Self::of(protocol)
-                .into_iter()
-                .map(move |entry| (protocol, entry))
-        };
+        let with_protocol =
+            |protocol| Self::of(protocol).into_iter().map(move |entry| (protocol, entry));
         Protocol::ALL.into_iter().flat_map(with_protocol)
     }
 
     fn of(protocol: Protocol) -> Vec<Self> {
-        let nacos_http = |prefix, is_persistent| Self::NacosHttp {
-            prefix,
-            is_persistent,
-        };
+        let nacos_http = |prefix, is_persistent| Self::NacosHttp { prefix, is_persistent };
         match protocol {
             Protocol::Bolt => vec![Self::Bolt],
-            Protocol::NacosGrpc => [false, true]
-                .map(|is_persistent| Self::Grpc { is_persistent })
-                .into(),
+            Protocol::NacosGrpc => {
+                [false, true].map(|is_persistent| Self::Grpc { is_persistent }).into()
+            }
             Protocol::NacosHttp => vec![
                 nacos_http("/nacos/v1/ns", false),
                 nacos_http("/nacos/v1/ns", true),
                 nacos_http("/nacos/v2/ns", false),
             ],
-            Protocol::V1 => [false, true]
-                .map(|on_admin_port| Self::V1 { on_admin_port })
-                .into(),
+            Protocol::V1 => [false, true].map(|on_admin_port| Self::V1 { on_admin_port }).into(),
             Protocol::Dns => vec![Self::Dns],
             Protocol::Admin => vec![Self::Admin],
         }
@@ -108,11 +93,7 @@ pub(super) struct Target<'a> {
 
 impl<'a> Target<'a> {
     pub(super) fn new(service: &'a str, port: u16) -> Self {
-        Self {
-            service,
-            port,
-            note: "none",
-        }
+        Self { service, port, note: "none" }
     }
 
     fn address(self) -> String {
@@ -120,11 +101,8 @@ impl<'a> Target<'a> {
     }
 
     fn value(self, action: Action) -> String {
-        let disabled = if action == Action::PublishDisabled {
-            "&weight=0&nacos.enabled=false"
-        } else {
-            ""
-        };
+        let disabled =
+            if action == Action::PublishDisabled { "&weight=0&nacos.enabled=false" } else { "" };
         format!("{}?note={}{disabled}", self.address(), self.note)
     }
 }
@@ -147,29 +125,17 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(entry: Entry, ports: Ports, key: Option<&Key>) -> Self {
-        Self {
-            entry,
-            ports,
-            key: key.cloned(),
-            bolt: None,
-            grpc: None,
-            version: 0,
-        }
+        Self { entry, ports, key: key.cloned(), bolt: None, grpc: None, version: 0 }
     }
 
     pub(super) fn perform(&mut self, action: Action, target: Target<'_>) -> Outcome {
-        assert!(
-            self.entry.supports(action),
-            "{:?} has no {action:?}",
-            self.entry
-        );
+        assert!(self.entry.supports(action), "{:?} has no {action:?}", self.entry);
         match self.entry {
             Entry::Bolt => self.on_bolt(action, target),
             Entry::Grpc { is_persistent } => self.on_grpc(action, target, is_persistent),
-            Entry::NacosHttp {
-                prefix,
-                is_persistent,
-            } => self.on_nacos_http(action, target, prefix, is_persistent),
+            Entry::NacosHttp { prefix, is_persistent } => {
+                self.on_nacos_http(action, target, prefix, is_persistent)
+            }
             Entry::V1 { .. } => self.on_v1(action, target),
             Entry::Dns => self.on_dns(target),
             Entry::Admin => self.on_admin(action, target),
@@ -194,10 +160,7 @@ impl Client {
                 Box::new(move || Some(format!("{:?}", client.list_or_close()?.strings())))
             }
             Entry::Grpc { .. } => {
-                assert_eq!(
-                    self.grpc().expect("a login").subscribe(service)["resultCode"],
-                    200
-                );
+                assert_eq!(self.grpc().expect("a login").subscribe(service)["resultCode"], 200);
                 let client = self.grpc.take()?;
                 Box::new(move || Some(client.next_push()?.to_string()))
             }
@@ -207,11 +170,8 @@ impl Client {
                     "Host: localhost\r\nAccept: text/event-stream\r\n{}",
                     self.authorization()
                 );
-                write!(
-                    socket,
-                    "GET /v1/services/{service} HTTP/1.1\r\n{headers}\r\n"
-                )
-                .expect("a write");
+                write!(socket, "GET /v1/services/{service} HTTP/1.1\r\n{headers}\r\n")
+                    .expect("a write");
                 Box::new(move || {
                     let mut bytes = [0; 4096];
                     let length = socket.read(&mut bytes).ok().filter(|length| *length > 0)?;
@@ -247,11 +207,7 @@ impl Client {
         };
         // Each read has its own connection, on which the first list is the current one.
         let mut reader = None;
-        let slot = if action == Action::Read {
-            &mut reader
-        } else {
-            &mut self.bolt
-        };
+        let slot = if action == Action::Read { &mut reader } else { &mut self.bolt };
         let client = slot.get_or_insert_with(|| RawClient::connect(self.ports.bolt));
         let response = client.register(&request);
         match action {
@@ -263,14 +219,8 @@ impl Client {
 
     fn grpc(&mut self) -> Result<&mut NacosGrpcClient, String> {
         if self.grpc.is_none() {
-            let token = self
-                .key
-                .as_ref()
-                .map(|key| log_in(self.ports.http, key))
-                .transpose()?;
-            self.grpc
-                .insert(NacosGrpcClient::connect(self.ports.grpc))
-                .token = token;
+            let token = self.key.as_ref().map(|key| log_in(self.ports.http, key)).transpose()?;
+            self.grpc.insert(NacosGrpcClient::connect(self.ports.grpc)).token = token;
         }
         Ok(self.grpc.as_mut().expect("it was just opened"))
     }
@@ -281,17 +231,11 @@ impl Client {
             "ip": "127.0.0.1", "port": target.port, "ephemeral": !is_persistent,
             "enabled": is_enabled, "weight": u8::from(is_enabled), "metadata": {"note": target.note},
         });
-        let operation = if action == Action::Unpublish {
-            "deregisterInstance"
-        } else {
-            "registerInstance"
-        };
+        let operation =
+            if action == Action::Unpublish { "deregisterInstance" } else { "registerInstance" };
         let write = json!({"serviceName": target.service, "type": operation, "instance": instance});
         let (kind, body) = match action {
-            Action::Read => (
-                "ServiceQueryRequest",
-                json!({"serviceName": target.service}),
-            ),
+            Action::Read => ("ServiceQueryRequest", json!({"serviceName": target.service})),
             Action::List => ("ServiceListRequest", json!({"pageNo": 1, "pageSize": 1000})),
             _ if is_persistent => ("PersistentInstanceRequest", write),
             _ => ("InstanceRequest", write),
@@ -316,15 +260,9 @@ impl Client {
             Action::Disable => ("PUT", "instance", "&enabled=false"),
             Action::Enable => ("PUT", "instance", "&enabled=true"),
         };
-        let Target {
-            service,
-            port,
-            note,
-        } = target;
-        let login = self
-            .key
-            .as_ref()
-            .map(|key| format!("&username={}&password={}", key.name, key.secret));
+        let Target { service, port, note } = target;
+        let login =
+            self.key.as_ref().map(|key| format!("&username={}&password={}", key.name, key.secret));
         let query = format!(
             "serviceName={service}&ip=127.0.0.1&port={port}&ephemeral={}{more}{}",
             !is_persistent,
@@ -337,13 +275,7 @@ impl Client {
             _ => String::new(),
         };
         let headers = "Content-Type: application/x-www-form-urlencoded\r\n";
-        send(
-            self.ports.http,
-            method,
-            &format!("{prefix}/{path}?{query}"),
-            headers,
-            &form,
-        )
+        send(self.ports.http, method, &format!("{prefix}/{path}?{query}"), headers, &form)
     }
 
     fn on_v1(&self, action: Action, target: Target<'_>) -> Outcome {
@@ -361,13 +293,7 @@ impl Client {
                 ("PUT", format!("{provider}/override"), change.to_string())
             }
         };
-        send(
-            self.http_port(),
-            method,
-            &path,
-            &self.authorization(),
-            &body,
-        )
+        send(self.http_port(), method, &path, &self.authorization(), &body)
     }
 
     fn on_admin(&self, action: Action, target: Target<'_>) -> Outcome {
@@ -375,13 +301,7 @@ impl Client {
         let path = format!("/api/instances/override?service={service}&address={address}");
         let headers = format!("Content-Type: application/json\r\n{}", self.authorization());
         let change = json!({"enabled": action == Action::Enable});
-        send(
-            self.ports.admin,
-            "POST",
-            &path,
-            &headers,
-            &change.to_string(),
-        )
+        send(self.ports.admin, "POST", &path, &headers, &change.to_string())
     }
 
     /// Asks for TXT records, which hold the published values.
@@ -393,15 +313,9 @@ impl Client {
         }
         query.extend([0, 16, 0, 1]);
         let mut socket = TcpStream::connect(self.ports.dns).expect("an open port");
-        socket
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a socket");
-        let mut length = u16::try_from(query.len())
-            .expect("a short query")
-            .to_be_bytes();
-        socket
-            .write_all(&[&length, &query[..]].concat())
-            .expect("a write");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
+        let mut length = u16::try_from(query.len()).expect("a short query").to_be_bytes();
+        socket.write_all(&[&length, &query[..]].concat()).expect("a write");
         socket.read_exact(&mut length).expect("a length");
         let mut response = vec![0; u16::from_be_bytes(length).into()];
         socket.read_exact(&mut response).expect("a response");
@@ -411,9 +325,7 @@ impl Client {
 
     fn http_port(&self) -> SocketAddr {
         match self.entry {
-            Entry::V1 {
-                on_admin_port: true,
-            } => self.ports.admin,
+            Entry::V1 { on_admin_port: true } => self.ports.admin,
             _ => self.ports.http,
         }
     }
@@ -433,15 +345,9 @@ fn outcome(is_accepted: bool, text: String) -> Outcome {
 }
 
 fn log_in(server: SocketAddr, key: &Key) -> Outcome {
-    let path = format!(
-        "/nacos/v1/auth/login?username={}&password={}",
-        key.name, key.secret
-    );
+    let path = format!("/nacos/v1/auth/login?username={}&password={}", key.name, key.secret);
     let response: Json = serde_json::from_str(&send(server, "POST", &path, "", "")?).expect("JSON");
-    Ok(response["accessToken"]
-        .as_str()
-        .expect("a token")
-        .to_owned())
+    Ok(response["accessToken"].as_str().expect("a token").to_owned())
 }
 
 pub(super) fn send(

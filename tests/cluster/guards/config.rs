@@ -47,10 +47,7 @@ impl Registry {
     fn publish_config(&self, data_id: &str, content: &str) {
         let form = format!("dataId={data_id}&group={GROUP}&content={content}");
         let headers = format!("Authorization: Bearer {TOKEN}\r\n");
-        assert_eq!(
-            http::send(self.ports.http, "POST", V1, &headers, &form).body,
-            "true"
-        );
+        assert_eq!(http::send(self.ports.http, "POST", V1, &headers, &form).body, "true");
     }
 
     fn config_client(&self, key: Option<&Key>) -> NacosGrpcClient {
@@ -77,11 +74,7 @@ fn perform_all(
         let data_id = data_id(action);
         let target = format!("/nacos/{path}&dataId={data_id}&group={GROUP}&groupName={GROUP}");
         let form = format!("content=1&{}", poll_form(&[data_id]));
-        (
-            action,
-            path,
-            send(registry.ports.http, method, &target, &headers, &form),
-        )
+        (action, path, send(registry.ports.http, method, &target, &headers, &form))
     });
     let mut client = registry.config_client(key);
     let over_grpc = GRPC_ROWS.map(|(action, kind)| {
@@ -114,10 +107,7 @@ fn every_config_action_needs_its_permission() {
         (Some(registry.observer.clone()), [false, false]),
         (key("reader", "readConfig=shop.*"), [true, false]),
         (key("writer", "writeConfig=shop.*"), [false, true]),
-        (
-            key("unrelated", "readConfig=*%23@%23dev&writeConfig=pay.*"),
-            [false, false],
-        ),
+        (key("unrelated", "readConfig=*%23@%23dev&writeConfig=pay.*"), [false, false]),
         (key("operator", "may=operate"), [false, false]),
         (key("administrator", "may=administer"), [true, true]),
     ];
@@ -143,19 +133,11 @@ fn every_config_action_needs_its_permission() {
                 }
             }
         }
-        let refused = outcomes
-            .iter()
-            .filter(|(.., outcome)| outcome.is_err())
-            .count();
-        assert_eq!(
-            registry.refusals("kind=\"denied\"") - before,
-            refused as u64
-        );
+        let refused = outcomes.iter().filter(|(.., outcome)| outcome.is_err()).count();
+        assert_eq!(registry.refusals("kind=\"denied\"") - before, refused as u64);
     }
     let has_logged = |text| registry.node.log().iter().any(|line| line.contains(text));
-    eventually("an operator's change is audited", || {
-        has_logged("remove config entry")
-    });
+    eventually("an operator's change is audited", || has_logged("remove config entry"));
     assert!(!has_logged("hunter2"));
 }
 
@@ -166,13 +148,8 @@ fn narrowing_a_key_silences_exactly_the_listeners_that_it_no_longer_allows() {
     let mut client = registry.config_client(Some(&key));
     config::listen(&mut client, &["lost", "kept"]);
     let login = format!("&username={}&password={}", key.name, key.secret);
-    let poll = LongPoll::begin(
-        registry.ports.http,
-        &(poll_form(&["lost", "kept"]) + &login),
-    );
-    eventually("both clients listen", || {
-        registry.node.metric("rollcall_config_listeners") == 4
-    });
+    let poll = LongPoll::begin(registry.ports.http, &(poll_form(&["lost", "kept"]) + &login));
+    eventually("both clients listen", || registry.node.metric("rollcall_config_listeners") == 4);
 
     registry.add_key("team", "readConfig=kept");
     registry.publish_config("lost", "1");
@@ -186,13 +163,8 @@ fn narrowing_a_key_silences_exactly_the_listeners_that_it_no_longer_allows() {
     // The refusal of a long poll is held back, because its client would poll again at once.
     let begun = std::time::Instant::now();
     let headers = format!("{}Long-Pulling-Timeout: 30000\r\n", key.bearer());
-    let refused = http::send(
-        registry.ports.http,
-        "POST",
-        LISTENER,
-        &headers,
-        &poll_form(&["lost"]),
-    );
+    let refused =
+        http::send(registry.ports.http, "POST", LISTENER, &headers, &poll_form(&["lost"]));
     assert!(refused.status == 403 && begun.elapsed() >= limits::CONFIG_POLL_REFUSAL_DELAY / 2);
 
     registry.add_key("team", "readConfig=*");
@@ -206,9 +178,7 @@ fn history_export_and_import_need_the_permission_for_each_entry() {
     for data_id in ["shop.yml", "pay.yml"] {
         registry.publish_config(data_id, "hunter2");
     }
-    let shop = registry
-        .add_key("team", "readConfig=shop.*&writeConfig=*.yml%23@%23dev")
-        .bearer();
+    let shop = registry.add_key("team", "readConfig=shop.*&writeConfig=*.yml%23@%23dev").bearer();
     for path in [
         "v1/cs/history",
         "v1/cs/history/previous",
@@ -226,14 +196,8 @@ fn history_export_and_import_need_the_permission_for_each_entry() {
     let exported = config::export(port, "exportV2=true", &shop);
     let mixed =
         crate::config_admin::zipped(&[("DEFAULT_GROUP/shop.yml", b"1"), ("G/a.json", b"1")]);
-    assert_eq!(
-        config::import(port, "namespace=dev", &shop, &mixed).status,
-        403
-    );
-    assert_eq!(
-        config::import(port, "namespace=dev", "", &exported).status,
-        403
-    );
+    assert_eq!(config::import(port, "namespace=dev", &shop, &mixed).status, 403);
+    assert_eq!(config::import(port, "namespace=dev", "", &exported).status, 403);
     assert_eq!(config::import(port, "", &shop, &exported).status, 403);
     let imported = config::import(port, "namespace=dev", &shop, &exported).json();
     assert_eq!(imported["data"], json!({"succCount": 1, "skipCount": 0}));

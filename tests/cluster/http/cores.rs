@@ -21,10 +21,7 @@ fn the_connections_of_both_ports_are_spread_over_all_cores() {
         let has_used_all = (0..CONNECTIONS).any(|_| {
             let stream = http::begin(port, watch.as_bytes());
             stream.peek(&mut [0]).expect("a response");
-            cores.extend(
-                node.addresses
-                    .core_of(stream.local_addr().expect("an address")),
-            );
+            cores.extend(node.addresses.core_of(stream.local_addr().expect("an address")));
             cores.len() == 3
         });
 
@@ -45,9 +42,7 @@ fn a_provider_is_renewed_and_removed_through_any_core() {
             let put = http::send(port, "PUT", &path, "", &round.to_string());
             assert_eq!(put.status, 200, "{put:?}");
         }
-        eventually("the provider is listed once", || {
-            listed(&[&round.to_string()])
-        });
+        eventually("the provider is listed once", || listed(&[&round.to_string()]));
 
         let removed = http::request(ports[round % 2], "DELETE", &path, None);
         assert_eq!(removed.status, 200, "{removed:?}");
@@ -66,9 +61,8 @@ fn a_stalled_core_does_not_block_the_others() {
         assert_eq!(reply.status, 200, "{reply:?}");
     }
     let request = b"GET /nacos/v1/console/health/liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let streams: Vec<_> = (0..CONNECTIONS / 2)
-        .map(|_| http::begin(node.nacos(), request))
-        .collect();
+    let streams: Vec<_> =
+        (0..CONNECTIONS / 2).map(|_| http::begin(node.nacos(), request)).collect();
     eventually("the other core answers its connections", || {
         streams.iter().any(|it| http::peek_status(it) == Some(200))
     });

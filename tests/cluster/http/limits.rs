@@ -19,9 +19,8 @@ fn assert_unfinished_bodies_are_refused(
     let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {MIB}\r\n\r\n");
     let request = head + &"x".repeat(MIB - 10);
 
-    let streams: Vec<_> = (0..count)
-        .map(|_| http::begin(port(&node), request.as_bytes()))
-        .collect();
+    let streams: Vec<_> =
+        (0..count).map(|_| http::begin(port(&node), request.as_bytes())).collect();
 
     eventually("a request is refused", || {
         streams.iter().any(|it| http::peek_status(it) == Some(503))
@@ -29,13 +28,7 @@ fn assert_unfinished_bodies_are_refused(
     eventually("the refusal is logged", || {
         was_logged(&node, "unfinished HTTP requests use too much memory")
     });
-    let put = http::send(
-        node.addresses.session,
-        "PUT",
-        "/v1/services/shop/a",
-        "",
-        "value",
-    );
+    let put = http::send(node.addresses.session, "PUT", "/v1/services/shop/a", "", "value");
     assert_eq!(put.status, 200, "{put:?}");
 }
 
@@ -67,9 +60,7 @@ fn clients_that_do_not_read_a_list_share_its_memory() {
     };
     let before = node.resident_kib();
 
-    let accepts = ["text/event-stream", "application/json"]
-        .into_iter()
-        .cycle();
+    let accepts = ["text/event-stream", "application/json"].into_iter().cycle();
     let _readers: Vec<_> = accepts.take(2 * READERS).map(ask).collect();
 
     let grown_mib = node.resident_kib().saturating_sub(before) >> 10;
@@ -79,11 +70,7 @@ fn clients_that_do_not_read_a_list_share_its_memory() {
 
 #[test]
 fn the_connection_limit_applies_to_all_cores_together() {
-    let node = Rollcall::with(
-        Options::cores(2)
-            .with_nacos()
-            .set("session.connections_max", 4),
-    );
+    let node = Rollcall::with(Options::cores(2).with_nacos().set("session.connections_max", 4));
     let request = b"GET /v1/openapi.json HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
     let _held = [(); 5].map(|()| {
@@ -92,9 +79,7 @@ fn the_connection_limit_applies_to_all_cores_together() {
         stream
     });
 
-    eventually("the connection limit is logged", || {
-        was_logged(&node, "too many HTTP connections")
-    });
+    eventually("the connection limit is logged", || was_logged(&node, "too many HTTP connections"));
 }
 
 #[test]

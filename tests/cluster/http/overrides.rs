@@ -28,14 +28,9 @@ fn an_override_is_set_read_and_lifted() {
     assert_eq!(set.json(), json!({"success": true}));
     while !stream.next().is_empty() {}
     let instance = || http::get(port, "/v1/instances/shop").json()["instances"][0].take();
-    eventually("the instance is overridden", || {
-        instance()["overridden"] == true
-    });
+    eventually("the instance is overridden", || instance()["overridden"] == true);
     let shown = ["address", "enabled", "weight", "metadata"].map(|it| instance()[it].take());
-    assert_eq!(
-        json!(shown),
-        json!(["10.0.0.1:80", false, 2.5, {"reason": "deploy"}])
-    );
+    assert_eq!(json!(shown), json!(["10.0.0.1:80", false, 2.5, {"reason": "deploy"}]));
     eventually("the override is returned", || {
         http::get(port, OVERRIDE).json()["instances"][0]["enabled"] == false
     });
@@ -43,9 +38,7 @@ fn an_override_is_set_read_and_lifted() {
     assert_eq!(http::request(port, "DELETE", OVERRIDE, None).status, 200);
 
     while stream.next() != ["10.0.0.1:80"] {}
-    eventually("the override is gone", || {
-        http::get(port, OVERRIDE).status == 404
-    });
+    eventually("the override is gone", || http::get(port, OVERRIDE).status == 404);
 }
 
 #[test]

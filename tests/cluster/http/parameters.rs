@@ -11,17 +11,9 @@ fn the_value_of_a_provider_stays_text_whatever_its_type() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let value = "dubbo://10.0.0.1:80/shop?load=100%&group=blue&ttl=0&accessToken=x";
 
-    for (provider, headers) in ["", FORM, "Content-Type: text/plain\r\n"]
-        .iter()
-        .enumerate()
-    {
-        let put = http::send(
-            node.nacos(),
-            "PUT",
-            &format!("{SHOP}/{provider}?ttl=600"),
-            headers,
-            value,
-        );
+    for (provider, headers) in ["", FORM, "Content-Type: text/plain\r\n"].iter().enumerate() {
+        let put =
+            http::send(node.nacos(), "PUT", &format!("{SHOP}/{provider}?ttl=600"), headers, value);
         assert_eq!(put.status, 200, "{put:?}");
     }
 
@@ -44,10 +36,7 @@ fn a_nacos_body_is_a_form_unless_it_is_declared_as_something_else() {
         assert_eq!(status("POST", headers, "port=80"), 200);
         assert_eq!(status("DELETE", headers, "port=80"), 200);
     }
-    assert_eq!(
-        status("POST", "Content-Type: text/plain\r\n", "port=80"),
-        400
-    );
+    assert_eq!(status("POST", "Content-Type: text/plain\r\n", "port=80"), 400);
     assert_eq!(status("POST", FORM, "port=80&metadata=a=100%"), 400);
 }
 
@@ -68,11 +57,7 @@ fn a_parameter_that_cannot_be_parsed_is_refused_by_its_name() {
         ("PUT", "/v1/services/shop/a?ttl=None", "ttl"),
         ("PUT", "/v1/services/shop/a?ttl=", "ttl"),
         ("PUT", "/v1/services/shop/a?ttl=3601", "ttl"),
-        (
-            "GET",
-            "/digest/all/data/query?dataInfoId=a%ff%23@%23b%23@%23c",
-            "dataInfoId",
-        ),
+        ("GET", "/digest/all/data/query?dataInfoId=a%ff%23@%23b%23@%23c", "dataInfoId"),
     ] {
         let reply = http::request(node.addresses.session, method, target, None);
 

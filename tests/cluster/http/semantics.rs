@@ -10,13 +10,7 @@ const SHOP: &str = "/v1/services/shop";
 fn node_with_list() -> Rollcall {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let value = format!("10.0.0.1:80?padding={}", "x".repeat(2_000));
-    let put = http::send(
-        node.nacos(),
-        "PUT",
-        &format!("{SHOP}/a?ttl=600"),
-        "",
-        &value,
-    );
+    let put = http::send(node.nacos(), "PUT", &format!("{SHOP}/a?ttl=600"), "", &value);
     assert_eq!(put.status, 200, "{put:?}");
     eventually("the instance is listed", || {
         values(&http::get(node.nacos(), SHOP).json()["providers"]).len() == 1
@@ -48,9 +42,7 @@ fn entity_tags_are_compared_weakly_and_differ_by_coding() {
         assert_eq!((same.status, etag(&same)), (304, tag), "{known}");
         assert_eq!(same.header("vary"), plain.header("vary"));
     }
-    let same = get(&format!(
-        "If-None-Match: {tag}\r\nAccept-Encoding: gzip\r\n"
-    ));
+    let same = get(&format!("If-None-Match: {tag}\r\nAccept-Encoding: gzip\r\n"));
     assert_eq!((same.status, etag(&same)), (304, etag(&packed)));
     assert_eq!(get("If-None-Match: \"1\"\r\n").status, 200);
     assert_eq!(get(&format!("If-Match: {tag}\r\n")).status, 200);
@@ -86,11 +78,7 @@ fn every_api_answers_head_options_and_a_wrong_method() {
 
         let statuses = [&get, &head, &options, &trace].map(|it| it.status);
         assert_eq!(statuses, [200, 200, 204, 405], "{path}");
-        assert_eq!(
-            head.header("content-length"),
-            get.header("content-length"),
-            "{path}"
-        );
+        assert_eq!(head.header("content-length"), get.header("content-length"), "{path}");
         assert_eq!(head.body, "");
         for reply in [options, trace] {
             let allowed = reply.header("allow").unwrap_or_default();
@@ -103,21 +91,13 @@ fn every_api_answers_head_options_and_a_wrong_method() {
 fn every_port_refuses_an_invalid_head_with_the_same_status() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let long = "a".repeat(20_000);
-    let ports = [
-        node.nacos(),
-        node.addresses.session,
-        node.addresses.meta,
-        node.addresses.data,
-    ];
+    let ports = [node.nacos(), node.addresses.session, node.addresses.meta, node.addresses.data];
 
     for (head, expected) in [
         ("GET / HTTP/1.1\r\nHost: localhost\r\nHost: localhost", 400),
         (&format!("GET /{long} HTTP/1.1\r\nHost: localhost"), 414),
         ("GET / HTTP/1.1\r\nHost: localhost\r\nExpect: much", 417),
-        (
-            &format!("GET / HTTP/1.1\r\nHost: localhost\r\nCookie: {long}"),
-            431,
-        ),
+        (&format!("GET / HTTP/1.1\r\nHost: localhost\r\nCookie: {long}"), 431),
         ("BREW / HTTP/1.1\r\nHost: localhost", 501),
     ] {
         for port in ports {
@@ -155,8 +135,5 @@ fn powershell_and_fetch_may_write_and_a_page_may_not() {
         assert_eq!(statuses(program), [200; 3], "{program}");
         assert_eq!(statuses(&format!("{program}Origin: null\r\n")), [403; 3]);
     }
-    assert_eq!(
-        statuses("User-Agent: Mozilla/5.0 Firefox/128.0\r\n"),
-        [403, 200, 403]
-    );
+    assert_eq!(statuses("User-Agent: Mozilla/5.0 Firefox/128.0\r\n"), [403, 200, 403]);
 }

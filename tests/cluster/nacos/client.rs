@@ -14,10 +14,7 @@ pub(super) struct HttpClient {
 
 impl HttpClient {
     pub(super) fn new(node: &Rollcall) -> Self {
-        Self {
-            server: node.nacos(),
-            headers: String::new(),
-        }
+        Self { server: node.nacos(), headers: String::new() }
     }
 
     pub(super) fn with_key(mut self, key: &Key) -> Self {

@@ -26,20 +26,14 @@ const CONFIG_V3: &str = "resultCode errorCode success message requestId content 
 fn assert_fields(object: &Json, expected: &str) {
     let fields = object.as_object().expect("an object").keys();
     let fields: BTreeSet<_> = fields.map(String::as_str).collect();
-    assert_eq!(
-        fields,
-        expected.split(' ').filter(|it| *it != "+").collect()
-    );
+    assert_eq!(fields, expected.split(' ').filter(|it| *it != "+").collect());
 }
 
 #[test]
 fn http_responses_have_the_fields_of_nacos() {
     let node = node(1);
     let client = HttpClient::new(&node);
-    let (instance, entry) = (
-        "ip=provider.invalid&port=80",
-        "dataId=d&group=G&groupName=G",
-    );
+    let (instance, entry) = ("ip=provider.invalid&port=80", "dataId=d&group=G&groupName=G");
     let get = |path, query: &str| client.send("GET", path, query).json();
     let list = format!("{LIST} + allIps");
 
@@ -56,16 +50,8 @@ fn http_responses_have_the_fields_of_nacos() {
         ("v2/ns/instance/list", "/data", &list),
         ("v3/client/ns/instance/list", "/data/0", HOST),
         ("v1/ns/instance", "", &format!("service {INSTANCE}")),
-        (
-            "v2/ns/instance",
-            "/data",
-            &format!("serviceName {INSTANCE}"),
-        ),
-        (
-            "v2/ns/service",
-            "/data/clusterMap/DEFAULT",
-            "clusterName healthChecker metadata hosts",
-        ),
+        ("v2/ns/instance", "/data", &format!("serviceName {INSTANCE}")),
+        ("v2/ns/service", "/data/clusterMap/DEFAULT", "clusterName healthChecker metadata hosts"),
         ("v1/ns/service/list", "", "count doms"),
         ("v2/ns/service/list", "/data", "count services"),
     ] {
@@ -73,10 +59,7 @@ fn http_responses_have_the_fields_of_nacos() {
     }
     let heartbeat = client.ok("PUT", "instance/beat", instance).json();
     assert_fields(&heartbeat, "clientBeatInterval code lightBeatEnabled");
-    assert_fields(
-        &get("v1/cs/configs", &format!("{entry}&show=all")),
-        CONFIG_V1,
-    );
+    assert_fields(&get("v1/cs/configs", &format!("{entry}&show=all")), CONFIG_V1);
     assert_fields(&get("v3/client/cs/config", entry)["data"], CONFIG_V3);
 }
 
@@ -107,28 +90,17 @@ fn the_empty_list_of_a_blocked_subscriber_has_the_requested_name_and_clusters() 
     let mut client = NacosGrpcClient::connect(node.nacos_grpc());
     client.register("shop", &json!({"ip": "provider.invalid", "port": 80}));
     let blacklist = r#"{"FORBIDDEN_SUB_BY_PREFIX":{"IP_FULL":["127.0.0.1"]}}"#;
-    http::request(
-        node.addresses.meta,
-        "POST",
-        "/blacklist/update",
-        Some(blacklist),
-    );
+    http::request(node.addresses.meta, "POST", "/blacklist/update", Some(blacklist));
     eventually("the address is blocked", || poller.hosts().is_empty());
 
     let polled = poller.ok("GET", "instance/list", "clusters=A").json();
-    assert_eq!(
-        [&polled["name"], &polled["clusters"]],
-        ["DEFAULT_GROUP@@shop", "A"]
-    );
+    assert_eq!([&polled["name"], &polled["clusters"]], ["DEFAULT_GROUP@@shop", "A"]);
     let calls = ["A", "B"].map(|clusters| {
         let body = json!({"serviceName": "shop", "subscribe": true, "clusters": clusters});
         ("SubscribeServiceRequest", body)
     });
     let responses = client.call_at_once(&calls);
-    assert_eq!(
-        [0, 1].map(|at| &responses[at]["serviceInfo"]["clusters"]),
-        ["A", "B"]
-    );
+    assert_eq!([0, 1].map(|at| &responses[at]["serviceInfo"]["clusters"]), ["A", "B"]);
     let mut unpushed = vec!["A", "B"];
     while !unpushed.is_empty() {
         let push = client.next_push().expect("a push");

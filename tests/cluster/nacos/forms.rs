@@ -22,26 +22,14 @@ fn a_registration_is_accepted_in_every_form() {
     let multipart = "Content-Type: multipart/form-data; boundary=B\r\n";
 
     let replies = [
-        http::send(
-            at,
-            "POST",
-            INSTANCE,
-            multipart,
-            &(parts.concat() + "--B--\r\n"),
-        ),
+        http::send(at, "POST", INSTANCE, multipart, &(parts.concat() + "--B--\r\n")),
         client.send("POST", "v1/ns/instance/", "ip=a&port=2"),
         client.send("POST", "/v1//ns/instance", "ip=a&port=3"),
-        client.send(
-            "POST",
-            "v1/ns/instance",
-            "ip=+a+&port=4&enabled=y&metadata=null",
-        ),
+        client.send("POST", "v1/ns/instance", "ip=+a+&port=4&enabled=y&metadata=null"),
     ];
 
     assert!(replies.iter().all(|it| it.body == "ok"), "{replies:?}");
-    eventually("all instances are listed", || {
-        client.ports() == [1, 2, 3, 4]
-    });
+    eventually("all instances are listed", || client.ports() == [1, 2, 3, 4]);
 }
 
 #[test]
@@ -70,10 +58,7 @@ fn registrations_that_nacos_refuses_are_refused_unless_the_check_is_off() {
         assert_eq!(register(&strict, query), 400, "{query}");
     }
     let beat = r#"beat={"ip":"a","port":80,"cluster":"a,b"}"#;
-    assert_eq!(
-        HttpClient::new(&strict).status("PUT", "instance/beat", beat),
-        400
-    );
+    assert_eq!(HttpClient::new(&strict).status("PUT", "instance/beat", beat), 400);
     let instance = json!({"ip": "a", "port": 80, "clusterName": "a,b"});
     let refused = NacosGrpcClient::connect(strict.nacos_grpc()).register("shop", &instance);
     assert_eq!(refused["errorCode"], 400);
@@ -94,10 +79,7 @@ fn the_api_is_served_only_under_its_context_path() {
         assert_eq!(get(&format!("{prefix}/")).status, 303);
         let admin = get(&format!("{prefix}/v2/ns/client/list?a=b"));
         let location = admin.header("location").unwrap_or_default();
-        assert!(
-            location.ends_with("/nacos/v2/ns/client/list?a=b"),
-            "{admin:?}"
-        );
+        assert!(location.ends_with("/nacos/v2/ns/client/list?a=b"), "{admin:?}");
         assert_eq!(http::get(node.addresses.session, list).status, 404);
     }
 }
@@ -128,17 +110,13 @@ fn a_token_or_a_password_is_accepted_wherever_nacos_accepts_it() {
     ]) {
         let pair = |(name, value): &(&str, &str)| format!("{name}={}&", value.replace(' ', "+"));
         let line = |(name, value): &(&str, &str)| format!("{name}: {value}\r\n");
-        let [query, headers] = [
-            fields.iter().map(pair).collect::<String>(),
-            fields.iter().map(line).collect(),
-        ];
+        let [query, headers] =
+            [fields.iter().map(pair).collect::<String>(), fields.iter().map(line).collect()];
         assert_eq!([list(&query, ""), list("", &headers)], [200; 2], "{query}");
         let mut grpc = RawGrpc::connect(&node);
         grpc.open_stream();
         grpc.register(&[port], fields);
         clients.push(grpc);
     }
-    eventually("each gRPC client has registered", || {
-        reader.ports() == [1, 2, 3]
-    });
+    eventually("each gRPC client has registered", || reader.ports() == [1, 2, 3]);
 }

@@ -43,11 +43,7 @@ fn a_heartbeat_finds_its_instance_by_address_and_changes_only_its_health() {
     let node = node(1);
     let client = HttpClient::new(&node);
     let fields = "clusterName=EAST&weight=3&healthy=false";
-    client.ok(
-        "POST",
-        "instance",
-        &format!("{AT}&{fields}&{}", timers(5_000)),
-    );
+    client.ok("POST", "instance", &format!("{AT}&{fields}&{}", timers(5_000)));
     eventually("the instance is listed", || client.ports() == [80]);
     let mut expected = client.hosts();
     assert_eq!(expected[0]["healthy"], false);

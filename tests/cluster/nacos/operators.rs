@@ -47,10 +47,7 @@ fn all_instances_are_returned_as_healthy_at_the_protect_threshold() {
     // Some clients ignore a list that is not newer than the previous one.
     assert!(after["lastRefTime"].as_u64() > before, "{after}");
     assert_eq!(of_service(&node, "DELETE", "service?").status, 400);
-    assert_eq!(
-        of_service(&node, "PUT", "service?protectThreshold=0").body,
-        "ok"
-    );
+    assert_eq!(of_service(&node, "PUT", "service?protectThreshold=0").body, "ok");
     eventually("one instance is healthy again", || count(&list(&node)) == 1);
 }
 
@@ -63,11 +60,7 @@ fn provider(is_ill: Arc<AtomicBool>) -> SocketAddr {
             let mut stream = stream;
             // A TCP health check connects without sending anything.
             let read = stream.read(&mut [0; 1_000]).unwrap_or_default();
-            let status = if is_ill.load(Ordering::Relaxed) {
-                500
-            } else {
-                200
-            };
+            let status = if is_ill.load(Ordering::Relaxed) { 500 } else { 200 };
             let answer = format!("HTTP/1.0 {status} X\r\n\r\n");
             if read > 0 {
                 let _ = stream.write_all(answer.as_bytes());
@@ -86,10 +79,7 @@ fn a_persistent_instance_is_probed_at_the_configured_path() {
     let checker = "cluster?clusterName=DEFAULT&healthChecker=%7B%22type%22%3A%22HTTP%22%2C%22path%22%3A%22%2Fhealth%22%7D";
     assert_eq!(of_service(&node, "PUT", checker).body, "ok");
     let instance = format!("ip=127.0.0.1&port={port}&ephemeral=false");
-    assert_eq!(
-        of_service(&node, "POST", &format!("instance?{instance}")).body,
-        "ok"
-    );
+    assert_eq!(of_service(&node, "POST", &format!("instance?{instance}")).body, "ok");
     eventually("the instance is healthy", || count(&list(&node)) == 1);
 
     is_ill.store(true, Ordering::Relaxed);
@@ -113,10 +103,7 @@ fn nacos_and_bolt_services_are_separate_when_sharing_is_off() {
     let registration = Registration::new("shop", "all");
     other.register_ok(&registration.subscribe("dataCenter"));
 
-    assert_eq!(
-        of_service(&node, "POST", "instance?ip=10.0.0.1&port=80").body,
-        "ok"
-    );
+    assert_eq!(of_service(&node, "POST", "instance?ip=10.0.0.1&port=80").body, "ok");
 
     eventually("the instance is listed", || count(&list(&node)) == 1);
     assert_eq!(list(&node)["hosts"][0]["ip"], "10.0.0.1");

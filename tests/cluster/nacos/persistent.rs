@@ -59,9 +59,7 @@ fn an_instance_is_listed_on_every_node_only_while_its_key_allows_it() {
     let client = |index: usize, key: &Key| HttpClient::new(&nodes[index]).with_key(key);
     let all_list = |ports: &[u64]| {
         for index in 0..nodes.len() {
-            eventually("the list is updated", || {
-                client(index, &other).ports() == ports
-            });
+            eventually("the list is updated", || client(index, &other).ports() == ports);
         }
     };
     for port in 80..84 {
@@ -179,25 +177,16 @@ fn an_early_update_applies_only_to_the_instance_of_its_key() {
         owner.ok("POST", "instance", &at);
     }
 
-    eventually("only the owner's update applies", || {
-        owner.ports() == [80, 82]
-    });
+    eventually("only the owner's update applies", || owner.ports() == [80, 82]);
 }
 
 #[test]
 fn a_node_without_memory_for_instances_still_takes_them_offline_and_adds_keys() {
-    let node = Rollcall::with(
-        Options::cores(1)
-            .with_nacos()
-            .set("session.published_bytes_max", 2 << 20),
-    );
+    let node =
+        Rollcall::with(Options::cores(1).with_nacos().set("session.published_bytes_max", 2 << 20));
     let (client, metadata) = (HttpClient::new(&node), "x".repeat(6_000));
     let register = |port| {
-        client.status(
-            "POST",
-            "instance",
-            &format!("{}&metadata=k%3D{metadata}", instance(port)),
-        )
+        client.status("POST", "instance", &format!("{}&metadata=k%3D{metadata}", instance(port)))
     };
     let ephemeral = "ip=other.invalid&port=80";
 

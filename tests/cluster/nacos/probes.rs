@@ -50,11 +50,7 @@ impl Provider {
 
 fn register(client: &HttpClient, address: SocketAddr) {
     let (ip, port) = (address.ip(), address.port());
-    client.ok(
-        "POST",
-        "instance",
-        &format!("ip={ip}&port={port}&ephemeral=false"),
-    );
+    client.ok("POST", "instance", &format!("ip={ip}&port={port}&ephemeral=false"));
 }
 
 /// Waits until one of the nodes has decided against a probe of `address` for this reason.
@@ -90,9 +86,7 @@ fn loopback_is_probed_only_for_a_local_client() {
     assert_eq!(hidden.requests(), [""; 0]);
     eventually("an instance without probes is healthy", || {
         let hosts = local.hosts();
-        hosts
-            .iter()
-            .any(|it| it["port"] == port && it["healthy"] == true)
+        hosts.iter().any(|it| it["port"] == port && it["healthy"] == true)
     });
 }
 
@@ -129,13 +123,10 @@ fn no_port_of_any_node_is_probed() {
     let nodes = cluster.start_all_with_nacos();
     let client = HttpClient::new(&nodes[0]);
     let provider = Provider::start(Ipv4Addr::LOCALHOST);
-    let ports = nodes
-        .iter()
-        .zip(&cluster.peer_addresses)
-        .flat_map(|(node, &links)| {
-            let at = &node.addresses;
-            [at.bolt, at.session, at.meta, at.data, node.nacos(), links]
-        });
+    let ports = nodes.iter().zip(&cluster.peer_addresses).flat_map(|(node, &links)| {
+        let at = &node.addresses;
+        [at.bolt, at.session, at.meta, at.data, node.nacos(), links]
+    });
     let ports: Vec<_> = ports.collect();
 
     for &address in ports.iter().chain([&provider.address]) {
@@ -151,9 +142,7 @@ fn no_port_of_any_node_is_probed() {
 #[test]
 fn a_setting_restricts_probes_to_networks() {
     let options = Options::cores(1).with_nacos();
-    let nodes = [Rollcall::with(
-        options.set("nacos.probe_networks", "127.0.1.0/24"),
-    )];
+    let nodes = [Rollcall::with(options.set("nacos.probe_networks", "127.0.1.0/24"))];
     let client = HttpClient::new(&nodes[0]);
     let [outside, inside] = [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 1, 1)].map(Provider::start);
 

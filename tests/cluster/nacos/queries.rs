@@ -8,10 +8,7 @@ use super::client::HttpClient;
 use super::node;
 
 fn assert_queries_follow_writes(node: &Rollcall) {
-    let (http, mut grpc) = (
-        HttpClient::new(node),
-        NacosGrpcClient::connect(node.nacos_grpc()),
-    );
+    let (http, mut grpc) = (HttpClient::new(node), NacosGrpcClient::connect(node.nacos_grpc()));
     let assert_listed = |ports: &[u64], after: &str| {
         let list = http.ok("GET", "instance/list", "").json();
         let hosts = list["hosts"].as_array().expect("a list").iter();

@@ -15,10 +15,7 @@ pub(super) struct RawGrpc {
 impl RawGrpc {
     pub(super) fn connect(node: &Rollcall) -> Self {
         let socket = TcpStream::connect(node.nacos_grpc()).expect("the port is open");
-        let mut client = Self {
-            socket,
-            next_stream: 1,
-        };
+        let mut client = Self { socket, next_stream: 1 };
         client.send(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat());
         client
     }
@@ -35,9 +32,7 @@ impl RawGrpc {
 
     /// Replaces the connection's instances of `shop` with those on these ports.
     pub(super) fn register(&mut self, ports: &[u16], headers: &[(&str, &str)]) {
-        let instances = ports
-            .iter()
-            .map(|port| json!({"ip": "10.0.0.7", "port": port}));
+        let instances = ports.iter().map(|port| json!({"ip": "10.0.0.7", "port": port}));
         let body = json!({"serviceName": "shop", "instances": instances.collect::<Vec<_>>()});
         let mut metadata = field(3, b"BatchInstanceRequest");
         for (name, value) in headers {
@@ -54,20 +49,12 @@ impl RawGrpc {
     fn begin(&mut self, path: &str, flags: u8, message: &[u8]) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
-        self.send(
-            &[
-                grpc::head(stream, path),
-                frame(DATA, flags, stream, message),
-            ]
-            .concat(),
-        );
+        self.send(&[grpc::head(stream, path), frame(DATA, flags, stream, message)].concat());
         stream
     }
 
     fn send(&mut self, bytes: &[u8]) {
-        self.socket
-            .write_all(bytes)
-            .expect("the connection is open");
+        self.socket.write_all(bytes).expect("the connection is open");
     }
 }
 

@@ -33,12 +33,8 @@ fn list(node: &Rollcall) -> Json {
 fn add(node: &Rollcall, port: u16) -> u64 {
     let client = HttpClient::new(node);
     let instance = format!("ip=provider.invalid&port={port}&ephemeral=false");
-    eventually("the instance is stored", || {
-        client.status("POST", "instance", &instance) == 200
-    });
-    eventually("the instance is listed", || {
-        client.ports().contains(&port.into())
-    });
+    eventually("the instance is stored", || client.status("POST", "instance", &instance) == 200);
+    eventually("the instance is listed", || client.ports().contains(&port.into()));
     let time = Cell::new(0);
     eventually("the list is available", || {
         time.set(time_of(&list(node)));
@@ -82,10 +78,7 @@ fn a_new_node_gives_each_list_its_own_real_time_also_after_restarts() {
 
     let mut previous = add(&node, 1);
 
-    assert!(
-        (started_ms..=now_ms() + 1).contains(&previous),
-        "{previous}"
-    );
+    assert!((started_ms..=now_ms() + 1).contains(&previous), "{previous}");
     assert!(assert_pushes_have_distinct_times(&node, "a") < now_ms() + 1_000);
     for port in [2, 3] {
         node.kill_now();
@@ -107,10 +100,7 @@ fn a_used_data_directory_keeps_the_legacy_scale_until_an_operator_switches() {
         status["warnings"].to_string().contains("last-ref-time")
     };
     assert!(is_legacy(add(&node, 1)) && has_notice(&node));
-    assert_eq!(
-        http::get(node.addresses.meta, SCALE).json()["scale"],
-        "legacy"
-    );
+    assert_eq!(http::get(node.addresses.meta, SCALE).json()["scale"], "legacy");
 
     let register_odd_name = |node: &Rollcall| {
         let path = "/nacos/v1/ns/instance?serviceName=other&ip=a&port=80&clusterName=zone_a";
@@ -121,16 +111,12 @@ fn a_used_data_directory_keeps_the_legacy_scale_until_an_operator_switches() {
     switch(&node, "milliseconds");
 
     assert_eq!(register_odd_name(&node), 400);
-    eventually("the unchanged list has a time", || {
-        !is_legacy(time_of(&list(&node)))
-    });
+    eventually("the unchanged list has a time", || !is_legacy(time_of(&list(&node))));
     node.kill_now();
     node.restart();
     assert!(!is_legacy(add(&node, 2)) && !has_notice(&node));
     switch(&node, "legacy");
-    eventually("the list is on the legacy scale", || {
-        is_legacy(time_of(&list(&node)))
-    });
+    eventually("the list is on the legacy scale", || is_legacy(time_of(&list(&node))));
 }
 
 #[test]

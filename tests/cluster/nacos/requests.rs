@@ -28,16 +28,9 @@ fn a_wrong_path_or_method_reaches_no_other_operation() {
         assert_eq!(reply.status, status, "{method} {path}");
         assert_eq!(reply.header("allow").is_some(), status == 405);
     }
-    assert_eq!(
-        client.ok("PUT", "instance/beat", instance).json()["code"],
-        20_404
-    );
+    assert_eq!(client.ok("PUT", "instance/beat", instance).json()["code"], 20_404);
 
-    client.ok(
-        "POST",
-        "instance",
-        "ip=provider.invalid&port=81&ephemeral=false",
-    );
+    client.ok("POST", "instance", "ip=provider.invalid&port=81&ephemeral=false");
     eventually("only port 81 is listed", || client.ports() == [81]);
 }
 
@@ -74,16 +67,10 @@ fn a_call_without_the_stream_gets_an_error_that_makes_every_sdk_reconnect() {
     let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
     let instance = json!({"ip": "10.0.0.7", "port": 80});
 
-    assert_eq!(
-        client.call("ServerCheckRequest", &json!({}))["success"],
-        true
-    );
+    assert_eq!(client.call("ServerCheckRequest", &json!({}))["success"], true);
     assert_eq!(client.register("shop", &instance)["errorCode"], 301);
     assert_eq!(client.subscribe("shop")["errorCode"], 301);
-    assert_eq!(
-        client.call("HealthCheckRequest", &json!({}))["errorCode"],
-        500
-    );
+    assert_eq!(client.call("HealthCheckRequest", &json!({}))["errorCode"], 500);
 }
 
 #[test]
@@ -104,11 +91,7 @@ fn long_names_and_large_batches_are_refused_and_change_nothing() {
         let batch = json!({"serviceName": "shop", "instances": instances});
         assert_eq!(grpc.call("BatchInstanceRequest", &batch)["success"], false);
     }
-    let reply = client.send(
-        "POST",
-        "v1/ns/instance",
-        &format!("ip=a&port=81&clusterName={long}"),
-    );
+    let reply = client.send("POST", "v1/ns/instance", &format!("ip=a&port=81&clusterName={long}"));
 
     assert!((400..500).contains(&reply.status), "{reply:?}");
     eventually("the first instance stays", || client.ports() == [80]);
@@ -141,7 +124,5 @@ fn a_burst_of_service_lists_and_persistent_writes_is_served() {
         assert_eq!(response["success"], true, "{response}");
     }
     let client = HttpClient::new(&node);
-    eventually("all instances are listed", || {
-        client.ports().len() == usize::from(CLIENTS)
-    });
+    eventually("all instances are listed", || client.ports().len() == usize::from(CLIENTS));
 }

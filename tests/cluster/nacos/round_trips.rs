@@ -30,33 +30,17 @@ fn ids_addresses_and_every_instance_of_a_batch_come_back() {
     assert_eq!(grpc.call("BatchInstanceRequest", &batch)["success"], true);
     client.ok("POST", "instance", "ip=%5Bfd00::3%5D&port=80");
 
-    let ips = json!([
-        "10.0.0.7",
-        "10.0.0.7",
-        "10.0.0.7",
-        "[fd00::1]",
-        "fd00::2",
-        "[fd00::3]"
-    ]);
+    let ips = json!(["10.0.0.7", "10.0.0.7", "10.0.0.7", "[fd00::1]", "fd00::2", "[fd00::3]"]);
     eventually("all instances are listed", || column(&client, "ip") == ips);
-    assert_eq!(
-        column(&client, "metadata"),
-        json!([{}, {"a": "b"}, {}, {}, {}, {}])
-    );
+    assert_eq!(column(&client, "metadata"), json!([{}, {"a": "b"}, {}, {}, {}, {}]));
     let ids = column(&client, "instanceId");
     assert_eq!(ids[0], "mine");
     assert_eq!(ids[3], "[fd00::1]#80#DEFAULT#DEFAULT_GROUP@@shop");
     let found = client.ok("GET", "instance", "ip=fd00::1&port=80").json();
     assert_eq!((&found["ip"], &found["instanceId"]), (&ips[3], &ids[3]));
-    for path in [
-        "v1/ns/instance/statuses",
-        "v2/ns/instance/statuses/public%23%23shop",
-    ] {
+    for path in ["v1/ns/instance/statuses", "v2/ns/instance/statuses/public%23%23shop"] {
         let statuses = client.send("GET", path, "key=DEFAULT_GROUP@@shop");
-        assert!(
-            statuses.body.contains("\"[fd00::1]:80_true\""),
-            "{statuses:?}"
-        );
+        assert!(statuses.body.contains("\"[fd00::1]:80_true\""), "{statuses:?}");
     }
 
     grpc.subscribe("shop");

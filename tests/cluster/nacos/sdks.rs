@@ -50,25 +50,13 @@ fn a_go_client_that_is_sent_away_is_made_to_listen_again_elsewhere() {
     let mut client = NacosGrpcClient::connect_with_sdk(node.nacos_grpc(), GO);
     let entries = ["a", "b"].map(|it| json!({"dataId": it, "group": "G", "md5": ""}));
     let listen = json!({"listen": true, "configListenContexts": entries});
-    assert_eq!(
-        client.call("ConfigBatchListenRequest", &listen)["success"],
-        true
-    );
+    assert_eq!(client.call("ConfigBatchListenRequest", &listen)["success"], true);
 
-    http::get(
-        node.addresses.session,
-        "/nacos/v2/core/loader/reloadCurrent?count=0",
-    );
+    http::get(node.addresses.session, "/nacos/v2/core/loader/reloadCurrent?count=0");
 
     for name in ["a", "b"] {
-        assert_eq!(
-            client.next_notification().expect("a notification")["dataId"],
-            name
-        );
+        assert_eq!(client.next_notification().expect("a notification")["dataId"], name);
     }
-    assert_ne!(
-        client.call("ConfigBatchListenRequest", &listen)["success"],
-        true
-    );
+    assert_ne!(client.call("ConfigBatchListenRequest", &listen)["success"], true);
     assert_eq!(client.next_reset(), None);
 }

@@ -53,11 +53,7 @@ fn an_update_keeps_omitted_fields_and_replaces_earlier_metadata_edits() {
     let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
     eventually("the instance is listed", || client.ports() == [80]);
 
-    client.ok(
-        "PUT",
-        "instance",
-        &format!("{ADDRESS}&weight=3&metadata=a%3D1"),
-    );
+    client.ok("PUT", "instance", &format!("{ADDRESS}&weight=3&metadata=a%3D1"));
     client.ok("PATCH", "instance", &format!("{ADDRESS}&metadata=b%3D2"));
 
     eventually("the edit overrides the registered metadata", || {
@@ -83,17 +79,9 @@ fn a_batch_edits_the_metadata_of_all_or_some_instances() {
     assert_eq!(all["updated"].as_array().map(Vec::len), Some(2));
     let updated = json!(["10.0.0.7:81:localhost:DEFAULT:ephemeral"]);
     assert_eq!(some["updated"], updated);
-    let expected = [
-        json!({"version": "1", "a": "1", "b": "2"}),
-        json!({"b": "2"}),
-    ];
-    eventually("both instances are edited", || {
-        field(&client, "metadata") == expected
-    });
-    assert_eq!(
-        client.status("PUT", batch, "metadata=a%3D1&instances=x"),
-        400
-    );
+    let expected = [json!({"version": "1", "a": "1", "b": "2"}), json!({"b": "2"})];
+    eventually("both instances are edited", || field(&client, "metadata") == expected);
+    assert_eq!(client.status("PUT", batch, "metadata=a%3D1&instances=x"), 400);
 }
 
 #[test]
@@ -121,10 +109,7 @@ fn a_batch_needs_the_same_rights_as_a_single_update() {
 fn an_update_that_precedes_the_registration_applies_if_the_service_exists() {
     let node = node(2);
     let client = HttpClient::new(&node);
-    let (leased, persistent) = (
-        "ip=10.0.0.7&port=81",
-        "ip=a.invalid&port=82&ephemeral=false",
-    );
+    let (leased, persistent) = ("ip=10.0.0.7&port=81", "ip=a.invalid&port=82&ephemeral=false");
     let update = |at: &str| client.status("PUT", "instance", &format!("{at}&weight=3"));
     assert_eq!(update(ADDRESS), 404);
     client.ok("POST", "service", "protectThreshold=0.1");
@@ -135,7 +120,5 @@ fn an_update_that_precedes_the_registration_applies_if_the_service_exists() {
     let _provider = register(&node, 80);
     client.ok("POST", "instance", leased);
     client.ok("POST", "instance", persistent);
-    eventually("all instances have the weight", || {
-        field(&client, "weight") == [3.0; 3]
-    });
+    eventually("all instances have the weight", || field(&client, "weight") == [3.0; 3]);
 }

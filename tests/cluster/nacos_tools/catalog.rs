@@ -16,15 +16,9 @@ fn populated() -> (Rollcall, Tool) {
     tool.register("serviceName=shop&ip=10.0.0.3&clusterName=EAST");
     tool.register("serviceName=pay&groupName=G&ip=10.0.0.4");
     tool.register("serviceName=shop&namespaceId=dev&ip=10.0.0.5");
-    tool.ok(
-        "POST",
-        "v1/ns/service?serviceName=empty&protectThreshold=0.5",
-    );
+    tool.ok("POST", "v1/ns/service?serviceName=empty&protectThreshold=0.5");
     tool.wait_for_targets(5);
-    tool.ok(
-        "PUT",
-        "v1/ns/instance?serviceName=shop&ip=10.0.0.2&port=80&enabled=false",
-    );
+    tool.ok("PUT", "v1/ns/instance?serviceName=shop&ip=10.0.0.2&port=80&enabled=false");
     (node, tool)
 }
 
@@ -42,25 +36,15 @@ fn the_catalog_lists_searches_and_pages_the_services_of_a_namespace() {
         "healthyInstanceCount": 3, "triggerFlag": "false",
     });
     assert_eq!(tool.get("v1/ns/catalog/services")["serviceList"][1], shop);
-    assert_eq!(
-        names("pageNo=1&pageSize=9"),
-        json!([3, ["empty", "shop", "pay"]])
-    );
+    assert_eq!(names("pageNo=1&pageSize=9"), json!([3, ["empty", "shop", "pay"]]));
     assert_eq!(names("pageNo=2&pageSize=2"), json!([3, ["pay"]]));
     assert_eq!(names("pageNo=-5&pageSize=1"), json!([3, ["empty"]]));
-    assert_eq!(
-        names(&format!("pageNo={max}&pageSize={max}")),
-        json!([3, []])
-    );
+    assert_eq!(names(&format!("pageNo={max}&pageSize={max}")), json!([3, []]));
     assert_eq!(names("hasIpCount=true"), json!([2, ["shop", "pay"]]));
     assert_eq!(names("serviceNameParam=h.*p"), json!([1, ["shop"]]));
     assert_eq!(names("groupNameParam=DEF"), json!([2, ["empty", "shop"]]));
     assert_eq!(names("namespaceId=dev"), json!([1, ["shop"]]));
-    assert_eq!(
-        tool.send("GET", "v1/ns/catalog/services?pageSize=-1")
-            .status,
-        400
-    );
+    assert_eq!(tool.send("GET", "v1/ns/catalog/services?pageSize=-1").status, 400);
 
     let whole = tool.get("v1/ns/catalog/services?withInstances=true&serviceNameParam=shop");
     let hosts = &whole[0]["clusterMap"]["DEFAULT"]["hosts"];
@@ -72,10 +56,7 @@ fn the_catalog_lists_searches_and_pages_the_services_of_a_namespace() {
     let whole = tool.get("v3/admin/ns/service/list?withInstances=true&groupNameParam=%5EG");
     let host = &whole["data"]["pageItems"][0]["clusterMap"]["DEFAULT"]["hosts"][0];
     assert_eq!(host["serviceName"], "G@@pay");
-    assert_eq!(
-        tool.failure("GET", "v3/admin/ns/service/list?pageNo=0"),
-        (400, 20_002)
-    );
+    assert_eq!(tool.failure("GET", "v3/admin/ns/service/list?pageNo=0"), (400, 20_002));
 
     let found = json!({"dev": ["DEFAULT_GROUP@@shop"], "public": ["DEFAULT_GROUP@@shop"]});
     assert_eq!(
@@ -88,10 +69,7 @@ fn the_catalog_lists_searches_and_pages_the_services_of_a_namespace() {
 fn the_catalog_shows_a_service_with_its_clusters_and_disabled_instances() {
     let (_node, tool) = populated();
     let checker = r#"healthChecker={"type":"NONE"}&checkPort=80&useInstancePort4Check=true"#;
-    tool.ok(
-        "PUT",
-        &format!("v3/admin/ns/cluster?serviceName=shop&clusterName=EAST&{checker}"),
-    );
+    tool.ok("PUT", &format!("v3/admin/ns/cluster?serviceName=shop&clusterName=EAST&{checker}"));
 
     let detail = tool.get("v1/ns/catalog/service?serviceName=DEFAULT_GROUP@@shop");
     assert_eq!(detail["service"]["name"], "shop");
@@ -107,18 +85,10 @@ fn the_catalog_shows_a_service_with_its_clusters_and_disabled_instances() {
     }
 
     let instances = "ns/catalog/instances?serviceName=shop";
-    let page = tool.get(&format!(
-        "v1/{instances}&clusterName=DEFAULT&pageNo=2&pageSize=1"
-    ));
-    assert_eq!(
-        (&page["count"], column(&page["list"], "ip")),
-        (&json!(2), json!(["10.0.0.2"]))
-    );
+    let page = tool.get(&format!("v1/{instances}&clusterName=DEFAULT&pageNo=2&pageSize=1"));
+    assert_eq!((&page["count"], column(&page["list"], "ip")), (&json!(2), json!(["10.0.0.2"])));
     let disabled = tool.get(&format!("v2/{instances}&enabledOnly=false"));
-    assert_eq!(
-        column(&disabled["data"]["instances"], "ip"),
-        json!(["10.0.0.2"])
-    );
+    assert_eq!(column(&disabled["data"]["instances"], "ip"), json!(["10.0.0.2"]));
     let listed = tool.get("v3/admin/ns/instance/list?serviceName=shop&clusterName=DEFAULT");
     assert_eq!(column(&listed["data"], "enabled"), json!([true, false]));
     for missing in [
@@ -128,14 +98,8 @@ fn the_catalog_shows_a_service_with_its_clusters_and_disabled_instances() {
     ] {
         assert_eq!(tool.send("GET", missing).status, 404, "{missing}");
     }
-    assert_eq!(
-        tool.get("v1/ns/service/selector/types")["data"],
-        json!(["none"])
-    );
-    assert_eq!(
-        tool.get("v3/admin/ns/health/checkers")["data"]["TCP"]["type"],
-        "TCP"
-    );
+    assert_eq!(tool.get("v1/ns/service/selector/types")["data"], json!(["none"]));
+    assert_eq!(tool.get("v3/admin/ns/health/checkers")["data"]["TCP"]["type"], "TCP");
 }
 
 #[test]
@@ -151,30 +115,15 @@ fn a_created_service_is_listed_for_nacos_clients_until_it_is_removed() {
     let service = "v3/admin/ns/service?serviceName";
 
     assert_eq!(names(), json!(["empty", "shop"]));
-    assert_eq!(
-        http::get(node.nacos(), "/v1/services").json(),
-        json!(["shop"])
-    );
-    assert_eq!(
-        tool.failure("POST", &format!("{service}=empty")),
-        (400, 21_007)
-    );
-    assert_eq!(
-        tool.failure("DELETE", &format!("{service}=shop")),
-        (400, 21_009)
-    );
-    assert_eq!(
-        tool.get(&format!("{service}=empty"))["data"]["protectThreshold"],
-        0.5
-    );
+    assert_eq!(http::get(node.nacos(), "/v1/services").json(), json!(["shop"]));
+    assert_eq!(tool.failure("POST", &format!("{service}=empty")), (400, 21_007));
+    assert_eq!(tool.failure("DELETE", &format!("{service}=shop")), (400, 21_009));
+    assert_eq!(tool.get(&format!("{service}=empty"))["data"]["protectThreshold"], 0.5);
 
     tool.ok("DELETE", &format!("{service}=empty"));
 
     assert_eq!(names(), json!(["shop"]));
-    assert_eq!(
-        tool.failure("GET", &format!("{service}=empty")),
-        (400, 21_008)
-    );
+    assert_eq!(tool.failure("GET", &format!("{service}=empty")), (400, 21_008));
 }
 
 #[test]
@@ -185,35 +134,21 @@ fn subscribers_of_every_protocol_are_listed_once_per_address_application_and_lib
         assert_eq!(client.subscribe("shop")["resultCode"], 200);
     }
     let mut bolt = node.client();
-    bolt.register_ok(
-        &Registration::new("shop", "one")
-            .app("cart")
-            .subscribe("global"),
-    );
+    bolt.register_ok(&Registration::new("shop", "one").app("cart").subscribe("global"));
     tool.ok("GET", "v1/ns/instance/list?serviceName=shop");
     let subscribers = |query: &str| tool.get(&format!("v1/ns/service/subscribers?{query}"));
 
     let all = subscribers("serviceName=shop");
     assert_eq!(all["count"], 2, "{all}");
-    let of_bolt = items(&all["subscribers"])
-        .iter()
-        .find(|it| it["app"] == "cart");
-    assert_eq!(
-        of_bolt.map(|it| &it["serviceName"]),
-        Some(&json!("DEFAULT_GROUP@@shop"))
-    );
+    let of_bolt = items(&all["subscribers"]).iter().find(|it| it["app"] == "cart");
+    assert_eq!(of_bolt.map(|it| &it["serviceName"]), Some(&json!("DEFAULT_GROUP@@shop")));
     let beyond = subscribers("serviceName=shop&pageNo=3&pageSize=1");
     assert_eq!(beyond, json!({"count": 2, "subscribers": []}));
     let page = tool.get("v3/admin/ns/service/subscribers?serviceName=shop&pageSize=1");
     assert_eq!(page["data"]["totalCount"], 2);
-    assert_eq!(
-        column(&page["data"]["pageItems"], "ip"),
-        json!(["127.0.0.1"])
-    );
+    assert_eq!(column(&page["data"]["pageItems"], "ip"), json!(["127.0.0.1"]));
 
     drop((clients, bolt));
 
-    eventually("the list is empty", || {
-        subscribers("serviceName=shop")["count"] == 0
-    });
+    eventually("the list is empty", || subscribers("serviceName=shop")["count"] == 0);
 }

@@ -25,16 +25,11 @@ fn answer(tool: &Tool, path: &str) -> Option<Json> {
 }
 
 fn wait_for_answer(tool: &Tool, path: &str, is_expected: impl Fn(&Json) -> bool) {
-    eventually(path, || {
-        answer(tool, path).is_some_and(|it| is_expected(&it))
-    });
+    eventually(path, || answer(tool, path).is_some_and(|it| is_expected(&it)));
 }
 
 fn wait_for_the_same_answers(nodes: &[Rollcall]) {
-    let mut ports: Vec<_> = nodes
-        .iter()
-        .map(|node| Some(node.nacos().port().into()))
-        .collect();
+    let mut ports: Vec<_> = nodes.iter().map(|node| Some(node.nacos().port().into())).collect();
     ports.sort_unstable();
 
     for tool in &nodes.iter().map(Tool::new).collect::<Vec<_>>() {
@@ -46,13 +41,9 @@ fn wait_for_the_same_answers(nodes: &[Rollcall]) {
         for size in [10, 500] {
             let path = format!("v1/ns/catalog/services?hasIpCount=true&pageSize={size}");
             let counts = json!(vec![1; size.min(120)]);
-            wait_for_answer(tool, &path, |it| {
-                column(&it["serviceList"], "ipCount") == counts
-            });
+            wait_for_answer(tool, &path, |it| column(&it["serviceList"], "ipCount") == counts);
         }
-        wait_for_answer(tool, "v1/ns/service/subscribers?serviceName=s000", |it| {
-            it["count"] == 1
-        });
+        wait_for_answer(tool, "v1/ns/service/subscribers?serviceName=s000", |it| it["count"] == 1);
         wait_for_answer(tool, "v1/ns/operator/metrics?onlyStatus=false", |it| {
             it["instanceCount"] == 120 && it["connectionBasedClientCount"] == 2
         });
@@ -62,10 +53,7 @@ fn wait_for_the_same_answers(nodes: &[Rollcall]) {
             listed.sort_unstable();
             listed == ports
         });
-        assert_eq!(
-            tool.get("v1/console/server/state")["startup_mode"],
-            "cluster"
-        );
+        assert_eq!(tool.get("v1/console/server/state")["startup_mode"], "cluster");
     }
 }
 
@@ -79,10 +67,7 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     provider.publish_all(&services, "a", 1, "10.0.0.1:80");
     let mut consumer = nodes[1].client();
     consumer.register_ok(&Registration::new("s000", "one").subscribe("global"));
-    tools[1].ok(
-        "POST",
-        "v1/console/namespaces?customNamespaceId=dev&namespaceName=Dev",
-    );
+    tools[1].ok("POST", "v1/console/namespaces?customNamespaceId=dev&namespaceName=Dev");
     tools[2].ok("POST", "v1/ns/service?serviceName=empty");
 
     wait_for_the_same_answers(&nodes);
@@ -108,9 +93,7 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     });
 
     // With both others frozen first, neither can vote for the removal of the other.
-    nodes[1..]
-        .iter()
-        .for_each(|node| rollcall_tests::program::freeze(node.pid()));
+    nodes[1..].iter().for_each(|node| rollcall_tests::program::freeze(node.pid()));
     nodes[1..].iter_mut().for_each(|node| node.kill_now());
     assert_eq!(items(&tools[0].get("prometheus")).len(), 120);
     assert_eq!(tools[0].get("v1/ns/catalog/services")["count"], 121);

@@ -46,9 +46,7 @@ fn documented() -> BTreeMap<String, BTreeMap<String, bool>> {
             _ => continue,
         };
         for name in names.split('`').skip(1).step_by(2).flat_map(expand) {
-            let methods = methods
-                .split(", ")
-                .map(|it| (it.to_owned(), answer == "Yes"));
+            let methods = methods.split(", ").map(|it| (it.to_owned(), answer == "Yes"));
             listed.entry(name).or_default().extend(methods);
         }
     }
@@ -65,9 +63,7 @@ fn send(node: &Rollcall, method: &str, path: &str) -> http::Reply {
 }
 
 fn says_unsupported(text: &str) -> bool {
-    ["unsupported request", "not support"]
-        .iter()
-        .any(|it| text.contains(it))
+    ["unsupported request", "not support"].iter().any(|it| text.contains(it))
 }
 
 #[test]
@@ -93,11 +89,7 @@ fn the_reference_says_which_requests_are_supported() {
             }
         }
         let options = send(&node, "OPTIONS", &name);
-        let allowed = options
-            .header("allow")
-            .unwrap_or_default()
-            .split(',')
-            .map(str::trim);
+        let allowed = options.header("allow").unwrap_or_default().split(',').map(str::trim);
         let unlisted = allowed
             .filter(|it| !["", "HEAD", "OPTIONS"].contains(it) && !methods.contains_key(*it));
         faults.extend(unlisted.map(|method| format!("{method} {name} is not listed")));

@@ -16,26 +16,17 @@ fn the_targets_are_the_instances_of_every_protocol_with_their_overrides() {
     let node = Rollcall::with(options.set("nacos.shares_services", false));
     let tool = Tool::new(&node);
     let mut bolt = node.client();
-    let values = [
-        "bolt://10.0.0.1:12200?app.name=a".into(),
-        "no address".into(),
-    ];
+    let values = ["bolt://10.0.0.1:12200?app.name=a".into(), "no address".into()];
     bolt.register_ok(&Registration::new("com.example.Echo:1.0", "one").publish(Some(&values)));
     let mut grpc = NacosGrpcClient::connect(node.nacos_grpc());
     let metadata = json!({"a.b-c": "1", "2 d": "2"});
-    grpc.register(
-        "shop",
-        &json!({"ip": "2001:db8::1", "port": 80, "metadata": metadata}),
-    );
+    grpc.register("shop", &json!({"ip": "2001:db8::1", "port": 80, "metadata": metadata}));
     let lease = "/v1/services/web/10.0.0.3:80?ttl=3600&instanceId=dev";
     assert_eq!(http::request(node.nacos(), "PUT", lease, None).status, 200);
     tool.wait_for_targets(3);
     let change = r#"{"enabled":false,"metadata":{"gray":"on"}}"#;
     let path = "/v1/services/web/10.0.0.3:80/override?instanceId=dev";
-    assert_eq!(
-        http::request(node.nacos(), "PUT", path, Some(change)).status,
-        200
-    );
+    assert_eq!(http::request(node.nacos(), "PUT", path, Some(change)).status, 200);
     let targets = |path: &str| column(&tool.get(&format!("prometheus{path}")), "targets");
 
     let reply = tool.ok("GET", "prometheus");
@@ -46,18 +37,9 @@ fn the_targets_are_the_instances_of_every_protocol_with_their_overrides() {
         "__meta_groupName": "DEFAULT_GROUP", "__meta_serviceName": "shop",
         "__meta_healthy": "true", "__meta_enabled": "true",
     });
-    assert_eq!(
-        (&labels[0]["app_name"], &labels[1]),
-        (&json!("a"), &of_shop)
-    );
-    assert_eq!(
-        json!([labels[2]["gray"], labels[2]["__meta_enabled"]]),
-        json!(["on", "false"])
-    );
-    assert_eq!(
-        targets("/namespaceId/public"),
-        json!([["10.0.0.1:12200"], ["[2001:db8::1]:80"]])
-    );
+    assert_eq!((&labels[0]["app_name"], &labels[1]), (&json!("a"), &of_shop));
+    assert_eq!(json!([labels[2]["gray"], labels[2]["__meta_enabled"]]), json!(["on", "false"]));
+    assert_eq!(targets("/namespaceId/public"), json!([["10.0.0.1:12200"], ["[2001:db8::1]:80"]]));
     assert_eq!(targets("/namespaceId/dev"), json!([["10.0.0.3:80"]]));
     assert_eq!(
         targets("/namespaceId/public/service/com.example.Echo%3A1.0"),
@@ -106,9 +88,7 @@ fn slow_readers_stay_within_the_budget_and_keep_no_other_reader_out() {
     // The node has 28 MiB for these responses of 10 MB each.
     let stalled = [(); 2].map(|()| {
         let stream = http::begin(node.nacos(), request);
-        eventually("the response begins", || {
-            http::peek_status(&stream) == Some(200)
-        });
+        eventually("the response begins", || http::peek_status(&stream) == Some(200));
         stream
     });
     assert_eq!(items(&tool.get("prometheus")).len(), 1_000);
@@ -124,9 +104,7 @@ fn slow_readers_stay_within_the_budget_and_keep_no_other_reader_out() {
     let together = [(); 8].map(|()| http::begin(node.nacos(), request));
     signal(node.pid(), "CONT");
     for stream in &together {
-        eventually("the response begins", || {
-            http::peek_status(stream).is_some()
-        });
+        eventually("the response begins", || http::peek_status(stream).is_some());
         assert_eq!(http::peek_status(stream), Some(200));
     }
 }

@@ -64,12 +64,7 @@ impl Exposed {
         let process = command.current_dir(folder.path()).stderr(log).spawn();
         Self {
             process: process.expect("the program runs"),
-            addresses: Addresses {
-                bolt,
-                session,
-                meta,
-                data,
-            },
+            addresses: Addresses { bolt, session, meta, data },
             folder,
         }
     }
@@ -91,30 +86,19 @@ impl Exposed {
     /// The messages logged at this level.
     fn logged(&self, level: &str) -> Vec<String> {
         let log = self.log();
-        let lines = log
-            .lines()
-            .filter_map(|it| serde_json::from_str::<Json>(it).ok());
+        let lines = log.lines().filter_map(|it| serde_json::from_str::<Json>(it).ok());
         let lines = lines.filter(|line| line["level"] == level);
-        lines
-            .filter_map(|line| Some(line["message"].as_str()?.to_owned()))
-            .collect()
+        lines.filter_map(|line| Some(line["message"].as_str()?.to_owned())).collect()
     }
 
     /// Checks that one warning with this text is in the log, and that the API, `status` and the console show it.
     fn assert_warns(&self, text: &str) {
         let logged = self.logged("WARN");
-        assert_eq!(
-            logged.iter().filter(|it| it.contains(text)).count(),
-            1,
-            "{logged:?}"
-        );
+        assert_eq!(logged.iter().filter(|it| it.contains(text)).count(), 1, "{logged:?}");
         let meta = self.addresses.meta;
         let cluster = http::get(meta, "/api/cluster").json();
         let mut warnings = cluster["warnings"].as_array().expect("a list").iter();
-        assert!(
-            warnings.any(|it| it.as_str().is_some_and(|it| it.contains(text))),
-            "{cluster}"
-        );
+        assert!(warnings.any(|it| it.as_str().is_some_and(|it| it.contains(text))), "{cluster}");
         // The exit code is not checked: a slow disk on the test host makes it 1.
         let status = rollcall(["status", "--http", &meta.to_string()]).output();
         let status = String::from_utf8(status.expect("the program runs").stdout).expect("UTF-8");
@@ -125,13 +109,7 @@ impl Exposed {
 
     /// The status of an admin change with these headers.
     fn change(&self, headers: &str) -> u16 {
-        http::request_with(
-            self.addresses.meta,
-            "GET",
-            "/stopPushDataSwitch/close",
-            headers,
-        )
-        .status
+        http::request_with(self.addresses.meta, "GET", "/stopPushDataSwitch/close", headers).status
     }
 }
 
@@ -169,20 +147,13 @@ fn remote_admin_changes_need_the_token() {
     let node = Exposed::start("0.0.0.0", Source::Flags, &more);
 
     assert_eq!(node.change(REMOTE), 401);
-    assert_eq!(
-        node.change(&format!("{REMOTE}Authorization: Bearer {TOKEN}\r\n")),
-        200
-    );
+    assert_eq!(node.change(&format!("{REMOTE}Authorization: Bearer {TOKEN}\r\n")), 200);
     assert!(node.logged("WARN").iter().any(|it| it.contains(DEPRECATED)));
 }
 
 #[test]
 fn allow_unauthenticated_admin_accepts_remote_changes_with_a_deprecation_warning() {
-    let node = Exposed::start(
-        "0.0.0.0",
-        Source::File,
-        "admin.allow_unauthenticated_admin = true",
-    );
+    let node = Exposed::start("0.0.0.0", Source::File, "admin.allow_unauthenticated_admin = true");
 
     assert_eq!(node.change(REMOTE), 200);
     assert_eq!(node.change("Origin: https://example.org\r\n"), 403);

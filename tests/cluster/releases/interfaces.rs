@@ -28,13 +28,7 @@ impl<'a> Setting<'a> {
             panic!("not five columns: {line}");
         };
         let flag = (flag != "-").then_some(flag);
-        Self {
-            section,
-            key,
-            variable,
-            flag,
-            value,
-        }
+        Self { section, key, variable, flag, value }
     }
 
     /// The value as a flag or variable takes it.
@@ -51,15 +45,8 @@ impl<'a> Setting<'a> {
 
     /// Whether the output of `check-config` has this value.
     fn is_in(&self, printed: &str) -> bool {
-        let value = if self.key == "token" {
-            "\"***\""
-        } else {
-            self.value
-        };
-        let (header, wanted) = (
-            format!("[{}]", self.section),
-            format!("{} = {value}", self.key),
-        );
+        let value = if self.key == "token" { "\"***\"" } else { self.value };
+        let (header, wanted) = (format!("[{}]", self.section), format!("{} = {value}", self.key));
         let section = printed.lines().skip_while(|line| *line != header).skip(1);
         let mut section = section.take_while(|line| !line.starts_with('['));
         section.any(|line| line == wanted)
@@ -120,11 +107,7 @@ fn every_recorded_setting_takes_effect_from_the_file_its_variable_and_its_flag()
             let printed = stdout(command.current_dir(folder.path()));
 
             for setting in &settings {
-                assert!(
-                    setting.is_in(&printed),
-                    "{}: {command:?}\n{printed}",
-                    setting.variable
-                );
+                assert!(setting.is_in(&printed), "{}: {command:?}\n{printed}", setting.variable);
             }
         }
     }

@@ -38,15 +38,12 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 /// Starts a call whose callback sends its result to the returned channel.
 fn to_channel<T: Send + 'static, O>(call: Call<T, O>) -> Receiver<Result<T, Error>> {
     let (sender, results) = sync_channel(2);
-    call.callback(move |result| drop(sender.send(result)))
-        .expect("it starts");
+    call.callback(move |result| drop(sender.send(result))).expect("it starts");
     results
 }
 
 fn result_of<T>(results: &Receiver<T>) -> T {
-    results
-        .recv_timeout(WAIT_TIMEOUT)
-        .expect("the callback runs")
+    results.recv_timeout(WAIT_TIMEOUT).expect("the callback runs")
 }
 
 fn run<T: Send + 'static>(style: CallStyle, call: Call<T>) -> T {
@@ -60,10 +57,7 @@ fn run<T: Send + 'static>(style: CallStyle, call: Call<T>) -> T {
 }
 
 pub(super) fn sync_config() -> Request {
-    Request::new(
-        messages::class("SyncConfigRequest"),
-        messages::sync_config().encode(),
-    )
+    Request::new(messages::class("SyncConfigRequest"), messages::sync_config().encode())
 }
 
 pub(super) fn is_list(list: Option<rollcall_client::List>, texts: &[&str]) -> bool {
@@ -74,12 +68,7 @@ pub(super) fn is_list(list: Option<rollcall_client::List>, texts: &[&str]) -> bo
 fn every_request_works_in_every_style_and_only_oneway_gets_no_response() {
     let node = Rollcall::start(2);
     node.put_config("switch", 7, "on");
-    for style in [
-        CallStyle::Blocking,
-        CallStyle::Future,
-        CallStyle::Callback,
-        CallStyle::Oneway,
-    ] {
+    for style in [CallStyle::Blocking, CallStyle::Future, CallStyle::Callback, CallStyle::Oneway] {
         let tap = Tap::to(&node);
         with_both_clients!(tap.settings(), |client| {
             let list = run(style, client.subscribe_call(Scope::Zone, SERVICE));
@@ -90,9 +79,7 @@ fn every_request_works_in_every_style_and_only_oneway_gets_no_response() {
             eventually("the list is updated", || is_list(list.peek(), &["b"]));
             run(style, publisher.unregister_call());
             eventually("the instance is removed", || is_list(list.peek(), &[]));
-            eventually("the value arrives", || {
-                value.peek().as_deref() == Some("on")
-            });
+            eventually("the value arrives", || value.peek().as_deref() == Some("on"));
             client.call(sync_config()).wait().expect("a response");
 
             let connections = tap.connections();
@@ -105,10 +92,7 @@ fn every_request_works_in_every_style_and_only_oneway_gets_no_response() {
             }
         });
     }
-    assert!(
-        node.logged("request received").is_empty(),
-        "tracing is off by default"
-    );
+    assert!(node.logged("request received").is_empty(), "tracing is off by default");
 }
 
 #[test]
@@ -116,10 +100,7 @@ fn calls_time_out_and_a_slow_or_panicking_callback_affects_nothing_else() {
     let node = Rollcall::start(1);
     let (settings, events) = with_events(at(&node));
     with_both_clients!(settings, |client| {
-        let kept = client
-            .publish_call(SERVICE, ["kept"])
-            .wait()
-            .expect("accepted");
+        let kept = client.publish_call(SERVICE, ["kept"]).wait().expect("accepted");
         let (release, released) = sync_channel::<()>(0);
         let (running, is_running) = sync_channel(2);
         let also_running = running.clone();
@@ -138,29 +119,17 @@ fn calls_time_out_and_a_slow_or_panicking_callback_affects_nothing_else() {
         let late = |text: &str| client.publish_call(SERVICE, [text]).timeout(SHORT);
         let patient = to_channel(kept.republish_call(["updated"]));
         let (future, callback) = (late("future").future(), to_channel(late("callback")));
-        for result in [
-            late("blocking").wait(),
-            block_on(future),
-            result_of(&callback),
-        ] {
-            assert!(
-                matches!(result, Err(Error::NotTaken { within: SHORT, .. })),
-                "{result:?}"
-            );
+        for result in [late("blocking").wait(), block_on(future), result_of(&callback)] {
+            assert!(matches!(result, Err(Error::NotTaken { within: SHORT, .. })), "{result:?}");
         }
         let general = client.call(sync_config()).timeout(SHORT).future().wait();
-        assert!(
-            matches!(general, Err(Error::TimedOut { .. })),
-            "{general:?}"
-        );
+        assert!(matches!(general, Err(Error::TimedOut { .. })), "{general:?}");
         drop(late("dropped").timeout(WAIT_TIMEOUT).future());
         program::signal(node.pid(), "CONT");
 
         assert_eq!(result_of(&patient), Ok(()));
         let list = client.subscribe(SERVICE).expect("a name");
-        eventually("failed publishers are withdrawn", || {
-            is_list(list.peek(), &["updated"])
-        });
+        eventually("failed publishers are withdrawn", || is_list(list.peek(), &["updated"]));
         let mut events = events.try_iter();
         assert!(!events.any(
             |it| matches!(it, Event::Disconnected { why, .. } if !why.contains("client was closed"))
@@ -191,12 +160,8 @@ fn a_general_request_gets_its_response_or_its_error() {
         assert!(matches!(nameless, Err(Error::Unfit(_))));
 
         program::freeze(node.pid());
-        let unanswered = client
-            .call(Request::new("com.example.Unknown", []))
-            .future();
-        eventually("the request is sent", || {
-            tap.request_counts().last() == Some(&3)
-        });
+        let unanswered = client.call(Request::new("com.example.Unknown", [])).future();
+        eventually("the request is sent", || tap.request_counts().last() == Some(&3));
         tap.connections().last().expect("a connection").cut();
         assert_eq!(unanswered.wait(), Err(Error::ConnectionClosed));
         program::signal(node.pid(), "CONT");
@@ -208,9 +173,7 @@ fn a_general_request_gets_its_response_or_its_error() {
         client.call(sync_config()).oneway().expect("queue space");
     }
     drop(client);
-    eventually("all requests arrive", || {
-        tap.request_counts().contains(&1_000)
-    });
+    eventually("all requests arrive", || tap.request_counts().contains(&1_000));
 }
 
 /// This fails to compile if a public type loses a trait that programs rely on.

@@ -18,9 +18,8 @@ fn hide_snappy(frame: &mut [u8]) {
 #[test]
 fn each_subscriber_gets_the_format_that_it_asked_for() {
     let node = Rollcall::start(2);
-    let texts: Vec<_> = (1_000..3_000)
-        .map(|port| format!("10.0.0.7:{port}?weight=50&app=orders"))
-        .collect();
+    let texts: Vec<_> =
+        (1_000..3_000).map(|port| format!("10.0.0.7:{port}?weight=50&app=orders")).collect();
     let texts: Vec<_> = texts.iter().map(String::as_str).collect();
     let provider = Client::connect(at(&node)).expect("settings");
     let _publisher = provider.publish(SERVICE, &texts).expect("accepted");
@@ -33,15 +32,9 @@ fn each_subscriber_gets_the_format_that_it_asked_for() {
     for (tap, compression, is_zstd) in [
         (Tap::to(&node), None, true),
         (Tap::to(&node), Some(Compression::Snappy), false),
-        (
-            Tap::on("127.0.0.1", &node, hide_snappy),
-            Some(Compression::Snappy),
-            true,
-        ),
+        (Tap::on("127.0.0.1", &node, hide_snappy), Some(Compression::Snappy), true),
     ] {
-        let settings = compression
-            .into_iter()
-            .fold(tap.settings(), Settings::compression);
+        let settings = compression.into_iter().fold(tap.settings(), Settings::compression);
         for client in Rust::both(&settings) {
             client.subscribe(SERVICE).lists_until(&texts);
 

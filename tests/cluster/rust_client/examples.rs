@@ -39,9 +39,7 @@ fn the_examples_run() {
     }
     assert_succeeds(bolt_request::run, &node.addresses.bolt.to_string());
 
-    eventually("all connections are closed", || {
-        node.addresses.connections("").is_empty()
-    });
+    eventually("all connections are closed", || node.addresses.connections("").is_empty());
 }
 
 #[test]
@@ -56,14 +54,8 @@ fn the_manual_shows_the_code_of_the_examples() {
     assert_eq!(sections.len(), 5);
     for section in sections {
         let (file, rest) = section.split_once('`').expect("a file name");
-        let shown = rest
-            .split("```")
-            .nth(1)
-            .and_then(|it| it.strip_prefix("rust"));
+        let shown = rest.split("```").nth(1).and_then(|it| it.strip_prefix("rust"));
         let example = read(&format!("roles/client/examples/{file}"));
-        assert!(
-            words(&example).contains(&words(shown.expect("code"))),
-            "{file}"
-        );
+        assert!(words(&example).contains(&words(shown.expect("code"))), "{file}");
     }
 }

@@ -21,17 +21,12 @@ fn each_balancer_chooses_its_connections() {
     // Returns the number of requests on each connection to a light and to a heavy server.
     let spread = |balancer: Balancer, keys: usize| {
         let taps = ["127.0.0.1", "127.0.0.2"].map(|host| Tap::on(host, &node, |_| {}));
-        let servers = [
-            format!("{}", taps[0].address),
-            format!("{}?weight=300", taps[1].address),
-        ];
+        let servers = [format!("{}", taps[0].address), format!("{}?weight=300", taps[1].address)];
         let settings = Settings::servers(servers).patience(WAIT_TIMEOUT);
         let client = Client::connect(settings.connections(4).balancer(balancer)).expect("settings");
         let requests = (0..400).map(|number| sync_config().hash_key((number % keys).to_string()));
         let calls: Vec<_> = requests.map(|it| client.call(it).future()).collect();
-        calls
-            .into_iter()
-            .for_each(|call| drop(call.wait().expect("a response")));
+        calls.into_iter().for_each(|call| drop(call.wait().expect("a response")));
         taps.map(|tap| tap.request_counts())
     };
 
@@ -53,33 +48,25 @@ fn each_balancer_chooses_its_connections() {
 fn connections_open_lazily_keep_their_services_and_reopen_in_the_background() {
     let node = Rollcall::start(2);
     let tap = Tap::to(&node);
-    with_both_clients!(
-        tap.settings().connections(3).balancer(Balancer::RoundRobin),
-        |client| {
-            let before = tap.connections().len();
-            let counts = || tap.request_counts().split_off(before);
-            let publish = |service: &str| {
-                client
-                    .publish_call(service, ["a"])
-                    .wait()
-                    .expect("accepted")
-            };
+    with_both_clients!(tap.settings().connections(3).balancer(Balancer::RoundRobin), |client| {
+        let before = tap.connections().len();
+        let counts = || tap.request_counts().split_off(before);
+        let publish = |service: &str| client.publish_call(service, ["a"]).wait().expect("accepted");
 
-            let (first, second) = (publish("first"), publish("second"));
-            let also_first = publish("first");
-            first.republish_call(["b"]).wait().expect("accepted");
-            also_first.unregister_call().wait().expect("removed");
-            second.unregister_call().wait().expect("removed");
-            assert_eq!(counts(), [4, 2]);
+        let (first, second) = (publish("first"), publish("second"));
+        let also_first = publish("first");
+        first.republish_call(["b"]).wait().expect("accepted");
+        also_first.unregister_call().wait().expect("removed");
+        second.unregister_call().wait().expect("removed");
+        assert_eq!(counts(), [4, 2]);
 
-            tap.connections()[before + 1].cut();
-            eventually("the idle connection is reopened", || counts() == [4, 2, 0]);
-            tap.connections()[before].cut();
-            eventually("the registration is resent", || counts() == [4, 2, 0, 1]);
-            first.unregister_call().wait().expect("removed");
-            assert_eq!(counts(), [4, 2, 0, 2]);
-        }
-    );
+        tap.connections()[before + 1].cut();
+        eventually("the idle connection is reopened", || counts() == [4, 2, 0]);
+        tap.connections()[before].cut();
+        eventually("the registration is resent", || counts() == [4, 2, 0, 1]);
+        first.unregister_call().wait().expect("removed");
+        assert_eq!(counts(), [4, 2, 0, 2]);
+    });
 }
 
 #[test]
@@ -88,10 +75,7 @@ fn every_connection_of_a_pool_uses_tls_and_the_key() {
     let secure =
         Rollcall::with(certificates.with_client_tls(Options::cores(1).set("tls.bolt", "require")));
     let tls = Tls::trusting(certificates.file("nodes-ca.pem"));
-    let tls = tls.showing(
-        certificates.file("client.pem"),
-        certificates.file("client.key"),
-    );
+    let tls = tls.showing(certificates.file("client.pem"), certificates.file("client.key"));
     let guarded = Rollcall::start(1);
     add_key(&guarded, "anonymous", &["--subscribe", "none"]);
     let secret = add_key(&guarded, "orders", &["--publish", "*", "--subscribe", "*"]);
@@ -101,17 +85,12 @@ fn every_connection_of_a_pool_uses_tls_and_the_key() {
             with_events(settings.connections(3).balancer(Balancer::RoundRobin));
         with_both_clients!(settings, |client| {
             for service in ["a", "b", "c"] {
-                let publisher = client
-                    .publish_call(service, ["here"])
-                    .oneway()
-                    .expect("valid");
+                let publisher = client.publish_call(service, ["here"]).oneway().expect("valid");
                 let list = client.subscribe(service).expect("a name");
                 eventually("the instance is listed", || is_list(list.peek(), &["here"]));
                 publisher.unregister_call().wait().expect("removed");
             }
-            let connected = events
-                .try_iter()
-                .filter(|it| matches!(it, Event::Connected { .. }));
+            let connected = events.try_iter().filter(|it| matches!(it, Event::Connected { .. }));
             assert_eq!(connected.count(), 3);
         });
     }
@@ -132,13 +111,9 @@ fn the_registrations_of_a_pool_survive_the_death_of_a_node() {
         |(number, service): (usize, &String)| clients[number / 6].publish(service, &["1"]);
     let publishers: Result<Vec<_>, _> = services.iter().enumerate().map(publish).collect();
     let mut publishers = publishers.expect("accepted");
-    let lists: Vec<_> = services
-        .iter()
-        .map(|it| observer.subscribe(&**it).expect("a name"))
-        .collect();
-    eventually("all instances are listed", || {
-        lists.iter().all(|it| is_list(it.peek(), &["1"]))
-    });
+    let lists: Vec<_> =
+        services.iter().map(|it| observer.subscribe(&**it).expect("a name")).collect();
+    eventually("all instances are listed", || lists.iter().all(|it| is_list(it.peek(), &["1"])));
     eventually("six connections have two publishers each", || {
         nodes.iter().flat_map(publishers_by_connection).eq([2; 6])
     });
@@ -148,10 +123,7 @@ fn the_registrations_of_a_pool_survive_the_death_of_a_node() {
     nodes[used].kill();
 
     // The last three publishers use one connection each.
-    publishers
-        .split_off(9)
-        .into_iter()
-        .for_each(Publisher::unregister);
+    publishers.split_off(9).into_iter().for_each(Publisher::unregister);
     publishers.iter().for_each(|it| it.republish(&["2"]));
     eventually("all changes are listed", || {
         let is_kept = lists[..9].iter().all(|it| is_list(it.peek(), &["2"]));
@@ -159,22 +131,14 @@ fn the_registrations_of_a_pool_survive_the_death_of_a_node() {
     });
     let (mut listed, mut removed) = (BTreeSet::new(), BTreeSet::new());
     for event in events.try_iter() {
-        let Event::Told {
-            service,
-            providers,
-            is_news: true,
-        } = event
-        else {
+        let Event::Told { service, providers, is_news: true } = event else {
             continue;
         };
         assert!(!removed.contains(&service), "{service} came back");
         if providers == 1 {
             listed.insert(service);
         } else if providers > 1 || listed.contains(&service) {
-            assert!(
-                providers == 0 && services[9..].contains(&service),
-                "{service}: {providers}"
-            );
+            assert!(providers == 0 && services[9..].contains(&service), "{service}: {providers}");
             removed.insert(service);
         }
     }

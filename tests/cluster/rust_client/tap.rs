@@ -29,17 +29,11 @@ impl Tap {
     /// Listens on a loopback address. `edit` may change the bytes of each frame from a client.
     pub(super) fn on(host: &str, node: &Rollcall, edit: fn(&mut [u8])) -> Self {
         let connections = Arc::<Mutex<Vec<Tapped>>>::default();
-        let (ip, all) = (
-            host.parse().expect("an IP address"),
-            Arc::clone(&connections),
-        );
+        let (ip, all) = (host.parse().expect("an IP address"), Arc::clone(&connections));
         let relay = Relay::with_filter(ip, node.addresses.bolt, move |connection| {
             Ok(recorder(connection, Arc::clone(&all), edit))
         });
-        Self {
-            address: relay.address,
-            connections,
-        }
+        Self { address: relay.address, connections }
     }
 
     pub(super) fn settings(&self) -> Settings {
@@ -52,19 +46,14 @@ impl Tap {
 
     /// The number of requests on each connection.
     pub(super) fn request_counts(&self) -> Vec<usize> {
-        self.connections()
-            .iter()
-            .map(|it| it.requests().count())
-            .collect()
+        self.connections().iter().map(|it| it.requests().count()).collect()
     }
 }
 
 impl Tapped {
     /// The client's requests, including oneway ones.
     pub(super) fn requests(&self) -> impl Iterator<Item = &Frame> {
-        self.to_server
-            .iter()
-            .filter(|frame| frame.command == REQUEST)
+        self.to_server.iter().filter(|frame| frame.command == REQUEST)
     }
 
     pub(super) fn is_answered(&self, request: &Frame) -> bool {
@@ -94,9 +83,7 @@ fn recorder(
     };
     let buffers: [Mutex<Vec<u8>>; 2] = Default::default();
     Box::new(move |direction, chunk| {
-        let mut bytes = buffers[direction as usize]
-            .lock()
-            .expect("an unpoisoned lock");
+        let mut bytes = buffers[direction as usize].lock().expect("an unpoisoned lock");
         bytes.extend(chunk);
         while let Some((frame, len)) = Frame::decode(&bytes) {
             let mut all = all.lock().expect("an unpoisoned lock");

@@ -28,10 +28,7 @@ impl Program {
         fs::write(folder.path().join("conf"), configuration).expect("a file");
         let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin";
         let mut command = Command::new(name);
-        command
-            .args(arguments)
-            .env("PATH", path)
-            .current_dir(&folder);
+        command.args(arguments).env("PATH", path).current_dir(&folder);
         let process = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
         let process = process.unwrap_or_else(|error| panic!("{name} is not installed: {error}"));
         Self { process, folder }
@@ -47,9 +44,7 @@ impl Drop for Program {
 
 /// The page's code block in this language, for the node at `dns`.
 fn documented(language: &str, dns: DnsPort) -> String {
-    let (_, rest) = PAGE
-        .split_once(&format!("```{language}\n"))
-        .expect("the page has the block");
+    let (_, rest) = PAGE.split_once(&format!("```{language}\n")).expect("the page has the block");
     let block = rest.split("```").next().unwrap_or_default();
     block.replace("9653", &dns.0.port().to_string())
 }
@@ -61,9 +56,7 @@ fn publish(client: &mut RawClient, service: &str, version: i64, values: &[String
 }
 
 fn addresses(count: usize) -> Vec<String> {
-    (1..=count)
-        .map(|it| format!("127.0.1.{it}:{}", 8_000 + it))
-        .collect()
+    (1..=count).map(|it| format!("127.0.1.{it}:{}", 8_000 + it)).collect()
 }
 
 #[test]
@@ -88,23 +81,17 @@ fn unbound_resolves_with_strict_qname_minimization_and_random_case() {
         eventually("unbound listens", || TcpStream::connect(unbound.0).is_ok());
 
         for name in ["com.example.Echo", "COM.example.echo", "127-0-1-1--ip"] {
-            eventually(name, || {
-                unbound.records(&format!("{name}.rollcall"), A) == ["127.0.1.1"]
-            });
+            eventually(name, || unbound.records(&format!("{name}.rollcall"), A) == ["127.0.1.1"]);
         }
         for name in ["_com.example.Echo._tcp", "_http._tcp.com.example.Echo"] {
             let expected = ["0 10 8001 127-0-1-1--ip.rollcall."];
-            eventually(name, || {
-                unbound.records(&format!("{name}.rollcall"), SRV) == expected
-            });
+            eventually(name, || unbound.records(&format!("{name}.rollcall"), SRV) == expected);
         }
         eventually("the type is missing", || {
             let response = unbound.ask("com.example.Echo.rollcall", AAAA);
             response.metadata.response_code == NoError && response.authorities.len() == 1
         });
-        eventually("the name is missing", || {
-            unbound.code("org.example.Echo.rollcall") == NXDomain
-        });
+        eventually("the name is missing", || unbound.code("org.example.Echo.rollcall") == NXDomain);
         eventually("a long answer is complete", || {
             unbound.ask_over_tcp("many.rollcall", A).answers.len() == 200
         });
@@ -118,14 +105,10 @@ fn servers_of(haproxy: &Program) -> Vec<String> {
         let _ = socket.write_all(b"show servers state\n");
         let _ = socket.read_to_string(&mut state);
     }
-    let rows = state
-        .lines()
-        .map(|line| line.split(' ').collect::<Vec<_>>());
+    let rows = state.lines().map(|line| line.split(' ').collect::<Vec<_>>());
     // The address, the operational state and the port.
     let running = rows.filter(|row| row.len() > 18 && row[5] == "2");
-    let mut servers: Vec<_> = running
-        .map(|row| format!("{}:{}", row[4], row[18]))
-        .collect();
+    let mut servers: Vec<_> = running.map(|row| format!("{}:{}", row[4], row[18])).collect();
     servers.sort();
     servers
 }
@@ -142,10 +125,7 @@ fn haproxy_fills_a_server_template_from_srv_records() {
              timeout client 9s\ntimeout server 9s\nfrontend unused\nbind unix@unused\n{}",
             documented("haproxy", dns)
                 .replace("tcp@", transport)
-                .replace(
-                    "timeout resolve 1s",
-                    "timeout resolve 100ms\nhold obsolete 1s"
-                ),
+                .replace("timeout resolve 1s", "timeout resolve 100ms\nhold obsolete 1s"),
         );
         let haproxy = Program::start("haproxy", &["-db", "-q", "-f", "conf"], &configuration);
 
@@ -154,9 +134,7 @@ fn haproxy_fills_a_server_template_from_srv_records() {
             publish(&mut client, "shop", version + step, &values);
 
             values.sort();
-            eventually(&format!("{transport} {count} servers"), || {
-                servers_of(&haproxy) == values
-            });
+            eventually(&format!("{transport} {count} servers"), || servers_of(&haproxy) == values);
         }
     }
 }
@@ -165,10 +143,7 @@ fn haproxy_fills_a_server_template_from_srv_records() {
 fn nginx_proxies_to_the_providers_of_a_name() {
     let (node, dns) = DnsPort::start(Options::cores(1));
     let mut client = node.client();
-    let (proxy, port) = (
-        free_port(Ipv4Addr::LOCALHOST),
-        free_port(Ipv4Addr::UNSPECIFIED).port(),
-    );
+    let (proxy, port) = (free_port(Ipv4Addr::LOCALHOST), free_port(Ipv4Addr::UNSPECIFIED).port());
     // nginx also plays the providers. Their 40 addresses do not fit in its UDP responses.
     let providers =
         |range: std::ops::Range<u8>| range.map(|it| SocketAddr::from(([127, 0, 1, it], port)));
@@ -181,11 +156,8 @@ fn nginx_proxies_to_the_providers_of_a_name() {
         paths.concat(),
         documented("nginx", dns).replace("8080", &port.to_string()),
     );
-    let _nginx = Program::start(
-        "nginx",
-        &["-p", ".", "-e", "stderr", "-c", "conf"],
-        &configuration,
-    );
+    let _nginx =
+        Program::start("nginx", &["-p", ".", "-e", "stderr", "-c", "conf"], &configuration);
     eventually("nginx listens", || TcpStream::connect(proxy).is_ok());
 
     for (version, range) in [(1, 1..41), (2, 41..42)] {

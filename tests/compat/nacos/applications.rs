@@ -21,11 +21,7 @@ struct Dubbo {
 impl Dubbo {
     fn start(nodes: &[Rollcall]) -> Self {
         let [providers, consumers] = [ClientKind::Dubbo; 2].map(SimClient::start);
-        let mut dubbo = Self {
-            providers,
-            consumers,
-            servers: server_list(nodes),
-        };
+        let mut dubbo = Self { providers, consumers, servers: server_list(nodes) };
         dubbo.connect();
         for mode in MODES {
             let address = dubbo.provide("first", mode, "local");
@@ -84,10 +80,7 @@ fn reports_dead_server(line: &str, grpc: SocketAddr) -> bool {
     let dead_server = format!("server {} ,port {} is available", grpc.ip(), grpc.port());
     let lines = [
         // `GrpcClient`, when the stream breaks and when it tries that server again.
-        [
-            "Request stream error, switch server",
-            "StatusRuntimeException",
-        ],
+        ["Request stream error, switch server", "StatusRuntimeException"],
         ["Server check fail", &dead_server],
         // `RpcClient` and its callers, for a periodic request that is under way or due meanwhile.
         ["Send request fail", "StatusRuntimeException"],
@@ -111,18 +104,13 @@ impl Spring {
         set_greeting(&nodes[0], "hello");
         eventually("all nodes have the entry", || {
             let path = "/nacos/v1/cs/configs?dataId=shop.yaml&group=DEFAULT_GROUP";
-            nodes
-                .iter()
-                .all(|it| http::get(it.nacos(), path).status == 200)
+            nodes.iter().all(|it| http::get(it.nacos(), path).status == 200)
         });
         let mut process = SimClient::start(ClientKind::Spring);
         let address = free_port(Ipv4Addr::LOCALHOST);
         process.command("connect", json!({"servers": server_list(nodes)}));
         process.publish("serves", "shop", &[address.to_string().into()]);
-        let spring = Self {
-            _process: process,
-            address,
-        };
+        let spring = Self { _process: process, address };
         assert!(spring.greets("hello"));
         spring.wait_until_it_discovers(&[address]);
         spring
@@ -191,17 +179,13 @@ fn dubbo_and_spring_work_through_the_kill_of_their_node() {
     assert_eq!(dubbo.take_errors(), [""; 0]);
     let registered = publishers(&nodes);
     gather_clients(&nodes);
-    eventually("the first node has all registrations", || {
-        publishers(&nodes[..1]) >= registered
-    });
+    eventually("the first node has all registrations", || publishers(&nodes[..1]) >= registered);
     // The move only prepares the kill.
     dubbo.take_errors();
 
     nodes[0].kill_now();
 
-    eventually("all applications reregister", || {
-        publishers(&nodes[1..]) >= registered
-    });
+    eventually("all applications reregister", || publishers(&nodes[1..]) >= registered);
     spring.assert_it_refreshes_and_goes_offline(&nodes[1]);
     dubbo.assert_new_providers_are_called_and_no_call_has_failed();
     let mut errors = dubbo.take_errors();

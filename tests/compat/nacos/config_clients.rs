@@ -127,11 +127,7 @@ fn config_clients_with_a_key_work_through_the_kill_of_any_node() {
     let cluster = Cluster::new().default_timers();
     let mut nodes = cluster.start_all_with_nacos();
     wait_until_healthy(&nodes);
-    let key = Key::add(
-        &nodes[0],
-        "app",
-        &["--read-config", "*", "--write-config", "*"],
-    );
+    let key = Key::add(&nodes[0], "app", &["--read-config", "*", "--write-config", "*"]);
     let subscriber = Key::add(&nodes[0], "subscriber", &["--subscribe", "*"]);
     eventually("all nodes have the keys", || {
         nodes.iter().all(|node| subscriber.log_in(node).is_some())

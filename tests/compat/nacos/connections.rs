@@ -21,10 +21,7 @@ fn a_client_over_its_application_limit_fails_until_there_is_room() {
     let options = Options::cores(1).with_nacos();
     let node = Rollcall::with(options.set("session.connections_per_app_max", 1));
     let mut first = NacosGrpcClient::connect_as(node.nacos_grpc(), "shop");
-    assert_eq!(
-        first.call("HealthCheckRequest", &json!({}))["success"],
-        true
-    );
+    assert_eq!(first.call("HealthCheckRequest", &json!({}))["success"], true);
     // The client waits this long for the answer to each refused setup.
     let timeout = "nacos.remote.client.grpc.channel.capability.negotiation.timeout=500";
     let options = format!("-Dproject.name=shop -D{timeout}");

@@ -31,10 +31,7 @@ struct Follower(Child, NamedTempFile);
 
 impl Follower {
     fn start(command: Cli, grace: &str, until: &str) -> Self {
-        Self::spawn(
-            command.args(["--follow", "--grace", grace]).command(),
-            until,
-        )
+        Self::spawn(command.args(["--follow", "--grace", grace]).command(), until)
     }
 
     fn spawn(mut command: Command, until: &str) -> Self {
@@ -93,30 +90,21 @@ fn switch(address: &Relay, node: &Rollcall) {
 
 /// The registrations of a service, or `None` during a failover.
 fn instances(node: &Rollcall, service: &str) -> Option<Vec<Value>> {
-    let listed = http::get(
-        node.addresses.session,
-        &format!("/api/instances?service={service}"),
-    );
+    let listed = http::get(node.addresses.session, &format!("/api/instances?service={service}"));
     listed.json()["instances"].as_array().cloned()
 }
 
 fn wait_for_counts(node: &Rollcall, placeholders: usize, moved: usize) {
-    eventually(
-        &format!("{placeholders} placeholders and {moved} clients are listed"),
-        || {
-            instances(node, "shop").is_some_and(|all| {
-                all.len() == placeholders + moved
-                    && all.iter().filter(|it| it["placeholder"].is_null()).count() == moved
-            })
-        },
-    );
+    eventually(&format!("{placeholders} placeholders and {moved} clients are listed"), || {
+        instances(node, "shop").is_some_and(|all| {
+            all.len() == placeholders + moved
+                && all.iter().filter(|it| it["placeholder"].is_null()).count() == moved
+        })
+    });
 }
 
 fn config(node: &Rollcall, line: &str) -> Option<String> {
-    Cli::line(&format!("config {line}"))
-        .at(node.addresses.meta)
-        .result()
-        .ok()
+    Cli::line(&format!("config {line}")).at(node.addresses.meta).result().ok()
 }
 
 fn backup(node: &Rollcall) -> String {
@@ -127,10 +115,7 @@ fn accept_tokens(node: &Rollcall, signing_key: &str) {
     let file = NamedTempFile::new().expect("a temporary file");
     std::fs::write(file.path(), signing_key).expect("a writable file");
     let path = file.path().to_string_lossy();
-    run_access_ok(
-        node,
-        &["accept-nacos-tokens", "--until", "6h", "--key-file", &path],
-    );
+    run_access_ok(node, &["accept-nacos-tokens", "--until", "6h", "--key-file", &path]);
 }
 
 /// Sends a request for the first provider, with the token that it got from Nacos. Returns the status.
@@ -142,13 +127,9 @@ fn send_as_provider(node: &Rollcall, method: &str, parameters: &str) -> u16 {
 }
 
 fn wait_for_enabled(node: &Rollcall, is_enabled: bool) {
-    eventually(
-        &format!("the only provider has enabled={is_enabled}"),
-        || {
-            instances(node, "shop")
-                .is_some_and(|it| it.len() == 1 && it[0]["enabled"] == is_enabled)
-        },
-    );
+    eventually(&format!("the only provider has enabled={is_enabled}"), || {
+        instances(node, "shop").is_some_and(|it| it.len() == 1 && it[0]["enabled"] == is_enabled)
+    });
 }
 
 /// Asserts that the server's list, and every list that the client has received, has each provider once.
@@ -157,8 +138,7 @@ fn assert_whole_lists(client: &mut SimClient) {
     let received = client.lists_during("all", Duration::from_millis(100));
     for list in received.iter().map(|it| it.strings()).chain([queried]) {
         let mut addresses = Vec::from_iter(
-            list.iter()
-                .filter_map(|it| Some(it.to_string().split('?').next()?.to_owned())),
+            list.iter().filter_map(|it| Some(it.to_string().split('?').next()?.to_owned())),
         );
         addresses.sort();
         assert_eq!(addresses, PROVIDERS, "{:?}", client.kind);
@@ -170,10 +150,8 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
     let (mut nacos, cluster) = (StandIn::start(NacosRelease::V2), Cluster::new());
     let mut nodes = cluster.start_all_with_nacos();
     nacos.publish(GROUP, "app", "first");
-    nacos.change(
-        "POST",
-        &format!("ns/instance?serviceName=shop&ip=127.1.0.3&port=80&{LONG_LIVED}"),
-    );
+    nacos
+        .change("POST", &format!("ns/instance?serviceName=shop&ip=127.1.0.3&port=80&{LONG_LIVED}"));
     let addresses = [nacos.address(), nacos.address()];
     let mut clients = [
         application("1.4.8", &addresses[0], PROVIDERS[0]),
@@ -191,15 +169,11 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
     // One client moves while the other stays, and the node that the command uses fails.
     switch(&addresses[0], &nodes[1]);
     nacos.publish(GROUP, "app", "second");
-    clients
-        .iter_mut()
-        .for_each(|it| it.config_until("app", Some("second")));
+    clients.iter_mut().for_each(|it| it.config_until("app", Some("second")));
     assert_whole_lists(&mut clients[0]);
     nodes[0].kill_now();
     nacos.publish(GROUP, "app", "third");
-    clients
-        .iter_mut()
-        .for_each(|it| it.config_until("app", Some("third")));
+    clients.iter_mut().for_each(|it| it.config_until("app", Some("third")));
     wait_for_counts(&nodes[1], 2, 1);
 
     // The other moves while the command is down, and the address of Nacos leads to Rollcall.
@@ -223,15 +197,10 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
 
 /// Stores some data of each kind.
 fn fill(nacos: &StandIn) {
-    ENTRIES
-        .iter()
-        .for_each(|it| nacos.publish(GROUP, it, "old"));
+    ENTRIES.iter().for_each(|it| nacos.publish(GROUP, it, "old"));
     nacos.publish("mapping", "Echo", "a");
     nacos.change("POST", PERSISTENT);
-    nacos.change(
-        "POST",
-        "console/namespaces?customNamespaceId=prod&namespaceName=Production",
-    );
+    nacos.change("POST", "console/namespaces?customNamespaceId=prod&namespaceName=Production");
     nacos.change(
         "POST",
         &format!("ns/instance?serviceName=shop&ip=127.1.0.1&port=80&enabled=false&{LONG_LIVED}"),
@@ -244,25 +213,13 @@ fn fill(nacos: &StandIn) {
 
 /// Asserts that the user has its password and only its namespace, and that its instance stays offline.
 fn assert_user_registers_offline(node: &Rollcall) {
-    let token = Key {
-        name: USER.into(),
-        secret: PASSWORD.into(),
-    }
-    .log_in(node)
-    .expect("the password works");
+    let token = Key { name: USER.into(), secret: PASSWORD.into() }
+        .log_in(node)
+        .expect("the password works");
     let form = format!("accessToken={token}&serviceName=shop&ip=127.1.0.1&port=80");
     let register = |form: &str| http::post_form(node.nacos(), "/nacos/v1/ns/instance", form).status;
-    assert_eq!(
-        [
-            register(&form),
-            register(&format!("{form}&namespaceId=prod"))
-        ],
-        [200, 403]
-    );
-    assert_eq!(
-        instances(node, "shop").expect("a list")[0]["enabled"],
-        false
-    );
+    assert_eq!([register(&form), register(&format!("{form}&namespaceId=prod"))], [200, 403]);
+    assert_eq!(instances(node, "shop").expect("a list")[0]["enabled"], false);
 }
 
 #[test]
@@ -285,12 +242,7 @@ fn repeat_import(release: NacosRelease) {
     let import = || nacos.import(std::slice::from_ref(&node));
     fill(&nacos);
     let empty = backup(&node);
-    assert!(
-        import()
-            .arg("--dry-run")
-            .ok()
-            .contains("Config entries: 5 to copy")
-    );
+    assert!(import().arg("--dry-run").ok().contains("Config entries: 5 to copy"));
     assert_eq!(backup(&node), empty);
 
     let summary = import().ok();
@@ -298,42 +250,23 @@ fn repeat_import(release: NacosRelease) {
     assert_eq!(summary.matches(": 1 copied").count(), 5, "{summary}");
     assert_eq!(import().ok(), summary.replace("copied", "unchanged"));
     assert_user_registers_offline(&node);
-    eventually("the instance is listed", || {
-        instances(&node, "db").is_some_and(|it| it.len() == 1)
-    });
+    eventually("the instance is listed", || instances(&node, "db").is_some_and(|it| it.len() == 1));
 
-    for line in [
-        "set edited mine",
-        "delete deleted",
-        "set Echo a,b --group mapping",
-    ] {
+    for line in ["set edited mine", "delete deleted", "set Echo a,b --group mapping"] {
         assert!(config(&node, line).is_some(), "{line}");
     }
-    ENTRIES
-        .iter()
-        .for_each(|it| nacos.publish(GROUP, it, "new"));
+    ENTRIES.iter().for_each(|it| nacos.publish(GROUP, it, "new"));
     nacos.publish("mapping", "Echo", "a,c");
     nacos.change("DELETE", "cs/configs?group=DEFAULT_GROUP&dataId=dropped");
     nacos.change("DELETE", PERSISTENT);
-    eventually("Nacos drops the instance", || {
-        instances(&nacos.node, "db") == Some(vec![])
-    });
+    eventually("Nacos drops the instance", || instances(&nacos.node, "db") == Some(vec![]));
     let errors = import().result().expect_err("two entries conflict");
 
-    assert_eq!(
-        errors.matches("not copied: config entry").count(),
-        2,
-        "{errors}"
-    );
+    assert_eq!(errors.matches("not copied: config entry").count(), 2, "{errors}");
     assert_eq!(
         ENTRIES.map(|it| config(&node, &format!("get {it}"))),
         [Some("new".into()), Some("mine".into()), None, None]
     );
-    assert_eq!(
-        config(&node, "get Echo --group mapping").as_deref(),
-        Some("a,b,c")
-    );
-    eventually("the instance is gone", || {
-        instances(&node, "db") == Some(vec![])
-    });
+    assert_eq!(config(&node, "get Echo --group mapping").as_deref(), Some("a,b,c"));
+    eventually("the instance is gone", || instances(&node, "db") == Some(vec![]));
 }

@@ -14,9 +14,7 @@ fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
         return reply;
     }
     let mut headers = reply.headers.iter();
-    let (_, to) = headers
-        .find(|(name, _)| name == "location")
-        .expect("a Location header");
+    let (_, to) = headers.find(|(name, _)| name == "location").expect("a Location header");
     let (at, _) = to["http://".len()..].split_once('/').expect("a path");
     assert_eq!(at, node.addresses.session.to_string());
     http::request(node.addresses.session, method, path, None)
@@ -45,24 +43,15 @@ fn operators_list_and_reconnect_clients_and_no_list_shrinks() {
     let current = ask(&node, "GET", "/nacos/v2/core/loader/current").json();
     let known = current.as_object().expect("an object").values();
     let known: Vec<_> = known.map(|it| &it["metaInfo"]["version"]).collect();
-    assert!(
-        known.len() >= 3 && known.iter().all(|it| it.is_string()),
-        "{current}"
-    );
+    assert!(known.len() >= 3 && known.iter().all(|it| it.is_string()), "{current}");
 
     for client in &before {
         let client = client.as_str().expect("a name");
         let published = format!("/nacos/v3/admin/ns/client/publish/list?clientId={client}");
-        assert_eq!(
-            ask(&node, "GET", &published).json()["data"][0]["serviceName"],
-            "shop"
-        );
+        assert_eq!(ask(&node, "GET", &published).json()["data"][0]["serviceName"], "shop");
         let entry = ask(&node, "GET", &published).json()["data"][0].take();
         assert_eq!(
-            [
-                &entry["namespaceId"],
-                &entry["publisherInfo"]["clusterName"]
-            ],
+            [&entry["namespaceId"], &entry["publisherInfo"]["clusterName"]],
             ["public", "DEFAULT"]
         );
         let to = node.nacos();
@@ -83,8 +72,5 @@ fn operators_list_and_reconnect_clients_and_no_list_shrinks() {
     clients[0].republish("serves", &["10.0.0.1:81".into()]);
     // The instances of the old connection are removed unless the new one takes them over.
     let seen = observer.lists_until_strings("sees", &["10.0.0.1:81", "10.0.0.2:80"]);
-    assert!(
-        seen.iter().all(|list| list.strings().len() >= 2),
-        "{seen:?}"
-    );
+    assert!(seen.iter().all(|list| list.strings().len() >= 2), "{seen:?}");
 }

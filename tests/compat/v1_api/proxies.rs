@@ -58,12 +58,7 @@ impl Proxy {
         for (index, node) in nodes.iter().enumerate() {
             config += &format!(" server n{index} {}\n", node.nacos());
         }
-        Self::start(
-            "haproxy",
-            &["-db", "-n", "100", "-f", "config"],
-            &config,
-            address,
-        )
+        Self::start("haproxy", &["-db", "-n", "100", "-f", "config"], &config, address)
     }
 
     /// HAProxy in front of one port. It connects from [`TRUSTED`].
@@ -74,12 +69,7 @@ impl Proxy {
              timeout connect 150s\n timeout client 150s\n timeout server 150s\n \
              server node {port} source {TRUSTED} {server_options}\n"
         );
-        Self::start(
-            "haproxy",
-            &["-db", "-n", "100", "-f", "config"],
-            &config,
-            address,
-        )
+        Self::start("haproxy", &["-db", "-n", "100", "-f", "config"], &config, address)
     }
 
     /// Runs `program` in a directory that has `config` in a file of that name.
@@ -98,20 +88,13 @@ impl Proxy {
         let process = command.args(arguments).spawn();
         let process = Running(process.unwrap_or_else(|error| panic!("{program}: {error}")));
         eventually("the proxy listens", || TcpStream::connect(address).is_ok());
-        Self {
-            address,
-            _process: process,
-            _directory: directory,
-        }
+        Self { address, _process: process, _directory: directory }
     }
 }
 
 fn listed(server: SocketAddr) -> Vec<String> {
     let list = http::get(server, SHOP).json();
-    values(&list["providers"])
-        .into_iter()
-        .map(Into::into)
-        .collect()
+    values(&list["providers"]).into_iter().map(Into::into).collect()
 }
 
 #[test]
@@ -137,17 +120,10 @@ fn a_long_poll_waits_with_the_tag_that_nginx_made_weak() {
     let compress = "proxy_set_header Accept-Encoding \"\"; gzip on; gzip_types application/json;";
     let nginx = Proxy::nginx(node.addresses.session, compress);
     let get = |wait: u32, headers: &str| {
-        http::request_with(
-            nginx.address,
-            "GET",
-            &format!("{SHOP}?wait={wait}"),
-            headers,
-        )
+        http::request_with(nginx.address, "GET", &format!("{SHOP}?wait={wait}"), headers)
     };
     assert_eq!(put(nginx.address, "10.0.0.1:80", "ttl=600").status, 200);
-    eventually("the instance is listed", || {
-        !listed(nginx.address).is_empty()
-    });
+    eventually("the instance is listed", || !listed(nginx.address).is_empty());
 
     let packed = get(0, "Accept-Encoding: gzip\r\n");
     let tag = packed.header("etag").expect("an entity tag");
@@ -181,26 +157,15 @@ fn each_request_of_a_provider_may_reach_another_node_behind_haproxy() {
     for value in ["first", "second", "third"] {
         succeed("PUT", &provider, value, "true");
     }
-    eventually("one registration has the last value", || {
-        lists_only(&["third"])
-    });
-    assert_eq!(
-        http::request(haproxy.address, "DELETE", &provider, None).status,
-        200
-    );
+    eventually("one registration has the last value", || lists_only(&["third"]));
+    assert_eq!(http::request(haproxy.address, "DELETE", &provider, None).status, 200);
     eventually("the instance is gone", || lists_only(&[]));
 
     let instance =
         "serviceName=shop&ip=10.0.0.1&port=80&metadata=preserved.ip.delete.timeout=600000";
     succeed("POST", "/nacos/v1/ns/instance", instance, "ok");
     for _ in &nodes {
-        let beat = http::send(
-            haproxy.address,
-            "PUT",
-            "/nacos/v1/ns/instance/beat",
-            "",
-            instance,
-        );
+        let beat = http::send(haproxy.address, "PUT", "/nacos/v1/ns/instance/beat", "", instance);
         assert_eq!(beat.json()["code"], 10_200, "{beat:?}");
     }
     succeed("DELETE", "/nacos/v1/ns/instance", instance, "ok");
@@ -219,10 +184,8 @@ fn trusted_proxies_name_the_client_on_every_port() {
     let parts = ["client.pem", "client.key"]
         .map(|it| std::fs::read(certificates.file(it)).expect("a file"));
     std::fs::write(&identity, parts.concat()).expect("a file");
-    let over_tls = format!(
-        "send-proxy-v2 proxy-v2-options crc32c ssl verify none crt {}",
-        identity.display()
-    );
+    let over_tls =
+        format!("send-proxy-v2 proxy-v2-options crc32c ssl verify none crt {}", identity.display());
     let mut services = (0..).map(|number| format!("s{number}"));
     let mut check = |proxy: Proxy, register: fn(SocketAddr, &str)| {
         let service = services.next().expect("a name");
@@ -245,10 +208,7 @@ fn trusted_proxies_name_the_client_on_every_port() {
         check(haproxy(node.nacos()), register_by_http);
         check(haproxy(node.addresses.session), register_by_http);
     }
-    check(
-        Proxy::trusted_haproxy(node.nacos(), "tcp", "send-proxy"),
-        register_by_grpc,
-    );
+    check(Proxy::trusted_haproxy(node.nacos(), "tcp", "send-proxy"), register_by_grpc);
     let forwarding =
         |port, options| Proxy::trusted_haproxy(port, "http\n option forwardfor", options);
     check(forwarding(node.nacos(), ""), register_by_http);
@@ -259,12 +219,8 @@ fn trusted_proxies_name_the_client_on_every_port() {
 
     // In this mode HAProxy may put a call on a second connection, so the client only opens its stream.
     let haproxy = forwarding(node.nacos_grpc(), "proto h2");
-    let listed = || {
-        node.addresses
-            .connections("")
-            .into_iter()
-            .find(|it| it["clientVersion"] == "raw")
-    };
+    let listed =
+        || node.addresses.connections("").into_iter().find(|it| it["clientVersion"] == "raw");
     eventually("the other clients have left", || listed().is_none());
     let _client = NacosGrpcClient::connect(haproxy.address);
     eventually("the client is listed", || listed().is_some());

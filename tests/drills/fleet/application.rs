@@ -64,9 +64,7 @@ impl Application {
 
     fn connect(&mut self, site: &Site) {
         if !self.sdk.kind.is_nacos() {
-            return self
-                .client
-                .connect(site.nodes[0].addresses.session, "DEFAULT_ZONE", None);
+            return self.client.connect(site.nodes[0].addresses.session, "DEFAULT_ZONE", None);
         }
         let nodes = match self.sdk.name == STRICT_GATEWAY.name {
             true => &site.nodes[site.contact..=site.contact],
@@ -91,9 +89,7 @@ impl Application {
     /// Listens to the settings.
     fn listen(&mut self) {
         match self.sdk.kind.is_nacos() {
-            true => self
-                .client
-                .command("listen_config", json!({"dataId": SETTINGS})),
+            true => self.client.command("listen_config", json!({"dataId": SETTINGS})),
             false => self.client.configure(SETTINGS, SETTINGS),
         }
     }
@@ -121,11 +117,8 @@ impl Application {
         let mut received = Vec::new();
         for &service in self.sdk.services() {
             for list in self.client.lists_during(service, Duration::ZERO) {
-                let list: List = list
-                    .strings()
-                    .iter()
-                    .map(|it| address_in(&it.to_string()))
-                    .collect();
+                let list: List =
+                    list.strings().iter().map(|it| address_in(&it.to_string())).collect();
                 self.lists.insert(service, list.clone());
                 received.push((service, list));
             }
@@ -178,18 +171,12 @@ fn variables(sdk: &Sdk) -> Vec<(String, String)> {
     }
     if sdk.kind == ClientKind::Gateway && sdk.name != STRICT_GATEWAY.name {
         // No server can answer a refresh that meets the failure of the gateway's own node.
-        set(
-            "JAVA_TOOL_OPTIONS",
-            "-Dspring.cloud.nacos.discovery.failure-tolerance-enabled=true",
-        );
+        set("JAVA_TOOL_OPTIONS", "-Dspring.cloud.nacos.discovery.failure-tolerance-enabled=true");
     }
     variables
 }
 
 /// Removes the metadata from an instance.
 fn address_in(instance: &str) -> String {
-    instance
-        .split_once('?')
-        .map_or(instance, |(address, _)| address)
-        .to_owned()
+    instance.split_once('?').map_or(instance, |(address, _)| address).to_owned()
 }

@@ -42,14 +42,8 @@ pub(super) fn all_sdks() -> impl Iterator<Item = &'static Sdk> {
 pub(super) const PROTECTED_SERVICES: &[&str] = SERVICES.split_at(4).0;
 /// Services that the key `anonymous` may use, because a SOFARegistry client cannot have a password. They also have persistent instances.
 pub(crate) const OPEN_SERVICES: &[&str] = SERVICES.split_at(4).1;
-pub(super) const SERVICES: &[&str] = &[
-    "shop-cart",
-    "shop-orders",
-    "shop-search",
-    "shop-users",
-    "open-billing",
-    "open-stock",
-];
+pub(super) const SERVICES: &[&str] =
+    &["shop-cart", "shop-orders", "shop-search", "shop-users", "open-billing", "open-stock"];
 /// A protected service without subscribers.
 pub(super) const SCRATCH_SERVICE: &str = "shop-scratch";
 /// The group of the many services of a load. The gateway would take a whole CPU to refresh their routes.

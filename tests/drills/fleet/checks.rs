@@ -46,12 +46,8 @@ impl Expectations {
     }
 
     pub(super) fn apply_deadlines(&mut self) {
-        let expired = self
-            .expiring
-            .iter()
-            .filter(|(_, deadline)| **deadline <= Instant::now());
-        self.dead
-            .extend(expired.map(|(address, _)| address.clone()));
+        let expired = self.expiring.iter().filter(|(_, deadline)| **deadline <= Instant::now());
+        self.dead.extend(expired.map(|(address, _)| address.clone()));
     }
 
     /// Returns the number of the next change.
@@ -115,20 +111,14 @@ impl Expectations {
             let markers = (1..=self.round).filter(|&round| list.contains(&catalog::marker(round)));
             let markers: Vec<_> = markers.collect();
             if markers != [self.round] {
-                let detail = format!(
-                    "{service} has the markers {markers:?} in round {}",
-                    self.round
-                );
+                let detail =
+                    format!("{service} has the markers {markers:?} in round {}", self.round);
                 violations.push(Violation::new(sdk, "missed a change of a list", detail));
             }
         }
         if !self.has_newest_settings(application) && !application.is_listener_excused() {
             let detail = format!("{:?} in round {}", application.settings, self.round);
-            violations.push(Violation::new(
-                sdk,
-                "missed a change of the settings",
-                detail,
-            ));
+            violations.push(Violation::new(sdk, "missed a change of the settings", detail));
         }
         if application.is_calling && self.answered_calls == 0 {
             violations.push(Violation::new(
@@ -142,10 +132,7 @@ impl Expectations {
 
     /// A missing provider counts against the provider's SDK, and anything else against the consumer's.
     fn check_list(&self, consumer: &Sdk, service: &str, list: &List) -> Vec<Violation> {
-        let providers = self
-            .providers
-            .iter()
-            .filter(|it| it.services().contains(&service));
+        let providers = self.providers.iter().filter(|it| it.services().contains(&service));
         let missing = providers.filter(|it| !list.contains(&it.address()));
         let mut violations: Vec<_> = missing
             .map(|it| {
@@ -159,11 +146,7 @@ impl Expectations {
         if OPEN_SERVICES.contains(&service)
             && !list.contains(&catalog::living_persistent_instance())
         {
-            violations.push(Violation::new(
-                consumer,
-                "lost a persistent instance",
-                service,
-            ));
+            violations.push(Violation::new(consumer, "lost a persistent instance", service));
         }
         for address in list.intersection(&self.dead) {
             violations.push(Violation::new(

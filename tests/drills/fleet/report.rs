@@ -18,11 +18,7 @@ pub(crate) struct Violation {
 
 impl Violation {
     pub(crate) fn new(sdk: &Sdk, what: &'static str, detail: impl ToString) -> Self {
-        Self {
-            sdk: sdk.name,
-            what,
-            detail: detail.to_string(),
-        }
+        Self { sdk: sdk.name, what, detail: detail.to_string() }
     }
 }
 
@@ -54,14 +50,9 @@ pub(crate) struct Report {
 
 impl Report {
     pub(super) fn new() -> Self {
-        let folder = TempDir::with_prefix("rollcall-drill-")
-            .expect("a temporary folder")
-            .keep();
+        let folder = TempDir::with_prefix("rollcall-drill-").expect("a temporary folder").keep();
         println!("logging to {}", folder.display());
-        Self {
-            rows: Vec::new(),
-            folder,
-        }
+        Self { rows: Vec::new(), folder }
     }
 
     /// The folder for logs, which is kept if the drill fails.
@@ -70,11 +61,7 @@ impl Report {
     }
 
     pub(super) fn begin(&mut self, step: &'static str) {
-        self.rows.push(Row {
-            step,
-            start: Instant::now(),
-            cells: BTreeMap::new(),
-        });
+        self.rows.push(Row { step, start: Instant::now(), cells: BTreeMap::new() });
         self.note("begins");
     }
 
@@ -84,15 +71,9 @@ impl Report {
 
     /// Prints progress with the time in UTC, for comparison with the logs.
     pub(crate) fn note(&mut self, text: &str) {
-        let now = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs();
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let (hour, minute, second) = (now / 3600 % 24, now / 60 % 60, now % 60);
-        println!(
-            "{hour:02}:{minute:02}:{second:02} {}: {text}",
-            self.row().step
-        );
+        println!("{hour:02}:{minute:02}:{second:02} {}: {text}", self.row().step);
     }
 
     pub(crate) fn add(&mut self, violations: impl IntoIterator<Item = Violation>) {
@@ -144,9 +125,7 @@ impl Report {
         println!(
             "{:14}{}",
             "",
-            all_sdks()
-                .map(|sdk| format!("{:>10}", sdk.name))
-                .collect::<String>()
+            all_sdks().map(|sdk| format!("{:>10}", sdk.name)).collect::<String>()
         );
         for row in &self.rows {
             let cells = all_sdks().map(|sdk| match row.cells.get(sdk.name) {
@@ -154,11 +133,7 @@ impl Report {
                 Some(cell) => format!("FAIL {}", cell.warnings),
                 None => "-".to_owned(),
             });
-            println!(
-                "{:14}{}",
-                row.step,
-                cells.map(|it| format!("{it:>10}")).collect::<String>()
-            );
+            println!("{:14}{}", row.step, cells.map(|it| format!("{it:>10}")).collect::<String>());
         }
     }
 
@@ -167,10 +142,8 @@ impl Report {
             for (sdk, cell) in cells {
                 for (what, finding) in &cell.findings {
                     let (first, last) = (finding.first.as_secs(), finding.last.as_secs());
-                    let (cases, example) = (
-                        finding.details.len(),
-                        finding.details.first().expect("a violation"),
-                    );
+                    let (cases, example) =
+                        (finding.details.len(), finding.details.first().expect("a violation"));
                     println!(
                         "{step}, {first} to {last} s: {sdk} {what} (1 of {cases}: {example:.200})"
                     );

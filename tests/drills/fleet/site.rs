@@ -47,9 +47,7 @@ impl Site {
             .full_size()
             .set("admin.token", ADMIN_TOKEN)
             .set("nacos.probe_networks", Network::TEST_IP);
-        let cluster = settings
-            .iter()
-            .fold(cluster, |it, &(key, value)| it.set(key, value));
+        let cluster = settings.iter().fold(cluster, |it, &(key, value)| it.set(key, value));
         let nodes = cluster.start_all_with(|index, options| {
             let ip = network.hosts[index].ip;
             options
@@ -75,9 +73,7 @@ impl Site {
 
     /// A command of the operator.
     pub(crate) fn admin(&self, line: &str) -> Cli {
-        Cli::line(line)
-            .at(self.nodes[self.contact].addresses.meta)
-            .token(Some(ADMIN_TOKEN))
+        Cli::line(line).at(self.nodes[self.contact].addresses.meta).token(Some(ADMIN_TOKEN))
     }
 
     /// Waits as the manual asks between two restarts.
@@ -90,8 +86,7 @@ impl Site {
         if self.operator_key.is_some() {
             return;
         }
-        self.admin("access add-key anonymous --publish * --subscribe * --read-config *")
-            .ok();
+        self.admin("access add-key anonymous --publish * --subscribe * --read-config *").ok();
         self.add_application_keys();
         self.admin(&format!(
             "access add-key anonymous --publish open-* --subscribe open-*,{SETTINGS}"
@@ -114,8 +109,7 @@ impl Site {
     /// Runs a command of `rollcall access` that sets a password, for the key of each application.
     pub(crate) fn for_each_key(&self, line: &str, password: &str) {
         let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
-        file.write_all(password.as_bytes())
-            .expect("a writable file");
+        file.write_all(password.as_bytes()).expect("a writable file");
         for name in key_names() {
             self.admin(&format!("access {line}"))
                 .args([name, "--password-file"])
@@ -125,9 +119,7 @@ impl Site {
     }
 
     pub(crate) fn restore_earlier_keys(&self) {
-        self.admin("restore")
-            .arg(self.folder.join(BACKUP_FILE))
-            .ok();
+        self.admin("restore").arg(self.folder.join(BACKUP_FILE)).ok();
     }
 
     /// Makes a firewall refuse the applications' connections to a node.
@@ -199,10 +191,7 @@ impl Site {
         let headers = format!("Authorization: Bearer {token}\r\nContent-Type: {content_type}\r\n");
         eventually(&format!("{method} {path} succeeds"), || {
             let reply = http::send(server, method, path, &headers, body);
-            assert!(
-                matches!(reply.status, 200 | 500..),
-                "{method} {path}: {reply:?}"
-            );
+            assert!(matches!(reply.status, 200 | 500..), "{method} {path}: {reply:?}");
             reply.status == 200
         });
     }
@@ -211,10 +200,7 @@ impl Site {
 impl Drop for Site {
     fn drop(&mut self) {
         for (index, node) in self.nodes.iter().enumerate() {
-            let _ = fs::write(
-                self.folder.join(format!("n{index}.log")),
-                node.log().join("\n"),
-            );
+            let _ = fs::write(self.folder.join(format!("n{index}.log")), node.log().join("\n"));
         }
     }
 }

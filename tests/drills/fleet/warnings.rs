@@ -14,10 +14,7 @@ pub(super) struct Warnings {
 
 impl Warnings {
     pub(super) fn in_folder(folder: PathBuf) -> Self {
-        Self {
-            folder,
-            files: BTreeMap::new(),
-        }
+        Self { folder, files: BTreeMap::new() }
     }
 
     /// The lines that were logged since the last call.
@@ -29,12 +26,7 @@ impl Warnings {
                 self.files.entry(path).or_insert_with_key(open);
             }
         }
-        let lines = self
-            .files
-            .values_mut()
-            .flat_map(|file| file.lines().map_while(Result::ok));
-        lines
-            .filter(|line| LEVELS.iter().any(|level| line.contains(level)))
-            .collect()
+        let lines = self.files.values_mut().flat_map(|file| file.lines().map_while(Result::ok));
+        lines.filter(|line| LEVELS.iter().any(|level| line.contains(level))).collect()
     }
 }

@@ -24,9 +24,7 @@ pub(super) struct BoltRequests {
 
 impl BoltRequests {
     pub(super) fn connect(server: SocketAddr, client: usize) -> FloodConnection {
-        let cycle = (0..CYCLE_REQUESTS)
-            .map(|step| request(client, step))
-            .collect();
+        let cycle = (0..CYCLE_REQUESTS).map(|step| request(client, step)).collect();
         FloodConnection::open(server, &[], Self { cycle, last_id: 0 })
     }
 }
@@ -36,30 +34,20 @@ fn request(client: usize, step: usize) -> (Frame, usize) {
         Registration::new(service, &format!("{client} of {service}")).version(VERSION_PLACEHOLDER)
     };
     let (class, message) = if step == client % CYCLE_REQUESTS {
-        (
-            "SubscriberRegister",
-            registration(OPEN_SERVICES[0]).subscribe("global"),
-        )
+        ("SubscriberRegister", registration(OPEN_SERVICES[0]).subscribe("global"))
     } else {
         let service = format!("flood-{}", client + step % PUBLISHERS);
         let value = format!("127.4.0.1:{}?step={step}", client + 1);
         (
             "PublisherRegister",
-            Registration {
-                group: LOAD_GROUP.into(),
-                ..registration(&service)
-            }
-            .publish(Some(&[value.into()])),
+            Registration { group: LOAD_GROUP.into(), ..registration(&service) }
+                .publish(Some(&[value.into()])),
         )
     };
     let content = message.encode();
-    let offset = content
-        .windows(size_of::<i64>())
-        .position(|it| it == VERSION_PLACEHOLDER.to_be_bytes());
-    (
-        Frame::request(0, &messages::class(class), content),
-        offset.expect("a version"),
-    )
+    let offset =
+        content.windows(size_of::<i64>()).position(|it| it == VERSION_PLACEHOLDER.to_be_bytes());
+    (Frame::request(0, &messages::class(class), content), offset.expect("a version"))
 }
 
 impl FloodProtocol for BoltRequests {

@@ -94,9 +94,8 @@ impl FloodConnection {
             Err(error) => return Err(error),
         }
         let mut consumed = 0;
-        while let Some((length, response)) = self
-            .protocol
-            .read_frame(&self.input[consumed..], &mut self.output)
+        while let Some((length, response)) =
+            self.protocol.read_frame(&self.input[consumed..], &mut self.output)
         {
             consumed += length;
             let Some(response) = response else { continue };

@@ -48,11 +48,7 @@ impl FloodSample {
                 .map(|count| (count as f64 / length.as_secs_f64()).ceil());
             format!("  n{index} {rates:5.0?}")
         });
-        println!(
-            "flood {:4} s:{}",
-            elapsed.as_secs(),
-            nodes.collect::<String>()
-        );
+        println!("flood {:4} s:{}", elapsed.as_secs(), nodes.collect::<String>());
     }
 }
 
@@ -69,12 +65,12 @@ pub(super) struct Flood {
 
 impl Flood {
     pub(super) fn start(nodes: &[Rollcall]) -> Self {
-        let connections = (0..CONNECTIONS)
-            .zip(nodes.iter().cycle())
-            .map(|(client, node)| match client % BOLT_SHARE {
+        let connections = (0..CONNECTIONS).zip(nodes.iter().cycle()).map(|(client, node)| {
+            match client % BOLT_SHARE {
                 0 => BoltRequests::connect(node.addresses.bolt, client),
                 _ => GrpcRequests::connect(node.nacos_grpc(), client),
-            });
+            }
+        });
         let generator = FloodGenerator {
             connections: connections.map(Some).collect(),
             due: vec![0.0; nodes.len()],
@@ -93,16 +89,12 @@ impl Flood {
 
     /// Continues below the capacity of the nodes, from the next sample on.
     pub(super) fn lower(&self) {
-        self.commands
-            .send(FloodCommand::Lower)
-            .expect("the flood is running");
+        self.commands.send(FloodCommand::Lower).expect("the flood is running");
     }
 
     /// Closes the connections after the current sample.
     pub(super) fn stop(&self) {
-        self.commands
-            .send(FloodCommand::Stop)
-            .expect("the flood is running");
+        self.commands.send(FloodCommand::Stop).expect("the flood is running");
     }
 }
 
@@ -121,9 +113,7 @@ impl FloodGenerator {
         let mut is_low = false;
         loop {
             let sample_start = Instant::now();
-            let mut sample = FloodSample {
-                nodes: vec![FloodCounts::default(); self.due.len()],
-            };
+            let mut sample = FloodSample { nodes: vec![FloodCounts::default(); self.due.len()] };
             for sweep in 0..SWEEPS_PER_SAMPLE {
                 self.sweep(sample_start + SWEEP * sweep, &mut sample);
             }

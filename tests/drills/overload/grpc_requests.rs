@@ -43,9 +43,7 @@ impl GrpcRequests {
             frame(DATA, 0, PUSH_STREAM, &setup),
         ];
         let requests = Self {
-            cycle: (client..client + CYCLE_CALLS)
-                .map(|step| call(client, step))
-                .collect(),
+            cycle: (client..client + CYCLE_CALLS).map(|step| call(client, step)).collect(),
             header_block: grpc::head(0, "/Request/request").split_off(FRAME_HEAD_BYTES),
             last_stream: PUSH_STREAM,
             window_bytes: grpc::WINDOW_DEFAULT as usize - setup.len(),
@@ -91,22 +89,14 @@ fn call(client: usize, step: usize) -> Vec<u8> {
             "SubscribeServiceRequest",
             json!({"serviceName": OPEN_SERVICES[0], "subscribe": true, "clusters": ""}),
         ),
-        2 | 10 | 18 | 26 => (
-            "ServiceQueryRequest",
-            json!({"serviceName": OPEN_SERVICES[0]}),
-        ),
+        2 | 10 | 18 | 26 => ("ServiceQueryRequest", json!({"serviceName": OPEN_SERVICES[0]})),
         5 | 13 | 21 | 29 => ("ConfigQueryRequest", config::name(catalog::SETTINGS)),
         other => {
             let service = format!("flood-{}", client + step % INSTANCES);
-            let change = if other == 7 {
-                "deregisterInstance"
-            } else {
-                "registerInstance"
-            };
+            let change = if other == 7 { "deregisterInstance" } else { "registerInstance" };
             // As many entries as a Dubbo provider has. They cost the node more than the flood.
-            let metadata: BTreeMap<_, _> = (0..20)
-                .map(|key| (format!("key{key}"), step.to_string()))
-                .collect();
+            let metadata: BTreeMap<_, _> =
+                (0..20).map(|key| (format!("key{key}"), step.to_string())).collect();
             let instance = json!({"ip": "127.4.0.1", "port": client + 1, "metadata": metadata});
             (
                 "InstanceRequest",
@@ -118,9 +108,8 @@ fn call(client: usize, step: usize) -> Vec<u8> {
 }
 
 fn acknowledgement(request: &str) -> Option<Vec<u8>> {
-    let kind = ["NotifySubscriber", "ClientDetection"]
-        .into_iter()
-        .find(|it| request.contains(it))?;
+    let kind =
+        ["NotifySubscriber", "ClientDetection"].into_iter().find(|it| request.contains(it))?;
     let (id, _) = request.split_once(r#""requestId":""#)?.1.split_once('"')?;
     let response = json!({"requestId": id, "resultCode": 200});
     Some(grpc::encode(&format!("{kind}Response"), &response, None))
@@ -135,12 +124,7 @@ impl FloodProtocol for GrpcRequests {
         self.window_bytes -= message.len();
         self.last_stream += 2;
         self.responses.insert(self.last_stream, Vec::new());
-        output.extend(frame(
-            HEADERS,
-            END_HEADERS,
-            self.last_stream,
-            &self.header_block,
-        ));
+        output.extend(frame(HEADERS, END_HEADERS, self.last_stream, &self.header_block));
         output.extend(frame(DATA, END_STREAM, self.last_stream, message));
         true
     }
@@ -162,11 +146,9 @@ impl FloodProtocol for GrpcRequests {
                     u32::from_be_bytes(payload.try_into().expect("an increment")) as usize;
             }
             DATA if stream == PUSH_STREAM => self.on_pushed(payload, output),
-            DATA => self
-                .responses
-                .get_mut(&stream)
-                .expect("an open call")
-                .extend_from_slice(payload),
+            DATA => {
+                self.responses.get_mut(&stream).expect("an open call").extend_from_slice(payload)
+            }
             HEADERS if flags & END_STREAM == 0 => {}
             HEADERS | RST_STREAM => return Some((end, self.end_call(stream))),
             _ => {}

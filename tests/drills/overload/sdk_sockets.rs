@@ -47,18 +47,10 @@ impl SdkSockets {
     pub(super) fn check(&mut self, applications: &[Application]) -> Vec<Violation> {
         let previous = std::mem::replace(self, Self::of(applications));
         let mut violations = Vec::new();
-        for sdk in applications
-            .iter()
-            .map(|it| it.sdk)
-            .filter(|it| it.stays_connected())
-        {
+        for sdk in applications.iter().map(|it| it.sdk).filter(|it| it.stays_connected()) {
             let current = &self.0[sdk.name];
             if current.is_empty() {
-                violations.push(Violation::new(
-                    sdk,
-                    "is not connected",
-                    "no Bolt or gRPC socket",
-                ));
+                violations.push(Violation::new(sdk, "is not connected", "no Bolt or gRPC socket"));
             }
             for SdkSocket { client, server } in previous.0[sdk.name].difference(current) {
                 violations.push(Violation::new(
@@ -73,11 +65,7 @@ impl SdkSockets {
 }
 
 fn parse_row(row: &str) -> Option<SdkSocket> {
-    let mut addresses = row
-        .split_whitespace()
-        .filter_map(|it| it.parse::<SocketAddr>().ok());
+    let mut addresses = row.split_whitespace().filter_map(|it| it.parse::<SocketAddr>().ok());
     let (client, server) = (addresses.next()?, addresses.next()?);
-    SERVER_PORTS
-        .contains(&server.port())
-        .then_some(SdkSocket { client, server })
+    SERVER_PORTS.contains(&server.port()).then_some(SdkSocket { client, server })
 }

@@ -68,10 +68,8 @@ impl Writers {
             let mut client = node.client();
             let bolt = writers.spawn(WriteKind::BoltRegistration, index, move |name| {
                 let (group, service) = name.split_once("@@").expect("a grouped name");
-                let registration = Registration {
-                    group: group.into(),
-                    ..Registration::new(service, service)
-                };
+                let registration =
+                    Registration { group: group.into(), ..Registration::new(service, service) };
                 let request = registration.publish(Some(&["127.3.0.2:80".into()]));
                 Some(client.register(&request).success)
             });
@@ -129,10 +127,7 @@ impl Writers {
             let name = format!("{}-minute-{minute}", application.sdk.name);
             for (kind, result) in [
                 (WriteKind::GrpcRegistration, application.publish(&name)),
-                (
-                    WriteKind::ConfigWrite,
-                    application.publish_config(&name, &name),
-                ),
+                (WriteKind::ConfigWrite, application.publish_config(&name, &name)),
             ] {
                 match result {
                     Ok(()) => self.log().acknowledged.push((kind, name.clone())),
@@ -145,10 +140,7 @@ impl Writers {
     /// The results of the raw clients since the last call.
     pub(super) fn take_counts(&self) -> Vec<(WriteKind, WriteCounts)> {
         let mut log = self.log();
-        log.counts
-            .iter_mut()
-            .map(|(&kind, counts)| (kind, std::mem::take(counts)))
-            .collect()
+        log.counts.iter_mut().map(|(&kind, counts)| (kind, std::mem::take(counts))).collect()
     }
 
     pub(super) fn are_connected(&self) -> bool {
@@ -158,18 +150,12 @@ impl Writers {
     /// The acknowledged writes that a node does not return.
     pub(super) fn missing_at(&self, node: &Rollcall) -> Vec<(WriteKind, String)> {
         let mut missing = self.log().acknowledged.clone();
-        println!(
-            "reading {} acknowledged writes at {}",
-            missing.len(),
-            node.nacos()
-        );
+        println!("reading {} acknowledged writes at {}", missing.len(), node.nacos());
         let mut client = NacosGrpcClient::connect(node.nacos_grpc());
         for _ in 0..READ_ATTEMPTS {
             thread::sleep(WRITE_INTERVAL);
-            missing = missing
-                .chunks(READS_AT_ONCE)
-                .flat_map(|it| unreadable(&mut client, it))
-                .collect();
+            missing =
+                missing.chunks(READS_AT_ONCE).flat_map(|it| unreadable(&mut client, it)).collect();
         }
         missing
     }
@@ -188,12 +174,9 @@ fn unreadable(
         _ => ("ServiceQueryRequest", json!({"serviceName": name})),
     });
     let responses = client.call_at_once(&Vec::from_iter(reads));
-    let missing = writes
-        .iter()
-        .zip(responses)
-        .filter(|((kind, name), response)| match kind {
-            WriteKind::ConfigWrite => response["content"] != *name,
-            _ => response["serviceInfo"]["hosts"][0]["healthy"] != true,
-        });
+    let missing = writes.iter().zip(responses).filter(|((kind, name), response)| match kind {
+        WriteKind::ConfigWrite => response["content"] != *name,
+        _ => response["serviceInfo"]["hosts"][0]["healthy"] != true,
+    });
     missing.map(|(write, _)| write.clone()).collect()
 }

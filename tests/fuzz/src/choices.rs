@@ -11,11 +11,7 @@ impl Choices<'_> {
     /// A number from 0 to `end - 1`.
     pub(super) fn below(&mut self, end: usize) -> usize {
         let mut next = || usize::from(self.0.split_off_first().copied().unwrap_or(0));
-        let number = if end <= 256 {
-            next()
-        } else {
-            next() << 8 | next()
-        };
+        let number = if end <= 256 { next() } else { next() << 8 | next() };
         number % end.max(1)
     }
 
@@ -31,8 +27,6 @@ impl Choices<'_> {
     pub(super) fn bytes(&mut self, len_max: usize) -> Vec<u8> {
         let end = if self.one_in(8) { len_max + 1 } else { 12 };
         let (len, first, step) = (self.below(end), self.below(256), self.below(256));
-        (0..len)
-            .map(|at| (first + at * step + at / 251) as u8)
-            .collect()
+        (0..len).map(|at| (first + at * step + at / 251) as u8).collect()
     }
 }

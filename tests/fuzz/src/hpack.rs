@@ -41,10 +41,7 @@ impl HpackField for Field {
 }
 
 fn size_of_list(fields: &[Field]) -> usize {
-    fields
-        .iter()
-        .map(|it| it.name.len() + it.value.len() + 32)
-        .sum()
+    fields.iter().map(|it| it.name.len() + it.value.len() + 32).sum()
 }
 
 /// Decodes a block, and checks the sizes that the decoder reports.
@@ -94,10 +91,7 @@ fn any_block_fails_or_round_trips(block: &[u8]) {
     }
     let fields = &fields[..fields.len().min(64)];
     let again = Encoder::default().encode(fields, &mut Choices(block));
-    assert_eq!(
-        decode(&mut HpackDecoder::default(), &again).as_deref(),
-        Ok(fields)
-    );
+    assert_eq!(decode(&mut HpackDecoder::default(), &again).as_deref(), Ok(fields));
 }
 
 fn static_fields() -> impl Iterator<Item = (usize, Field)> {
@@ -114,10 +108,7 @@ pub(super) struct Encoder {
 
 impl Default for Encoder {
     fn default() -> Self {
-        Self {
-            table: Vec::new(),
-            bytes_max: TABLE_BYTES_MAX,
-        }
+        Self { table: Vec::new(), bytes_max: TABLE_BYTES_MAX }
     }
 }
 
@@ -140,9 +131,7 @@ impl Encoder {
         if let Some(index) = self.find(|it| it == field).filter(|_| !choices.one_in(4)) {
             return write_integer(0x80, 7, index, block);
         }
-        let name = self
-            .find(|it| it.name == field.name)
-            .filter(|_| !choices.one_in(4));
+        let name = self.find(|it| it.name == field.name).filter(|_| !choices.one_in(4));
         // With indexing, without indexing, or never indexed.
         let (flags, prefix_bits) = choices.pick(&[(0x40, 6), (0x40, 6), (0x00, 4), (0x10, 4)]);
         write_integer(flags, prefix_bits, name.unwrap_or(0), block);
@@ -160,11 +149,7 @@ impl Encoder {
     fn find(&self, is_match: impl Fn(&Field) -> bool) -> Option<usize> {
         let position = self.table.iter().position(&is_match);
         let dynamic = position.map(|at| FIRST_DYNAMIC + self.table.len() - 1 - at);
-        dynamic.or_else(|| {
-            static_fields()
-                .find(|(_, it)| is_match(it))
-                .map(|(index, _)| index)
-        })
+        dynamic.or_else(|| static_fields().find(|(_, it)| is_match(it)).map(|(index, _)| index))
     }
 
     fn evict(&mut self) {

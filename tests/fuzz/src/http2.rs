@@ -47,15 +47,9 @@ pub fn any_input(bytes: &[u8]) {
     let whole = run(bytes, || bytes.len());
     let mut choices = Choices(bytes);
     let mut next_len = || choices.pick(&[1_000, 1, 2, 3, 8, 9, 10, 23, 100]);
-    assert!(
-        whole == run(bytes, &mut next_len),
-        "a split changes the result"
-    );
+    assert!(whole == run(bytes, &mut next_len), "a split changes the result");
     let (output, ..) = whole;
-    assert!(
-        output.len() <= 64 * bytes.len(),
-        "the output is out of proportion"
-    );
+    assert!(output.len() <= 64 * bytes.len(), "the output is out of proportion");
     Responses::default().read(&output, |_, _| {});
 }
 

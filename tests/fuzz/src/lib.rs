@@ -44,10 +44,7 @@ pub fn bolt_frame(bytes: &[u8]) {
                 rest = &rest[len..];
             }
             Ok(Decoded::Incomplete { needed }) => {
-                assert!(
-                    needed > rest.len(),
-                    "a frame that needs no more is complete"
-                );
+                assert!(needed > rest.len(), "a frame that needs no more is complete");
                 return;
             }
             Err(error) => {
@@ -71,17 +68,8 @@ fn write_again(frame: &bolt::Frame<'_>) {
     };
     let mut out = Vec::new();
     head.write(&mut out, |out| out.extend_from_slice(frame.content));
-    let written = bolt::Frame {
-        header: &[],
-        ..*frame
-    };
-    assert_eq!(
-        bolt::decode(&out),
-        Ok(Decoded::Frame {
-            frame: written,
-            len: out.len()
-        })
-    );
+    let written = bolt::Frame { header: &[], ..*frame };
+    assert_eq!(bolt::decode(&out), Ok(Decoded::Frame { frame: written, len: out.len() }));
 }
 
 /// Decodes one Hessian body.
@@ -121,11 +109,7 @@ pub fn request_message(bytes: &[u8]) {
 }
 
 fn publish_again(register: &PublisherRegister<'_>) {
-    assert_eq!(
-        register.boxes.texts().count(),
-        register.boxes.count(),
-        "all that was kept is text"
-    );
+    assert_eq!(register.boxes.texts().count(), register.boxes.count(), "all that was kept is text");
     let mut out = Vec::new();
     register.encode(&mut out);
     let again = PublisherRegister::decode(&out).expect("what was written can be read");
@@ -137,11 +121,7 @@ fn publish_again(register: &PublisherRegister<'_>) {
 /// Decodes the bytes as each message that a client receives.
 pub fn push_messages(bytes: &[u8]) {
     if let Ok(push) = ReceivedData::decode(bytes) {
-        let texts: usize = push
-            .data
-            .iter()
-            .map(|(_, boxes)| boxes.texts().count())
-            .sum();
+        let texts: usize = push.data.iter().map(|(_, boxes)| boxes.texts().count()).sum();
         let boxes: usize = push.data.iter().map(|(_, boxes)| boxes.count()).sum();
         assert_eq!(texts, boxes, "all that was kept is text");
     }
@@ -154,10 +134,9 @@ pub fn push_messages(bytes: &[u8]) {
 /// Decodes a message or a datagram from a Nacos client.
 pub fn nacos_message(bytes: &[u8]) {
     match NacosCall::decode(bytes) {
-        Ok(NacosCall {
-            request: request::NacosRequest::Publish { instances, .. },
-            ..
-        }) => instances.iter().for_each(publish_instance),
+        Ok(NacosCall { request: request::NacosRequest::Publish { instances, .. }, .. }) => {
+            instances.iter().for_each(publish_instance)
+        }
         Ok(_) => {}
         Err(error) => drop((error.code(), error.to_string())),
     }
@@ -225,10 +204,7 @@ pub fn journal_segment(bytes: &[u8]) {
     damaged.truncate(sound.len() - rest.iter().map(|&cut| usize::from(cut)).sum::<usize>());
     let written = records(&sound, &header);
     let read = records(&damaged, &header);
-    assert!(
-        read.iter().all(|record| written.contains(record)),
-        "a record that was never written"
-    );
+    assert!(read.iter().all(|record| written.contains(record)), "a record that was never written");
     let _nothing_but_an_error = records(bytes, &header);
 }
 
@@ -236,20 +212,12 @@ pub fn journal_segment(bytes: &[u8]) {
 fn write_record_again(record: &Record<'_>) {
     let mut names = Interner::new(Seed(1));
     match *record {
-        Record::Put {
-            version,
-            service,
-            publisher,
-        } => {
+        Record::Put { version, service, publisher } => {
             let service = service.to_data_info_id(&mut names);
             let publisher = publisher.to_publisher(&mut names);
             write_entry(&JournalEntry::put(&service, &publisher, version));
         }
-        Record::Removed {
-            version,
-            service,
-            register_id,
-        } => {
+        Record::Removed { version, service, register_id } => {
             let service = service.to_data_info_id(&mut names);
             let register_id = register_id.to_register_id();
             write_entry(&JournalEntry::removed(&service, &register_id, version));
@@ -275,22 +243,11 @@ fn write_entry(entry: &JournalEntry<'_>) {
 }
 
 fn segment() -> (Vec<u8>, SegmentHeader) {
-    let header = SegmentHeader {
-        cluster: 1,
-        shard: 2,
-        segment: 3,
-        salt: 4,
-        boot_id: [5; 16],
-    };
+    let header = SegmentHeader { cluster: 1, shard: 2, segment: 3, salt: 4, boot_id: [5; 16] };
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header, &mut bytes);
     let longest = "x".repeat(70_000);
-    for (number, len) in [10, 33_000, 0, 70_000, 1]
-        .into_iter()
-        .cycle()
-        .take(20)
-        .enumerate()
-    {
+    for (number, len) in [10, 33_000, 0, 70_000, 1].into_iter().cycle().take(20).enumerate() {
         let service = DataInfoId::new(&longest[..len], "", "");
         let version = DatumVersion::new(number as u64);
         writer.append(&JournalEntry::empty(&service, version), &mut bytes);

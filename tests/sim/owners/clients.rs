@@ -160,15 +160,8 @@ impl ClusterClient {
             let text = format!("{} {} {}", one.id, one.version, wire.number);
             let units: Vec<u16> = text.encode_utf16().collect();
             let request = ClientRequest::Publisher {
-                info: declared(
-                    &ids[one.service],
-                    &one.id.to_string(),
-                    one.version,
-                    timestamp,
-                ),
-                boxes: one
-                    .is_registered
-                    .then(|| Boxes::from_utf16([units.as_slice()])),
+                info: declared(&ids[one.service], &one.id.to_string(), one.version, timestamp),
+                boxes: one.is_registered.then(|| Boxes::from_utf16([units.as_slice()])),
             };
             (1, request)
         });
@@ -186,11 +179,7 @@ impl ClusterClient {
         let wire = self.connection.iter();
         let outgoing = wire.flat_map(|wire| library.requests(now, wire.number));
         let requests = outgoing.map(|outgoing| {
-            let RustClientRequest {
-                number,
-                id,
-                request,
-            } = outgoing;
+            let RustClientRequest { number, id, request } = outgoing;
             let mut publishers = self.publishers.iter_mut();
             if let Some(one) = publishers.find(|one| one.id == id) {
                 one.sent_at = Some(now.monotonic);
@@ -221,14 +210,9 @@ impl ClusterClient {
     ) -> Option<usize> {
         let answered = match (&mut self.rust_client, answer) {
             (Some(library), answer) => library.on_response(now, reply_to, answer),
-            (
-                None,
-                ClientResponse::Registered {
-                    register_id,
-                    version,
-                    ..
-                },
-            ) => register_id.with_text(|text| Some((PublisherId::parse(text)?, *version))),
+            (None, ClientResponse::Registered { register_id, version, .. }) => {
+                register_id.with_text(|text| Some((PublisherId::parse(text)?, *version)))
+            }
             // A rejected request is sent again.
             (None, _) => None,
         };
@@ -266,10 +250,7 @@ impl ClusterClient {
         &self,
         service: usize,
     ) -> impl Iterator<Item = (PublisherId, ConfirmedChange)> {
-        let publishers = self
-            .publishers
-            .iter()
-            .filter(move |one| one.service == service);
+        let publishers = self.publishers.iter().filter(move |one| one.service == service);
         let confirmed = publishers.filter_map(|one| Some((one, one.confirmed?)));
         // Skip what the client has changed since, and what belonged to a closed connection.
         confirmed

@@ -93,11 +93,7 @@ impl ClusterWorld {
     /// Tells the other nodes that their links to a process that has just started are up.
     pub(super) fn announce_links(&mut self, node: usize) {
         for other in (0..self.processes.len()).filter(|other| *other != node) {
-            self.send_to_member(
-                node,
-                self.node_ids[other],
-                Event::PeerLinked(self.node_ids[node]),
-            );
+            self.send_to_member(node, self.node_ids[other], Event::PeerLinked(self.node_ids[node]));
         }
         let status = LocalStatus {
             voters: self.node_ids[..self.scenario.meta_nodes].to_vec(),
@@ -149,10 +145,7 @@ impl ClusterWorld {
         let process = self.process_mut(node);
         let control = &mut process.control;
         let arrivals = control.inbox.iter().map(|(at, _)| *at);
-        control.wakes_at = arrivals
-            .chain(control.membership.next_timeout())
-            .min()
-            .unwrap_or(NEVER);
+        control.wakes_at = arrivals.chain(control.membership.next_timeout()).min().unwrap_or(NEVER);
         let is_ready = control.membership.problem().is_none() && !control.is_draining();
         process.ready_since = is_ready.then(|| process.ready_since.unwrap_or(now.monotonic));
     }
@@ -168,10 +161,7 @@ impl ClusterWorld {
     fn handle_at_member(&mut self, node: usize, event: Event) {
         self.log(|| format!("n{} membership receives {event:?}", node + 1));
         let (now, mut actions) = (self.now_at(node), std::mem::take(&mut self.actions));
-        self.process_mut(node)
-            .control
-            .membership
-            .handle(now, event, &mut actions);
+        self.process_mut(node).control.membership.handle(now, event, &mut actions);
         self.perform_actions(node, actions);
     }
 
@@ -179,17 +169,11 @@ impl ClusterWorld {
         let now = self.now_at(node);
         for _ in 0..TIMEOUTS_PER_TURN_MAX {
             let membership = &self.process(node).control.membership;
-            if membership
-                .next_timeout()
-                .is_none_or(|at| now.monotonic < at)
-            {
+            if membership.next_timeout().is_none_or(|at| now.monotonic < at) {
                 return;
             }
             let mut actions = std::mem::take(&mut self.actions);
-            self.process_mut(node)
-                .control
-                .membership
-                .handle_timeout(now, &mut actions);
+            self.process_mut(node).control.membership.handle_timeout(now, &mut actions);
             self.perform_actions(node, actions);
         }
         self.report(format!("the membership of n{} spins", node + 1));
@@ -208,11 +192,7 @@ impl ClusterWorld {
     fn perform_action(&mut self, node: usize, action: Action) {
         let id = self.node_ids[node];
         match action {
-            Action::Propose {
-                source,
-                proposal,
-                command,
-            } => {
+            Action::Propose { source, proposal, command } => {
                 if let Some(consensus) = self.consensus(node, source) {
                     consensus.propose(proposal, command);
                 }
@@ -227,14 +207,7 @@ impl ClusterWorld {
             Action::InstallSavedTable(table) => self.install_saved_table(node, &table),
             Action::RenewLease(leader) => {
                 let incarnation = self.process(node).me().incarnation;
-                self.send_to_member(
-                    node,
-                    leader,
-                    Event::LeaseRenewed {
-                        node: id,
-                        incarnation,
-                    },
-                );
+                self.send_to_member(node, leader, Event::LeaseRenewed { node: id, incarnation });
             }
             Action::SendReport(leader, report) => {
                 self.send_to_member(node, leader, Event::Report(id, report))
@@ -286,11 +259,7 @@ impl ClusterWorld {
         let (incarnation, grace) = (process.incarnation(), process.control.membership.grace());
         let former = process.installed.replace((Arc::clone(table), incarnation));
         self.has_rejoined |= former.is_some_and(|(_, former)| former != incarnation);
-        self.broadcast(node, || CoreInput::Table {
-            table: Arc::clone(table),
-            incarnation,
-            grace,
-        });
+        self.broadcast(node, || CoreInput::Table { table: Arc::clone(table), incarnation, grace });
     }
 
     fn set_unreachable(&mut self, node: usize, peers: &[NodeId]) {
@@ -311,15 +280,8 @@ impl ClusterWorld {
 
     fn probe_ports(&mut self, node: usize, peer: NodeId) {
         let is_closed = self.is_refused_by(node, node_index(peer));
-        let duration = if is_closed {
-            TICK
-        } else {
-            limits::LINK_REFUSAL_TIMEOUT
-        };
-        let probed = Event::PortProbed {
-            node: peer,
-            is_closed,
-        };
+        let duration = if is_closed { TICK } else { limits::LINK_REFUSAL_TIMEOUT };
+        let probed = Event::PortProbed { node: peer, is_closed };
         self.notify(node, self.now.monotonic + duration, probed);
     }
 
@@ -329,15 +291,7 @@ impl ClusterWorld {
         self.log(|| format!("n{} stops, with a drain of {drain:?}", node + 1));
         self.process_mut(node).control.stop = Some((StopSequence::new(now, drain), drain));
         let leaves_first = self.omitted == Some(OmittedRule::LeavesLast);
-        self.notify(
-            node,
-            now,
-            if leaves_first {
-                Event::Leave
-            } else {
-                Event::Stop
-            },
-        );
+        self.notify(node, now, if leaves_first { Event::Leave } else { Event::Stop });
     }
 
     pub(super) fn advance_stop(&mut self, node: usize) {
@@ -357,12 +311,7 @@ impl ClusterWorld {
             is_member: membership.phase() != Phase::Left,
             has_leader: membership.leader().is_some(),
         };
-        let (stop, drain) = self
-            .process_mut(node)
-            .control
-            .stop
-            .as_mut()
-            .expect("it stops");
+        let (stop, drain) = self.process_mut(node).control.stop.as_mut().expect("it stops");
         let drain = *drain;
         match stop.advance(now, progress) {
             Some(StopStage::Draining) => {

@@ -37,15 +37,10 @@ impl ClusterWorld {
     /// Tells the nodes whose probes of a port are refused.
     fn detect_exit(&mut self, exited: usize) {
         for node in 0..self.processes.len() {
-            let state = self.processes[node]
-                .as_ref()
-                .map(|it| it.control.membership.state());
+            let state = self.processes[node].as_ref().map(|it| it.control.membership.state());
             let listed = state.and_then(|state| state.node(self.node_ids[exited]));
             if let Some(listed) = listed.filter(|_| self.is_refused_by(node, exited)) {
-                let event = Event::PeerExited {
-                    node: listed.id,
-                    incarnation: listed.incarnation,
-                };
+                let event = Event::PeerExited { node: listed.id, incarnation: listed.incarnation };
                 self.notify(node, self.now.monotonic, event);
             }
         }
@@ -57,12 +52,7 @@ impl ClusterWorld {
             return;
         }
         // The node may be listed under the id that it had before its disk was wiped.
-        let is_listed = || {
-            self.meta
-                .state()
-                .nodes()
-                .any(|it| node_index(it.id) == node)
-        };
+        let is_listed = || self.meta.state().nodes().any(|it| node_index(it.id) == node);
         if self.is_running(node) && self.network.is_heard(node) || !is_listed() {
             self.seen_at[node] = now;
         }
@@ -83,9 +73,7 @@ impl ClusterWorld {
     /// Forgets all lists and confirmations so far, because no node may remember them.
     pub(super) fn forget_history(&mut self) {
         self.forget_confirmations();
-        self.subscribers
-            .iter_mut()
-            .for_each(ClusterSubscriber::forget);
+        self.subscribers.iter_mut().for_each(ClusterSubscriber::forget);
     }
 
     fn forget_confirmations(&mut self) {
@@ -147,9 +135,7 @@ impl ClusterWorld {
                 let holders: Vec<_> = row.holders().map(node_index).collect();
                 let know_it_alone = holders.contains(&here) && !holders.contains(&half_open.node);
                 let has_seen = |it: &ClusterSubscriber| {
-                    let is_there = it
-                        .connection
-                        .is_some_and(|wire| wire.node == half_open.node);
+                    let is_there = it.connection.is_some_and(|wire| wire.node == half_open.node);
                     let seen = it.seen.get(&one.service);
                     is_there && seen.is_some_and(|seen| !seen.list.contains_key(&one.id))
                 };
@@ -182,10 +168,7 @@ impl ClusterWorld {
 
     /// Crashes a process, or now and then its host.
     pub(super) fn crash(&mut self, node: usize) -> &mut DownNode {
-        let loses_power = self
-            .scenario
-            .has_disk_faults
-            .then(|| self.random.chance(400));
+        let loses_power = self.scenario.has_disk_faults.then(|| self.random.chance(400));
         self.crash_with(node, loses_power)
     }
 
@@ -303,10 +286,7 @@ impl ClusterWorld {
     pub(super) fn is_stable(&self) -> bool {
         let is_well = |process: &SimProcess| {
             let incarnation = process.incarnation();
-            let follows = process
-                .installed
-                .as_ref()
-                .map(|(_, incarnation)| *incarnation);
+            let follows = process.installed.as_ref().map(|(_, incarnation)| *incarnation);
             self.meta.incarnation(process.me().id) == Some(incarnation)
                 && follows == Some(incarnation)
                 && !process.control.is_stopping()
@@ -338,11 +318,7 @@ impl ClusterWorld {
         let index = self.random.index(2);
         let service = self.random.index(SERVICES);
         let fresh = self.next_number();
-        let leaves = self.random.below(if self.clients[number].is_steady {
-            40
-        } else {
-            100
-        });
+        let leaves = self.random.below(if self.clients[number].is_steady { 40 } else { 100 });
         let client = &mut self.clients[number];
         match leaves {
             0..40 => {
@@ -361,10 +337,7 @@ impl ClusterWorld {
                 } else if one.is_answered {
                     *one = ClusterPublisher::new(
                         service,
-                        PublisherId {
-                            client: number,
-                            number: fresh,
-                        },
+                        PublisherId { client: number, number: fresh },
                     );
                 }
             }

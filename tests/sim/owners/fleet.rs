@@ -325,18 +325,11 @@ impl ClusterWorld {
 
     /// Opens a TCP connection, which any core may accept.
     fn dial_node(&mut self, node: usize) -> Result<Target, Reach> {
-        let Some(process) = self.processes[node]
-            .as_ref()
-            .filter(|it| it.accepts_clients())
-        else {
+        let Some(process) = self.processes[node].as_ref().filter(|it| it.accepts_clients()) else {
             return Err(self.reach_of_host(node));
         };
         let core = process.accepting_core(self.fleet.random.next());
-        Ok(Target {
-            node,
-            process: process.number,
-            core,
-        })
+        Ok(Target { node, process: process.number, core })
     }
 
     fn reach_of_host(&self, node: usize) -> Reach {
@@ -356,17 +349,12 @@ impl ClusterWorld {
         if !self.is_alive(target) {
             return self.reach_of_host(target.node);
         }
-        self.paused_since(target.node, target.core)
-            .map_or(Reach::Answers, |_| Reach::Silent)
+        self.paused_since(target.node, target.core).map_or(Reach::Answers, |_| Reach::Silent)
     }
 
     fn send_to(&mut self, target: Target, input: GatewayInput) {
         if self.is_alive(target) {
-            self.post(
-                target.node,
-                target.core,
-                CoreInput::Gateway(Box::new(input)),
-            );
+            self.post(target.node, target.core, CoreInput::Gateway(Box::new(input)));
         }
     }
 
@@ -381,27 +369,11 @@ impl ClusterWorld {
     ) -> u64 {
         self.fleet.last_ticket += 1;
         let (ticket, sent_at) = (self.fleet.last_ticket, self.now.monotonic);
-        let call = OpenCall {
-            app,
-            kind,
-            service,
-            target,
-            connection,
-            sent_at,
-        };
+        let call = OpenCall { app, kind, service, target, connection, sent_at };
         self.log(|| format!("a{app} sends {request:?} as {call:?}"));
         self.fleet.calls.insert(ticket, call);
         let service = self.fleet.services[service].clone();
-        self.send_to(
-            target,
-            GatewayInput::Call {
-                ticket,
-                app,
-                connection,
-                service,
-                request,
-            },
-        );
+        self.send_to(target, GatewayInput::Call { ticket, app, connection, service, request });
         ticket
     }
 }

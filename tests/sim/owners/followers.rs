@@ -69,21 +69,12 @@ impl ClusterWorld {
         let nearest = nearest_to_leader(&reports);
         let answers =
             |meta: &usize| reports[*meta].is_some_and(|it| it.answered_at == self.now.monotonic);
-        let source = nearest.map_or_else(
-            || metas().find(answers),
-            |(meta, _)| Some(meta).filter(answers),
-        );
+        let source =
+            nearest.map_or_else(|| metas().find(answers), |(meta, _)| Some(meta).filter(answers));
         let index = source.map(|meta| self.process(meta).control.membership.last_index());
-        let follower = self
-            .process_mut(node)
-            .control
-            .follower
-            .as_mut()
-            .expect("it follows");
+        let follower = self.process_mut(node).control.follower.as_mut().expect("it follows");
         follower.reports = reports;
-        follower
-            .consensus
-            .relay(index.unwrap_or_default(), nearest.map(|(_, leader)| leader));
+        follower.consensus.relay(index.unwrap_or_default(), nearest.map(|(_, leader)| leader));
         if source.is_none() {
             follower.consensus.disconnect();
         }
@@ -92,18 +83,14 @@ impl ClusterWorld {
     /// The next report of a meta node. The last one stands while the node is only silent.
     fn poll(&self, node: usize, meta: usize, last: Option<LeaderReport>) -> Option<LeaderReport> {
         let (now, cluster) = (self.now.monotonic, self.process(node).cluster);
-        let process = self.processes[meta]
-            .as_ref()
-            .filter(|it| it.cluster == cluster)?;
+        let process = self.processes[meta].as_ref().filter(|it| it.cluster == cluster)?;
         if !self.is_running(meta) || !self.network.is_connected(node, meta) {
             return last.filter(|it| now.since(it.answered_at) < limits::META_POLL_SILENCE_MAX);
         }
         let leader = process.control.membership.raft_leader();
         Some(LeaderReport {
             leader,
-            since: last
-                .filter(|it| it.leader == leader)
-                .map_or(now, |it| it.since),
+            since: last.filter(|it| it.leader == leader).map_or(now, |it| it.since),
             answered_at: now,
         })
     }

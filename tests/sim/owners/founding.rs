@@ -11,11 +11,7 @@ use super::scenario::Scenario;
 use super::{NEVER, TICK};
 
 fn new_cluster(seed: u64, slots: SlotCount, zones: usize) -> ClusterWorld {
-    let scenario = Scenario {
-        slots,
-        zones,
-        ..Scenario::three_nodes()
-    };
+    let scenario = Scenario { slots, zones, ..Scenario::three_nodes() };
     let mut world = ClusterWorld::of(scenario, seed, None, Seed(seed));
     world.calm_down();
     world.is_overloaded = seed % 2 == 1;
@@ -25,11 +21,7 @@ fn new_cluster(seed: u64, slots: SlotCount, zones: usize) -> ClusterWorld {
 fn run_until(world: &mut ClusterWorld, seconds: u64, is_done: impl Fn(&ClusterWorld) -> bool) {
     let end = world.now.monotonic + Duration::from_secs(seconds);
     while !is_done(world) {
-        assert!(
-            world.now.monotonic < end,
-            "seed={}: not done in {seconds} s",
-            world.seed
-        );
+        assert!(world.now.monotonic < end, "seed={}: not done in {seconds} s", world.seed);
         assert_eq!(world.tick(TICK), Ok(()));
     }
 }
@@ -61,11 +53,7 @@ fn a_cluster_with_a_ready_node_survives_the_loss_of_any_node() {
     for seed in 0..24 {
         let mut world = new_cluster(seed, SlotCount::new(8), 1);
         run_until(&mut world, 10, |world| {
-            world
-                .processes
-                .iter()
-                .flatten()
-                .any(|it| it.ready_since.is_some())
+            world.processes.iter().flatten().any(|it| it.ready_since.is_some())
         });
         assert!(world.meta.is_settled(), "seed={seed}: a slot has one copy");
 

@@ -17,10 +17,7 @@ pub(super) struct PublisherId {
 impl PublisherId {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (client, number) = text.strip_prefix('p')?.split_once('-')?;
-        Some(Self {
-            client: client.parse().ok()?,
-            number: number.parse().ok()?,
-        })
+        Some(Self { client: client.parse().ok()?, number: number.parse().ok()? })
     }
 }
 
@@ -110,10 +107,7 @@ impl ListsByVersion {
     /// Checks that equal versions have equal lists.
     pub(super) fn check(&mut self, service: usize, pushed: &VersionedList) -> Result<(), String> {
         let VersionedList { version, list } = pushed;
-        let known = self
-            .0
-            .entry((service, *version))
-            .or_insert_with(|| Rc::clone(list));
+        let known = self.0.entry((service, *version)).or_insert_with(|| Rc::clone(list));
         if known == list {
             Ok(())
         } else {
@@ -179,10 +173,8 @@ impl SeenList {
                 it.may_be_resynced && entry.1 <= it.closed_through || entry.1 <= it.stranded_through
             };
             let is_known = |gone| entry == gone && !is_half_open(of(*id));
-            let was_gone = self
-                .gone
-                .get(id)
-                .is_some_and(|gone| entry.0 < gone.0 || is_known(*gone));
+            let was_gone =
+                self.gone.get(id).is_some_and(|gone| entry.0 < gone.0 || is_known(*gone));
             if !self.list.contains_key(id) && was_gone {
                 return Err(format!("{id} was gone and is shown again as {entry:?}"));
             }

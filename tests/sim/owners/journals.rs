@@ -62,10 +62,7 @@ pub(super) struct SavedJournals {
 
 impl SavedJournals {
     pub(super) fn has(&self, service: &DataInfoId, register_id: &RegisterId) -> bool {
-        let services = self
-            .services
-            .iter()
-            .filter(|it| it.data_info_id == *service);
+        let services = self.services.iter().filter(|it| it.data_info_id == *service);
         let mut publishers = services.flat_map(|it| &it.publishers);
         publishers.any(|it| it.register_id == *register_id)
     }
@@ -102,11 +99,7 @@ impl ClusterWorld {
             boot_id: self.boot_id(node),
         };
         let floor = saved.highest.unwrap_or(DatumVersion::UNKNOWN);
-        let data = Data::new(
-            self.hash_seed,
-            floor,
-            Journal::new(incarnation, former, floor),
-        );
+        let data = Data::new(self.hash_seed, floor, Journal::new(incarnation, former, floor));
         let data = data.with_limits(usize::MAX, Arc::clone(memory));
         let mut data = data.with_protection(limits::LIST_PROTECTION_PERIOD);
         // As with and without a Nacos port.
@@ -115,24 +108,12 @@ impl ClusterWorld {
         }
         let is_here =
             |id: &DataInfoId| self.scenario.slots.slot_of(id.ring_hash()).core(cores) == core;
-        let services = saved
-            .services
-            .extract_if(.., |it| is_here(&it.data_info_id))
-            .collect();
-        let removed = saved
-            .removed
-            .extract_if(.., |it| is_here(&it.data_info_id))
-            .collect();
+        let services = saved.services.extract_if(.., |it| is_here(&it.data_info_id)).collect();
+        let removed = saved.removed.extract_if(.., |it| is_here(&it.data_info_id)).collect();
         let now = self.now_at(node);
         data.recover(now.monotonic, limits::RESTART_GRACE, services);
         data.recover_removals(now.monotonic, self.hash_seed, removed);
-        (
-            data,
-            JournalDisk {
-                disk,
-                ..JournalDisk::default()
-            },
-        )
+        (data, JournalDisk { disk, ..JournalDisk::default() })
     }
 
     fn boot_id(&self, node: usize) -> [u8; 16] {
@@ -156,12 +137,7 @@ impl ClusterWorld {
         }
         self.has_lost_writes = true;
         let fault = if is_full { "full" } else { "frozen" };
-        self.log(|| {
-            format!(
-                "the disk of n{} {core:?} is {fault} until {until:?}",
-                node + 1
-            )
-        });
+        self.log(|| format!("the disk of n{} {core:?} is {fault} until {until:?}", node + 1));
     }
 
     /// Kills a process, and lets its writes complete. A journal without pending records must match
@@ -209,10 +185,7 @@ impl ClusterWorld {
     fn replay(&self, node: usize, shard: u16, mut disk: SimDisk, saved: &mut SavedJournals) {
         disk.fail_until(Instant::default());
         let found = disk.replay(shard, self.hash_seed, 0);
-        let has_rebooted = found
-            .former
-            .boot_id
-            .is_some_and(|id| id != self.boot_id(node));
+        let has_rebooted = found.former.boot_id.is_some_and(|id| id != self.boot_id(node));
         saved.is_incomplete |= found.former.has_gap || has_rebooted;
         saved.highest = saved.highest.max(Some(found.replayed.highest));
         saved.services.extend(found.replayed.services);

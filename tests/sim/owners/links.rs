@@ -164,8 +164,7 @@ impl ClusterWorld {
             let link = self.links.get(from, core, to);
             if std::mem::replace(&mut link.target, targets[to]) != targets[to] {
                 let dials_at = self.later(100);
-                self.links
-                    .close(self.now.monotonic, (from, core, to), dials_at);
+                self.links.close(self.now.monotonic, (from, core, to), dials_at);
             }
         }
     }
@@ -210,11 +209,7 @@ impl ClusterWorld {
             return;
         }
         let is_older = self.scenario.has_older_node && (from == 0 || to == 0);
-        let protocol = if is_older {
-            OLDER_PROTOCOL
-        } else {
-            ProtocolRange::SUPPORTED.highest
-        };
+        let protocol = if is_older { OLDER_PROTOCOL } else { ProtocolRange::SUPPORTED.highest };
         let link = self.links.get(from, core, to);
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
         link.connection = Some(Box::new(LinkConnection::new(protocol)));
@@ -243,9 +238,7 @@ impl ClusterWorld {
         let is_target = link.target.is_some_and(|(id, _)| id == to);
         if let Some(connection) = link.connection.as_mut().filter(|_| is_target) {
             connection.lists.on_queued(message);
-            connection
-                .queue
-                .push(self.now.monotonic, Box::new(message.clone()));
+            connection.queue.push(self.now.monotonic, Box::new(message.clone()));
             self.check_resend((from, core, index), message);
             self.write_queued((from, core, index));
         }
@@ -288,9 +281,7 @@ impl ClusterWorld {
             let Some(message) = link.queue.pop() else {
                 return;
             };
-            let outdated = link
-                .lists
-                .on_sent(&message, is_merging, link.queue.is_empty());
+            let outdated = link.lists.on_sent(&message, is_merging, link.queue.is_empty());
             let (bytes, decoded) = link.write(&message);
             let duration = path.map_or(Duration::ZERO, |it| it.duration_of(now, bytes));
             link.free_at = now + duration;
@@ -371,10 +362,7 @@ impl ClusterWorld {
             return self.on_peer_message(node, item.sender, message);
         }
         self.links.causes[node].on_restart(self.now.monotonic);
-        let sender = NodeCore {
-            node: item.sender,
-            core: sending_core,
-        };
+        let sender = NodeCore { node: item.sender, core: sending_core };
         // Any core may have lost messages from the sending core.
         for core in self.cores_of(node) {
             self.post(node, core, CoreInput::LinkedFrom(sender));
@@ -404,10 +392,8 @@ impl ClusterWorld {
     /// The links of a core that are up, as it reports them to a probe.
     pub(super) fn silences(&self, node: usize, core: CoreId) -> Vec<PeerSilence> {
         let (now, process) = (self.now.monotonic, self.process(node));
-        let is_blind = matches!(
-            self.omitted,
-            Some(OmittedRule::LinksProbed | OmittedRule::CoresProbed)
-        );
+        let is_blind =
+            matches!(self.omitted, Some(OmittedRule::LinksProbed | OmittedRule::CoresProbed));
         let mut silences = Vec::with_capacity(2 * NODES_MAX);
         for (peer, outbound) in self.links.all[node][core.index()].iter().enumerate() {
             let Some((id, _)) = outbound.target else {
@@ -445,8 +431,7 @@ impl ClusterWorld {
         link.in_flight.truncate(kept);
         if link.is_up() {
             let dials_at = self.later(300);
-            self.links
-                .close(self.now.monotonic, (from, core, to), dials_at);
+            self.links.close(self.now.monotonic, (from, core, to), dials_at);
         }
     }
 

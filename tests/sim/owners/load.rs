@@ -208,14 +208,9 @@ impl ClusterWorld {
 
     fn connect_load_client(&mut self) -> ClusterConnection {
         loop {
-            let (node, number) = (
-                self.load.random.index(self.processes.len()),
-                self.next_number(),
-            );
+            let (node, number) = (self.load.random.index(self.processes.len()), self.next_number());
             if let Some(wire) = self.open_at(node, number) {
-                self.load
-                    .started
-                    .insert((node, wire.connect_id), BTreeMap::new());
+                self.load.started.insert((node, wire.connect_id), BTreeMap::new());
                 return wire;
             }
         }
@@ -227,18 +222,8 @@ impl ClusterWorld {
         load.last_request += 1;
         load.tally.sent += 1;
         let (request_id, due_at) = (load.last_request, self.now.monotonic + TIMEOUT);
-        load.open.insert(
-            request_id,
-            LoadAttempt {
-                instance,
-                number,
-                due_at,
-            },
-        );
-        let (wire, one) = (
-            load.wires[instance % CLIENTS],
-            &mut load.instances[instance],
-        );
+        load.open.insert(request_id, LoadAttempt { instance, number, due_at });
+        let (wire, one) = (load.wires[instance % CLIENTS], &mut load.instances[instance]);
         load.tally.independent += u64::from(one.is_independent && number == 1);
         one.last_sent = request_id;
         if !one.is_wanted {
@@ -247,9 +232,7 @@ impl ClusterWorld {
         let content: Vec<u16> = request_id.to_string().encode_utf16().collect();
         let request = ClientRequest::Publisher {
             info: declared(&one.service, &one.name, request_id.into(), self.now.wall_ms),
-            boxes: one
-                .is_wanted
-                .then(|| Boxes::from_utf16([content.as_slice()])),
+            boxes: one.is_wanted.then(|| Boxes::from_utf16([content.as_slice()])),
         };
         self.send_request(wire, request_id, request);
     }
@@ -258,11 +241,7 @@ impl ClusterWorld {
     /// show a violation, because Bolt requests have versions. Those of Nacos have none.
     pub(super) fn check_start_order(&mut self, node: usize, admitted: &[CoreInput]) {
         for input in admitted {
-            if let CoreInput::Session(session::Event::Request {
-                connect_id,
-                request,
-                ..
-            }) = input
+            if let CoreInput::Session(session::Event::Request { connect_id, request, .. }) = input
                 && let ClientRequest::Publisher { info, .. } = request
                 && let Some(started) = self.load.started.get_mut(&(node, *connect_id))
                 && let Some(previous) = started.insert(info.register_id.clone(), info.version)
@@ -281,12 +260,9 @@ impl ClusterWorld {
             let Some(owner) = &self.processes[node_index(table.row(slot).owner)] else {
                 continue;
             };
-            let data = owner.workers[slot.core(owner.me().weight).index()]
-                .engine
-                .data();
-            let stored = data
-                .datum(&one.service)
-                .and_then(|it| it.find(&RegisterId::new(&one.name)));
+            let data = owner.workers[slot.core(owner.me().weight).index()].engine.data();
+            let stored =
+                data.datum(&one.service).and_then(|it| it.find(&RegisterId::new(&one.name)));
             let version = stored.map(|it| it.precedence.version);
             let is_right = match version {
                 Some(version) => version >= one.last_acknowledged.into(),

@@ -26,13 +26,9 @@ pub(super) struct SimMemory {
 
 impl SimMemory {
     pub(super) fn new(scenario: &Scenario) -> Self {
-        let limit = scenario
-            .has_small_budget
-            .then_some(SMALL_BYTES << usize::from(scenario.has_fleet));
-        Self {
-            budget: MemoryBudget::new(limit.unwrap_or(usize::MAX)),
-            ballast: None,
-        }
+        let limit =
+            scenario.has_small_budget.then_some(SMALL_BYTES << usize::from(scenario.has_fleet));
+        Self { budget: MemoryBudget::new(limit.unwrap_or(usize::MAX)), ballast: None }
     }
 }
 

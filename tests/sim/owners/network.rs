@@ -65,9 +65,8 @@ impl ClusterNetwork {
         if self.of_all(to, from).is_some_and(|it| it.has_closed_links) {
             return None;
         }
-        self.of_all(from, to).map_or(Some(now), |it| {
-            (it.until.since(it.since) < SILENCE).then_some(it.until)
-        })
+        self.of_all(from, to)
+            .map_or(Some(now), |it| (it.until.since(it.since) < SILENCE).then_some(it.until))
     }
 
     /// Whether this node and all others can exchange data.

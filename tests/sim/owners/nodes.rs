@@ -128,10 +128,7 @@ impl ClusterWorld {
         omitted: Option<OmittedRule>,
         hash_seed: Seed,
     ) -> Self {
-        let now = Now {
-            monotonic: Instant(1_000_000_000),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
         let mut random = Random::new(seed);
         let nodes = scenario.nodes;
         let outage_at = now.monotonic + Duration::from_millis(2_000 + random.below(4_000));
@@ -194,10 +191,7 @@ impl ClusterWorld {
         for node in 0..nodes {
             self.set_clock(node);
             self.start(node);
-            self.subscribers.push(ClusterSubscriber::new(
-                self.meta.cluster,
-                self.now.monotonic,
-            ));
+            self.subscribers.push(ClusterSubscriber::new(self.meta.cluster, self.now.monotonic));
         }
         for number in 0..CLIENTS {
             self.add_client(number);
@@ -218,13 +212,8 @@ impl ClusterWorld {
             client.rust_client = Some(SimRustClient::new(id, self.hash_seed));
         }
         for one in 0..2 {
-            let id = PublisherId {
-                client: number,
-                number: one,
-            };
-            client
-                .publishers
-                .push(ClusterPublisher::new(self.random.index(SERVICES), id));
+            let id = PublisherId { client: number, number: one };
+            client.publishers.push(ClusterPublisher::new(self.random.index(SERVICES), id));
         }
         self.clients.push(client);
     }
@@ -249,10 +238,7 @@ impl ClusterWorld {
     /// The time on a node. The wall clocks of the nodes differ.
     pub(super) fn now_at(&self, node: usize) -> Now {
         let wall_ms = self.now.wall_ms + self.skews_ms[node];
-        Now {
-            wall_ms,
-            ..self.now
-        }
+        Now { wall_ms, ..self.now }
     }
 
     /// Steps the wall clock of a node forward or back.
@@ -301,9 +287,7 @@ impl ClusterWorld {
     pub(super) fn verdict(&mut self) -> Result<(), String> {
         let at = self.now.monotonic.0 / 1_000_000;
         let seed = self.seed;
-        self.violation.take().map_or(Ok(()), |what| {
-            Err(format!("seed={seed} at {at} ms: {what}"))
-        })
+        self.violation.take().map_or(Ok(()), |what| Err(format!("seed={seed} at {at} ms: {what}")))
     }
 
     /// Checks after the calm phase that every node is ready, every owner is complete, and every list
@@ -321,10 +305,8 @@ impl ClusterWorld {
             }
             for worker in &mut process.workers {
                 let stats = worker.engine.data_mut().refresh_stats();
-                let (repaired, missed) = (
-                    stats.divergences_repaired,
-                    stats.takeovers_without_a_session,
-                );
+                let (repaired, missed) =
+                    (stats.divergences_repaired, stats.takeovers_without_a_session);
                 if repaired > 0 {
                     return Err(format!(
                         "n{node} held something else than sessions had said {repaired} times"
@@ -342,12 +324,7 @@ impl ClusterWorld {
 
     fn check_lists(&self) -> Result<(), String> {
         let table = self.meta.table().expect("there is one");
-        let copies = self
-            .meta
-            .state()
-            .settings()
-            .replicas()
-            .unwrap_or(self.scenario.copies);
+        let copies = self.meta.state().settings().replicas().unwrap_or(self.scenario.copies);
         let zones = self.meta.state().zones();
         let planned = plan::next(&table, &zones, usize::from(copies), Refill::All);
         if !planned.is_empty() {
@@ -368,10 +345,7 @@ impl ClusterWorld {
                 let is_known =
                     |it: &&VersionedList| !(it.is_degraded() && self.has_lost_degraded_versions);
                 let held = subscriber.held.get(&service).filter(is_known);
-                let held = held
-                    .or(subscriber.pushed.get(&service))
-                    .cloned()
-                    .unwrap_or_default();
+                let held = held.or(subscriber.pushed.get(&service)).cloned().unwrap_or_default();
                 if *held.list != expected {
                     return Err(format!(
                         "s{index} holds {held:?} of service {service}, not {expected:?}"

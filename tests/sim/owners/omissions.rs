@@ -162,17 +162,16 @@ impl Observer for OmittingObserver {
             }
             data::Event::FromSession { message, .. } => self.omit_from_request(message),
             data::Event::Resync { resync, .. } => self.omit_from_resync(resync),
-            data::Event::FromNode {
-                message: peer_message,
-                ..
-            } => match &mut peer_message.content {
-                PeerPayload::ToData(message) => self.omit_from_request(message),
-                PeerPayload::Resync(resync) => self.omit_from_resync(resync),
-                PeerPayload::Deadlines(_) => {
-                    return self.omitted != Some(OmittedRule::DeadlinesReplicated);
+            data::Event::FromNode { message: peer_message, .. } => {
+                match &mut peer_message.content {
+                    PeerPayload::ToData(message) => self.omit_from_request(message),
+                    PeerPayload::Resync(resync) => self.omit_from_resync(resync),
+                    PeerPayload::Deadlines(_) => {
+                        return self.omitted != Some(OmittedRule::DeadlinesReplicated);
+                    }
+                    _ => self.on_replication(peer_message),
                 }
-                _ => self.on_replication(peer_message),
-            },
+            }
             _ => {}
         }
         true
@@ -189,18 +188,13 @@ impl Observer for OmittingObserver {
 impl OmittingObserver {
     fn trace(&self, now: Now, step: &str, what: &dyn Debug) {
         if let Some(label) = &self.trace_label {
-            println!(
-                "{} ms  {label} {step} {what:?}",
-                now.monotonic.0 / 1_000_000
-            );
+            println!("{} ms  {label} {step} {what:?}", now.monotonic.0 / 1_000_000);
         }
     }
 
     fn on_replication(&mut self, message: &mut PeerMessage) {
         let position = match &mut message.content {
-            PeerPayload::ToReplica(ToReplica::SnapshotPart {
-                entries, through, ..
-            }) => {
+            PeerPayload::ToReplica(ToReplica::SnapshotPart { entries, through, .. }) => {
                 self.snapshot_entries += entries.len();
                 *through
             }
@@ -217,8 +211,7 @@ impl OmittingObserver {
         };
         if let Some(position) = position {
             let epoch = message.epoch;
-            self.stream_points
-                .insert(message.slot, StreamPoint { epoch, position });
+            self.stream_points.insert(message.slot, StreamPoint { epoch, position });
         }
     }
 
@@ -337,21 +330,11 @@ impl ClusterWorld {
     ) {
         let now = self.now.monotonic;
         match request {
-            ToData::Remove {
-                data_info_id,
-                register_id,
-                removal,
-                ..
-            } if removal.may_return => {
+            ToData::Remove { data_info_id, register_id, removal, .. } if removal.may_return => {
                 let id = (data_info_id.clone(), register_id.clone());
-                self.protected
-                    .insert(id, now + limits::LIST_PROTECTION_PERIOD);
+                self.protected.insert(id, now + limits::LIST_PROTECTION_PERIOD);
             }
-            ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            } => {
+            ToData::Put { data_info_id, publisher, token } => {
                 let id = (data_info_id.clone(), publisher.register_id.clone());
                 let Some(at) = self.protected.remove(&id).filter(|&at| at > now) else {
                     return;
@@ -413,10 +396,8 @@ impl ClusterWorld {
         else {
             return false;
         };
-        let (is_over, cores) = (
-            request.epoch < table.row(request.slot).epoch,
-            process.map_or(1, |it| it.me().weight),
-        );
+        let (is_over, cores) =
+            (request.epoch < table.row(request.slot).epoch, process.map_or(1, |it| it.me().weight));
         let PeerPayload::ToData(ToData::Put { token, .. }) = request.content else {
             return false;
         };
@@ -445,17 +426,9 @@ impl ClusterWorld {
             Some(OmittedRule::VersionsKept) => false,
             _ => return Arc::clone(table),
         };
-        let rows = table.rows().map(|(_, row)| SlotRow {
-            is_clean_takeover,
-            ..row.clone()
-        });
+        let rows = table.rows().map(|(_, row)| SlotRow { is_clean_takeover, ..row.clone() });
         let (nodes, sessions) = (table.nodes().to_vec(), table.sessions().to_vec());
-        Arc::new(SlotTable::new(
-            table.version(),
-            nodes,
-            sessions,
-            rows.collect(),
-        ))
+        Arc::new(SlotTable::new(table.version(), nodes, sessions, rows.collect()))
     }
 
     /// Ends the grace period for the clients of dead sessions.
@@ -472,44 +445,20 @@ impl ClusterWorld {
             (
                 OmittedRule::ReplicaFirst,
                 PeerPayload::ToReplica(
-                    ToReplica::SnapshotPart {
-                        attempt,
-                        through: Some(position),
-                        ..
-                    }
-                    | ToReplica::Entries {
-                        attempt,
-                        to: position,
-                        ..
-                    },
+                    ToReplica::SnapshotPart { attempt, through: Some(position), .. }
+                    | ToReplica::Entries { attempt, to: position, .. },
                 )
-                | PeerPayload::Resume(StreamResume {
-                    attempt, position, ..
-                })
-                | PeerPayload::RetainedEntries {
-                    attempt,
-                    to: position,
-                    ..
-                },
-            ) => PeerPayload::ReplicaAck {
-                attempt: *attempt,
-                position: *position,
-            },
+                | PeerPayload::Resume(StreamResume { attempt, position, .. })
+                | PeerPayload::RetainedEntries { attempt, to: position, .. },
+            ) => PeerPayload::ReplicaAck { attempt: *attempt, position: *position },
             (OmittedRule::PreviousReplicasQueried, PeerPayload::RecoveryRequest { .. }) => {
                 PeerPayload::RecoveryResponse(Vec::new())
             }
             _ => return None,
         };
         let incarnation = self.meta.incarnation(to)?;
-        let peer_message = PeerMessage {
-            incarnation,
-            content,
-            ..peer_message.clone()
-        };
-        Some(data::Event::FromNode {
-            node: to,
-            message: Box::new(peer_message),
-        })
+        let peer_message = PeerMessage { incarnation, content, ..peer_message.clone() };
+        Some(data::Event::FromNode { node: to, message: Box::new(peer_message) })
     }
 
     /// Whether a session drops this message only because it has a newer slot table.
@@ -540,10 +489,8 @@ impl ClusterWorld {
                     table_version: table.version(),
                     content: PeerPayload::Resync(Resync::default()),
                 };
-                let declared = data::Event::FromNode {
-                    node: session.node,
-                    message: Box::new(peer_message),
-                };
+                let declared =
+                    data::Event::FromNode { node: session.node, message: Box::new(peer_message) };
                 self.inject(node, core, declared);
             }
         }

@@ -69,15 +69,8 @@ impl ClusterWorld {
         let node = self.node_ids[node];
         let (data_info_id, version) = (drained::id(node), self.next_number().cast_signed());
         self.commit_command(ClusterCommand::Admin(match state {
-            NodeState::Leaving => MetaCommand::Put {
-                data_info_id,
-                version,
-                value: "true".into(),
-            },
-            NodeState::Join | NodeState::Working => MetaCommand::Remove {
-                data_info_id,
-                version,
-            },
+            NodeState::Leaving => MetaCommand::Put { data_info_id, version, value: "true".into() },
+            NodeState::Join | NodeState::Working => MetaCommand::Remove { data_info_id, version },
         }));
         self.commit_command(ClusterCommand::Slots(TableChange::State { node, state }));
     }
@@ -94,10 +87,7 @@ impl ClusterWorld {
     fn set_copies(&mut self, copies: u64) {
         let copies = u8::try_from(copies).expect("a few");
         let version = self.next_number().cast_signed();
-        self.commit_command(ClusterCommand::Admin(MetaCommand::SetReplicas {
-            copies,
-            version,
-        }));
+        self.commit_command(ClusterCommand::Admin(MetaCommand::SetReplicas { copies, version }));
     }
 
     fn set_moves(&mut self, on: bool) {

@@ -114,10 +114,7 @@ impl ClusterWorld {
         let mut processes = self.processes.iter().flatten();
         self.is_stable()
             && processes.all(|process| process.ready_since.is_some())
-            && self
-                .clients
-                .iter()
-                .all(|client| client.connection.is_some())
+            && self.clients.iter().all(|client| client.connection.is_some())
     }
 
     /// Chooses the victim. It gets a steady client, two others and a subscriber, and another node
@@ -134,25 +131,18 @@ impl ClusterWorld {
         let others: Vec<_> = sessions().filter(|&node| node != victim).collect();
         let other = others[self.random.index(others.len())];
         self.outage.victim = victim;
-        for (client, node) in [
-            (0, victim),
-            (1, victim),
-            (CLIENTS - 1, victim),
-            (CLIENTS - 2, other),
-        ] {
+        for (client, node) in
+            [(0, victim), (1, victim), (CLIENTS - 1, victim), (CLIENTS - 2, other)]
+        {
             self.clients[client].only_node = Some(node);
-            if self.clients[client]
-                .connection
-                .is_some_and(|wire| wire.node != node)
-            {
+            if self.clients[client].connection.is_some_and(|wire| wire.node != node) {
                 self.leave(client, 0);
             }
         }
         for (subscriber, node) in self.subscribers.iter_mut().zip([victim, other]) {
             subscriber.only_node = Some(node);
             let left = subscriber.connection.take_if(|wire| wire.node != node);
-            self.closing
-                .extend(left.map(|wire| (self.now.monotonic, wire)));
+            self.closing.extend(left.map(|wire| (self.now.monotonic, wire)));
         }
     }
 
@@ -185,16 +175,10 @@ impl ClusterWorld {
             }
             OutageKind::OneWayLink | OutageKind::OneWayDataLink => {
                 let other = (victim + 1 + self.random.index(nodes - 1)) % nodes;
-                let traffic = if kind == OutageKind::OneWayLink {
-                    Traffic::All
-                } else {
-                    Traffic::Data
-                };
-                let (from, to) = if self.random.chance(500) {
-                    (victim, other)
-                } else {
-                    (other, victim)
-                };
+                let traffic =
+                    if kind == OutageKind::OneWayLink { Traffic::All } else { Traffic::Data };
+                let (from, to) =
+                    if self.random.chance(500) { (victim, other) } else { (other, victim) };
                 self.break_direction(from, to, traffic, until);
             }
             OutageKind::Undialable => {
@@ -240,11 +224,7 @@ impl ClusterWorld {
     fn kill_majority(&mut self, until: Instant) {
         let (survivor, nodes) = (self.outage.victim, self.processes.len());
         let is_last = nodes <= 3 || self.random.chance(300);
-        let count = if is_last {
-            nodes
-        } else {
-            self.scenario.meta_nodes.div_ceil(2)
-        };
+        let count = if is_last { nodes } else { self.scenario.meta_nodes.div_ceil(2) };
         self.outage.alone_since = is_last.then_some(self.now.monotonic);
         for node in (0..nodes).filter(|&node| node != survivor).take(count) {
             let restarts_at = until + Duration::from_millis(self.random.below(5_000));
@@ -269,11 +249,7 @@ impl ClusterWorld {
             ..LocalStatus::default()
         };
         for node in meta_nodes..self.processes.len() {
-            self.notify(
-                node,
-                now + FOREIGN_CLUSTER_SEEN_AFTER,
-                Event::Status(status.clone()),
-            );
+            self.notify(node, now + FOREIGN_CLUSTER_SEEN_AFTER, Event::Status(status.clone()));
         }
     }
 
@@ -285,10 +261,7 @@ impl ClusterWorld {
         }
         (self.network.undialable, self.outage.alone_since) = (None, None);
         if let Some(process) = &mut self.processes[self.outage.victim] {
-            process
-                .workers
-                .iter_mut()
-                .for_each(|it| it.stalled_since = None);
+            process.workers.iter_mut().for_each(|it| it.stalled_since = None);
         }
     }
 

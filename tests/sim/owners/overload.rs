@@ -75,10 +75,7 @@ pub(crate) fn run_overload(
     };
     match run.run_phases() {
         Ok(()) => Ok(run.figures),
-        Err(what) => Err(format!(
-            "{what}\n{}\n  then {:?}",
-            run.figures, run.world.load.tally
-        )),
+        Err(what) => Err(format!("{what}\n{}\n  then {:?}", run.figures, run.world.load.tally)),
     }
 }
 
@@ -100,10 +97,7 @@ impl OverloadRun {
         let capacity = saturated.in_time / SAMPLE_SECONDS;
         self.offer(OfferedLoad::PerSecond(0), 2)?;
 
-        let normal = self.offer(
-            OfferedLoad::PerSecond(capacity * 7 / 10),
-            2 * SAMPLE_SECONDS,
-        )?;
+        let normal = self.offer(OfferedLoad::PerSecond(capacity * 7 / 10), 2 * SAMPLE_SECONDS)?;
         self.require(is_flawless(normal), "requests fail at 70 % of the capacity")?;
 
         let capacity = self.overload(capacity)?;
@@ -135,12 +129,7 @@ impl OverloadRun {
         self.world.mark_faulty(node, removed_by);
         self.world.process_mut(node).frozen = now..NEVER;
         self.offer(offered, REMOVAL_SECONDS)?;
-        let is_removed = self
-            .world
-            .meta
-            .state()
-            .node(self.world.node_ids[node])
-            .is_none();
+        let is_removed = self.world.meta.state().node(self.world.node_ids[node]).is_none();
         self.require(is_removed, "a frozen node stays in the cluster")
     }
 
@@ -150,10 +139,7 @@ impl OverloadRun {
         let half = OfferedLoad::PerSecond(capacity / 2);
         self.offer(half, RECOVERY_SECONDS)?;
         let recovered = self.offer(half, SAMPLE_SECONDS)?;
-        self.require(
-            is_flawless(recovered),
-            "requests still fail at half of the capacity",
-        )?;
+        self.require(is_flawless(recovered), "requests still fail at half of the capacity")?;
         self.settle()
     }
 
@@ -166,14 +152,8 @@ impl OverloadRun {
         self.offer(OfferedLoad::PerSecond(0), 1)?;
         for node in 0..self.world.processes.len() {
             let is_slow = node < self.plan.slow_nodes;
-            self.world.limit_cpu(
-                node,
-                if is_slow {
-                    SLOW_WORK_PER_SECOND
-                } else {
-                    FAST_WORK_PER_SECOND
-                },
-            );
+            self.world
+                .limit_cpu(node, if is_slow { SLOW_WORK_PER_SECOND } else { FAST_WORK_PER_SECOND });
         }
         Ok(())
     }
@@ -212,10 +192,7 @@ impl OverloadRun {
     /// Ends the load, brings a killed node back, and checks that everything converges.
     fn settle(&mut self) -> Result<(), String> {
         self.offer(OfferedLoad::PerSecond(0), 1)?;
-        self.require(
-            self.world.load.unfinished() == 0,
-            "requests are left after the load",
-        )?;
+        self.require(self.world.load.unfinished() == 0, "requests are left after the load")?;
         let world = &mut self.world;
         for down in world.down.iter_mut().flatten() {
             down.restarts_at = world.now.monotonic;

@@ -188,10 +188,7 @@ impl ClusterWorld {
     ) -> SimWorker {
         let index = node_index(node.id);
         let (cores, seed) = (node.weight, self.hash_seed);
-        let me = NodeCore {
-            node: node.id,
-            core,
-        };
+        let me = NodeCore { node: node.id, core };
         let (mut data, disk) = self.recover(index, core, cores, saved, memory);
         if self.scenario.is_drill {
             data.record_history(Recorder::new(BlockPool::new(memory, 1)));
@@ -216,10 +213,7 @@ impl ClusterWorld {
         };
         let options = EngineOptions { me, cores, seed };
         let mut engine = Engine::new(options, self.now_at(index), session, data, observer);
-        engine.stored().load(ListingOptions {
-            zone: "zone".into(),
-            ..ListingOptions::default()
-        });
+        engine.stored().load(ListingOptions { zone: "zone".into(), ..ListingOptions::default() });
         let gateway = || SimGateway::new(engine.now(), core, seed);
         let gateway = self.scenario.has_fleet.then(gateway);
         SimWorker::start(engine, disk, gateway)

@@ -24,11 +24,7 @@ impl ClusterWorld {
         connect_id: ConnectId,
         request_id: u32,
     ) -> Option<[session::Event; 2]> {
-        let session = self
-            .process_mut(node)
-            .worker(connect_id.core)
-            .engine
-            .session();
+        let session = self.process_mut(node).worker(connect_id.core).engine.session();
         let (bytes, events) = write_push(session, connect_id, request_id)?;
         let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);
         if let Some(remote) = &mut self.remote_center
@@ -51,17 +47,9 @@ impl ClusterWorld {
         let version = pushed.version;
         self.trace = (self.trace ^ version.cast_unsigned() ^ pushed.list.len() as u64)
             .wrapping_mul(0x0100_0000_01b3);
-        self.log(|| {
-            format!(
-                "s{subscriber} service {service} version {version} {:?}",
-                pushed.list
-            )
-        });
+        self.log(|| format!("s{subscriber} service {service} version {version} {:?}", pushed.list));
         let checked = self.check_list(subscriber, service, &pushed);
-        let held = self.subscribers[subscriber]
-            .held
-            .entry(service)
-            .or_default();
+        let held = self.subscribers[subscriber].held.entry(service).or_default();
         if held.version < version {
             *held = pushed;
         }
@@ -74,16 +62,11 @@ impl ClusterWorld {
         };
         let push = ReceivedData::decode(frame.content).expect("a push");
         let service = self.ids.iter().position(|id| id.data_id() == push.data_id);
-        let texts = push
-            .data
-            .iter()
-            .flat_map(|(_, boxes)| boxes.texts().flatten());
+        let texts = push.data.iter().flat_map(|(_, boxes)| boxes.texts().flatten());
         let mut list = PushedList::new();
         list.extend(texts.map(|text| parse_entry(&text.to_str().expect("plain"))));
-        let pushed = VersionedList {
-            version: push.version.expect("never null"),
-            list: Rc::new(list),
-        };
+        let pushed =
+            VersionedList { version: push.version.expect("never null"), list: Rc::new(list) };
         (service.expect("a known service"), pushed)
     }
 
@@ -141,10 +124,7 @@ impl ClusterWorld {
             }
         }
         let of = |id: PublisherId| clients[id.client].registration(id, is_forgotten(id));
-        let seen = self.subscribers[subscriber]
-            .seen
-            .entry(service)
-            .or_default();
+        let seen = self.subscribers[subscriber].seen.entry(service).or_default();
         if pushed.version > seen.version {
             seen.update(pushed, of)?;
         }
@@ -175,9 +155,7 @@ impl ClusterWorld {
             let shown = pushed.list.get(&id);
             if must_stay && shown.is_none_or(|(shown, _)| *shown < version) {
                 let node = node + 1;
-                return Err(format!(
-                    "degraded n{node} shows {id} as {shown:?} after {former:?}"
-                ));
+                return Err(format!("degraded n{node} shows {id} as {shown:?} after {former:?}"));
             }
         }
         Ok(())
@@ -194,14 +172,7 @@ pub(super) fn write_push(
     let written = session.write_push(connect_id, request_id, &mut bytes)?;
     bytes.extend_from_slice(&written.body);
     bytes.extend(written.checksum.into_iter().flatten());
-    let sent = session::Event::Sent {
-        connect_id,
-        request_id,
-    };
-    let acknowledged = session::Event::Acknowledged {
-        connect_id,
-        request_id,
-        is_delivered: true,
-    };
+    let sent = session::Event::Sent { connect_id, request_id };
+    let acknowledged = session::Event::Acknowledged { connect_id, request_id, is_delivered: true };
     Some((bytes, [sent, acknowledged]))
 }

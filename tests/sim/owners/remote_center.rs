@@ -31,11 +31,7 @@ use crate::random::Random;
 /// The name of the simulated cluster in the remote data center.
 const LOCAL_CENTER: &str = "here";
 /// The connection of the remote subscriber.
-const SUBSCRIBER: ConnectId = ConnectId {
-    core: CoreId(0),
-    slot: 1,
-    generation: 1,
-};
+const SUBSCRIBER: ConnectId = ConnectId { core: CoreId(0), slot: 1, generation: 1 };
 
 pub(super) struct SimRemoteCenter {
     /// A separate generator, so that the remote center does not use up the world's random numbers.
@@ -59,10 +55,7 @@ fn subscriber(service: DataInfoId) -> RegistrationKey {
 impl ClusterWorld {
     /// Starts the remote data center, with a subscriber of global scope.
     pub(super) fn start_remote_center(&mut self) {
-        let member = NodeCore {
-            node: NodeId(1_000),
-            core: CoreId(0),
-        };
+        let member = NodeCore { node: NodeId(1_000), core: CoreId(0) };
         let position = session::SessionIdentity::new(member, 1, 1);
         let identity = ClientIdentity {
             id: self.seed,
@@ -81,8 +74,7 @@ impl ClusterWorld {
             subscriber: self.subscribers.len(),
         });
         // It never connects to the simulated cluster.
-        self.subscribers
-            .push(ClusterSubscriber::new(self.meta.cluster, NEVER));
+        self.subscribers.push(ClusterSubscriber::new(self.meta.cluster, NEVER));
         self.handle_at_remote(Event::Meta(MetaCommand::Put {
             data_info_id: Center::id(LOCAL_CENTER),
             version: 1,
@@ -186,12 +178,8 @@ impl ClusterWorld {
             let now = self.now.monotonic;
             let remote = self.remote_center.as_mut().expect("it is there");
             let received = remote.client.on_frame(now, &frame, &mut Vec::new());
-            if let Some(ServerEvent::List {
-                data_info_id,
-                version,
-                zones,
-                ..
-            }) = received.expect("a list")
+            if let Some(ServerEvent::List { data_info_id, version, zones, .. }) =
+                received.expect("a list")
             {
                 self.handle_at_remote(Event::FromCenter(CenterList {
                     center: LOCAL_CENTER.into(),
@@ -226,10 +214,7 @@ impl ClusterWorld {
                 session::Effect::ToCore { core, message } => {
                     self.handle_at_remote(Event::FromCore { core, message });
                 }
-                session::Effect::Push {
-                    connect_id,
-                    request_id,
-                } => {
+                session::Effect::Push { connect_id, request_id } => {
                     let position = remote.subscriber;
                     if let Some((bytes, events)) =
                         write_push(&mut remote.session, connect_id, request_id)
@@ -237,9 +222,7 @@ impl ClusterWorld {
                         if let Err(what) = self.check_push(position, &bytes) {
                             self.report(format!("elsewhere: {what}"));
                         }
-                        events
-                            .into_iter()
-                            .for_each(|event| self.handle_at_remote(event));
+                        events.into_iter().for_each(|event| self.handle_at_remote(event));
                     }
                 }
                 // The remote center has no publishers, so its session needs no shard.

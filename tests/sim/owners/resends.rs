@@ -66,8 +66,7 @@ impl ResendCauses {
     pub(super) fn on_message(&mut self, now: Instant, message: &PeerMessage) {
         match &message.content {
             PeerPayload::ToSession(answer) if !answer.is_notice() => {
-                self.answered_at
-                    .extend(answer.data_info_id().map(|id| (id.clone(), now)));
+                self.answered_at.extend(answer.data_info_id().map(|id| (id.clone(), now)));
             }
             PeerPayload::ResyncRequest | PeerPayload::ReplicaGap(_) => self.on_restart(now),
             PeerPayload::Digests(digests) if digests.first == digests.last => self.on_restart(now),

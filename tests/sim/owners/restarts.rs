@@ -36,10 +36,7 @@ pub(crate) fn is_fit_for_restarts(world: Scenario) -> bool {
 /// has every slot gets data again.
 pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
     // A node with leases has clients.
-    let scenario = Scenario {
-        has_fleet: false,
-        ..Scenario::of(seed)
-    };
+    let scenario = Scenario { has_fleet: false, ..Scenario::of(seed) };
     let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
     world.calm_down();
     world.keep_clients_on_first_nodes();
@@ -54,10 +51,7 @@ pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<()
                 world.crash(node);
             }
             world.run_until_quiet()?;
-            let restart = format!(
-                "seed={seed}: restart of n{}, orderly={is_orderly}",
-                node + 1
-            );
+            let restart = format!("seed={seed}: restart of n{}, orderly={is_orderly}", node + 1);
             if world.trace != pushed {
                 return Err(format!("{restart}: an unchanged list was pushed"));
             }
@@ -76,16 +70,9 @@ pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
     world.calm_down();
     world.keep_clients_on_first_nodes();
     world.run_until_quiet()?;
-    let stored = world
-        .ids
-        .iter()
-        .map(|id| world.stored_list(world.node_ids[0], id).1.len());
+    let stored = world.ids.iter().map(|id| world.stored_list(world.node_ids[0], id).1.len());
     let stored: usize = stored.sum();
-    let expected = [
-        world.received_publishers(0),
-        world.received_publishers(1),
-        stored,
-    ];
+    let expected = [world.received_publishers(0), world.received_publishers(1), stored];
 
     world.is_overloaded = true;
     world.begin_stop(2, Duration::ZERO);
@@ -150,9 +137,7 @@ impl ClusterWorld {
 
     fn received_publishers(&self, node: usize) -> usize {
         let workers = self.process(node).workers.iter();
-        workers
-            .map(|it| it.engine.observer.received_publishers)
-            .sum()
+        workers.map(|it| it.engine.observer.received_publishers).sum()
     }
 
     pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {

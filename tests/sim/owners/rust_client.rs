@@ -38,12 +38,7 @@ pub(super) struct RustClientRequest {
 
 impl SimRustClient {
     pub(super) fn new(id: u64, tables: Seed) -> Self {
-        let identity = ClientIdentity {
-            id,
-            app: "app".into(),
-            zone: "zone".into(),
-            key: None,
-        };
+        let identity = ClientIdentity { id, app: "app".into(), zone: "zone".into(), key: None };
         Self {
             client: ClientMachine::new(identity, limits::CENTER_HEARTBEAT_INTERVAL),
             names: Interner::new(tables),

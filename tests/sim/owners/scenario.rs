@@ -177,19 +177,12 @@ impl Scenario {
 
     pub(super) fn pacing(&self) -> Pacing {
         let pacing = SessionOptions::default().pacing;
-        Pacing {
-            bytes_min: if self.is_paced { 128 } else { pacing.bytes_min },
-            ..pacing
-        }
+        Pacing { bytes_min: if self.is_paced { 128 } else { pacing.bytes_min }, ..pacing }
     }
 
     /// The largest difference between two wall clocks. A client that leaves an isolated node gets
     /// the cluster's lists at once only if the clocks are close.
     pub(super) fn clock_skew_ms_max(&self) -> u64 {
-        if self.outage.is_some() || self.is_drill {
-            1_000
-        } else {
-            120_000
-        }
+        if self.outage.is_some() || self.is_drill { 1_000 } else { 120_000 }
     }
 }

@@ -38,12 +38,7 @@ pub(crate) enum SecondFault {
 impl SecondFault {
     pub(super) fn of(seed: u64, outage: OutageKind) -> Option<Self> {
         let mut random = Random::new(seed.rotate_left(24) ^ 0x2fa1);
-        let all = [
-            Self::Restart,
-            Self::PowerLoss,
-            Self::OtherKilled,
-            Self::OtherFrozen,
-        ];
+        let all = [Self::Restart, Self::PowerLoss, Self::OtherKilled, Self::OtherFrozen];
         let fault = all[random.index(all.len())];
         (random.chance(250) && outage != OutageKind::WipedMeta).then_some(fault)
     }
@@ -112,9 +107,7 @@ impl ClusterWorld {
         self.forget_unwritten();
         if self.outage.alone_since(victim).is_some() {
             // The last messages of a process do not cross the partition.
-            self.links
-                .reordered
-                .retain(|(to, _)| (*to == victim) == (node == victim));
+            self.links.reordered.retain(|(to, _)| (*to == victim) == (node == victim));
         }
         if self.outage.alone_since(node).is_some() {
             let roles = self.scenario.roles_of(node);
@@ -141,9 +134,7 @@ impl ClusterWorld {
     /// the clients of the other nodes.
     fn has_only_copy(&self, node: NodeId) -> bool {
         let is_only = |row: &SlotRow| row.owner == node && row.first_replica.is_none();
-        self.meta
-            .table()
-            .is_some_and(|it| it.rows().any(|(_, row)| is_only(row)))
+        self.meta.table().is_some_and(|it| it.rows().any(|(_, row)| is_only(row)))
     }
 
     /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
@@ -203,10 +194,7 @@ impl ClusterWorld {
         {
             let mut subscribers = self.subscribers_since(now - SLACK);
             if subscribers.any(|(it, _)| !it.pushed.contains_key(&service)) {
-                return Err(format!(
-                    "n{} does not push its saved service {service}",
-                    node + 1
-                ));
+                return Err(format!("n{} does not push its saved service {service}", node + 1));
             }
         }
         Ok(())

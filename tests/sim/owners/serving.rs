@@ -96,10 +96,7 @@ impl ClusterWorld {
                 self.report(what);
             }
         }
-        if let Err(what) = self
-            .check_local_lists()
-            .and(self.check_restarted_survivor())
-        {
+        if let Err(what) = self.check_local_lists().and(self.check_restarted_survivor()) {
             self.report(what);
         }
         for client in &self.clients {
@@ -118,12 +115,7 @@ impl ClusterWorld {
     /// A node that has been ready, or alone, ever since a registration has confirmed it. All nodes
     /// that have been ready as long have delivered it.
     fn check_served(&self, expected: Expectation) -> Result<(), String> {
-        let Expectation {
-            since,
-            wire,
-            id,
-            version,
-        } = expected;
+        let Expectation { since, wire, id, version } = expected;
         let client = &self.clients[id.client];
         let mut publishers = client.publishers.iter();
         let one = publishers.find(|one| one.id == id && one.is_registered);
@@ -134,10 +126,7 @@ impl ClusterWorld {
             let ready_since = self.process(node).ready_since;
             ready_since.is_some_and(|at| at <= since) && self.serving.leaderless_at < since
         };
-        let is_alone = self
-            .outage
-            .alone_since(wire.node)
-            .is_some_and(|at| at <= since);
+        let is_alone = self.outage.alone_since(wire.node).is_some_and(|at| at <= since);
         let is_answered = one.answered_version >= version
             || client.lost_response_at >= since - limits::CLIENT_RESPONSE_TIMEOUT;
         if (is_ready(wire.node) || is_alone) && !is_answered {
@@ -147,10 +136,7 @@ impl ClusterWorld {
                 "n{node} is {state}, but does not confirm version {version} of {id}"
             ));
         }
-        for (subscriber, node) in self
-            .subscribers_since(since)
-            .filter(|_| is_ready(wire.node))
-        {
+        for (subscriber, node) in self.subscribers_since(since).filter(|_| is_ready(wire.node)) {
             let held = subscriber.held.get(&one.service);
             // After a restart, versions run ahead of the clock. A healthy node cannot know how far an
             // isolated one has counted from there.
@@ -160,9 +146,7 @@ impl ClusterWorld {
                         && it.issued_ms() + SERVES_WITHIN.as_millis() as u64
                             <= self.now_at(node).wall_ms
             };
-            let held = held
-                .filter(is_reachable)
-                .or(subscriber.pushed.get(&one.service));
+            let held = held.filter(is_reachable).or(subscriber.pushed.get(&one.service));
             let shown = held.and_then(|held| held.list.get(&id));
             if is_ready(node) && shown.is_none_or(|(shown, _)| *shown < version) {
                 let node = node + 1;
@@ -190,14 +174,11 @@ impl ClusterWorld {
             let clients = self.clients.iter();
             let clients = clients.filter(|it| it.connection.is_some_and(|wire| wire.node == node));
             let is_due = |one: &&ClusterPublisher| {
-                one.answered_at
-                    .is_some_and(|at| degraded.start < at && at <= until)
+                one.answered_at.is_some_and(|at| degraded.start < at && at <= until)
             };
             for one in clients.flat_map(|client| &client.publishers).filter(is_due) {
                 let pushed = subscriber.pushed.get(&one.service);
-                let shown = pushed
-                    .and_then(|it| it.list.get(&one.id))
-                    .map(|(shown, _)| *shown);
+                let shown = pushed.and_then(|it| it.list.get(&one.id)).map(|(shown, _)| *shown);
                 if shown != one.is_registered.then_some(one.version) {
                     let (node, id, version) = (node + 1, one.id, one.version);
                     return Err(format!(
@@ -214,10 +195,7 @@ impl ClusterWorld {
         &self,
         since: Instant,
     ) -> impl Iterator<Item = (&ClusterSubscriber, usize)> {
-        let subscribers = self
-            .subscribers
-            .iter()
-            .filter(move |it| it.reconnects_at <= since);
+        let subscribers = self.subscribers.iter().filter(move |it| it.reconnects_at <= since);
         subscribers.filter_map(|it| Some((it, it.connection?.node)))
     }
 }

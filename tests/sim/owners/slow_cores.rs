@@ -66,9 +66,7 @@ impl SlowCore {
 
     /// Returns the signs of overload since the last probe.
     pub(super) fn on_probed(&mut self, links: &[PeerSilence], peers: usize) -> LoadSigns {
-        let active = links
-            .iter()
-            .filter(|it| it.silent_for <= limits::ADMISSION_PEER_SILENCE);
+        let active = links.iter().filter(|it| it.silent_for <= limits::ADMISSION_PEER_SILENCE);
         self.has_silent_peer = BTreeSet::from_iter(active.map(|it| it.node)).len() < peers;
         LoadSigns {
             is_slow: !std::mem::take(&mut self.has_idled) && self.busy_since.is_some(),
@@ -146,10 +144,7 @@ impl ClusterWorld {
     /// Since when the core that accepts the links of this core of a peer has been in one turn.
     pub(super) fn busy_since(&self, node: usize, core: CoreId) -> Option<Instant> {
         let process = self.processes[node].as_ref()?;
-        process.workers[process.core_for(core).index()]
-            .slow
-            .as_ref()?
-            .busy_since
+        process.workers[process.core_for(core).index()].slow.as_ref()?.busy_since
     }
 
     /// Begins the turn of a slow core, and replaces its input with what it handles in this turn.
@@ -172,15 +167,12 @@ impl ClusterWorld {
         slow.busy_since = Some(now);
 
         if std::mem::take(&mut slow.serves_only_peers) {
-            slow.unread
-                .extend(inbox.extract_if(.., |it| self.traits_of(it).is_some()));
+            slow.unread.extend(inbox.extract_if(.., |it| self.traits_of(it).is_some()));
             slow.spend(inbox.iter().map(work_of).sum());
         } else {
             inbox.splice(..0, slow.unread.drain(..));
             slow.admission.begin_turn(now, &conditions);
-            let session = self.process(node).workers[core.index()]
-                .engine
-                .peek_session();
+            let session = self.process(node).workers[core.index()].engine.peek_session();
             self.admit_requests(&mut slow, session, inbox);
             slow.serves_only_peers = slow.free_at.since(now) >= limits::PEER_TURN_AFTER;
         }
@@ -216,8 +208,7 @@ impl ClusterWorld {
             service_of(input).map(DataInfoId::ring_hash)
         };
 
-        slow.admission
-            .overtake(|| session.lagging_peer(), decode, &mut decisions);
+        slow.admission.overtake(|| session.lagging_peer(), decode, &mut decisions);
 
         slow.spend(decodes * DECODE_WORK);
         for decision in decisions {
@@ -240,13 +231,8 @@ impl ClusterWorld {
             self.load.tally.shed += 1;
             match request {
                 // The other Bolt clients repeat a request on a timer, with or without a response.
-                CoreInput::Session(session::Event::Request {
-                    connect_id,
-                    reply_to,
-                    ..
-                }) => {
-                    self.load
-                        .on_response(now, (node, connect_id), reply_to, false);
+                CoreInput::Session(session::Event::Request { connect_id, reply_to, .. }) => {
+                    self.load.on_response(now, (node, connect_id), reply_to, false);
                 }
                 CoreInput::Gateway(input) => self.fleet.shed(&input),
                 _ => unreachable!("only requests are refused"),
@@ -259,22 +245,16 @@ impl ClusterWorld {
     /// Classifies an input as the front ends do. `None` if it bypasses admission control.
     fn traits_of(&self, input: &CoreInput) -> Option<RequestTraits> {
         let (connect_id, request) = match input {
-            CoreInput::Session(session::Event::Request {
-                connect_id,
-                request,
-                ..
-            }) => (*connect_id, request),
+            CoreInput::Session(session::Event::Request { connect_id, request, .. }) => {
+                (*connect_id, request)
+            }
             CoreInput::Gateway(input) => return self.fleet.traits_of(input, REQUEST_BYTES),
             _ => return None,
         };
         let is_write = matches!(request, ClientRequest::Publisher { .. });
         Some(RequestTraits {
             source: RequestSource::Connection(connect_id),
-            class: if is_write {
-                WorkClass::Registration
-            } else {
-                WorkClass::Read
-            },
+            class: if is_write { WorkClass::Registration } else { WorkClass::Read },
             is_deregistration: matches!(request, ClientRequest::Publisher { boxes: None, .. }),
             // The simulated subscribers send each request only once.
             is_refusable: is_write,

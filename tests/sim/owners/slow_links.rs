@@ -87,9 +87,7 @@ impl QueuedLists {
             && let Some(Some((.., newest))) = self.0.get(id).filter(|_| is_merging)
             && version != *newest
         {
-            checked = Err(format!(
-                "{version:?} of {id} is sent while {newest:?} waits"
-            ));
+            checked = Err(format!("{version:?} of {id} is sent while {newest:?} waits"));
         }
         if is_last {
             self.0.clear();
@@ -123,12 +121,7 @@ impl ClusterWorld {
         self.mark_unstable(until);
         // A takeover may stop waiting for a resync that is still queued.
         self.has_been_silent = true;
-        self.links.slow_path = Some(SlowPath {
-            from,
-            to,
-            bytes_per_second,
-            until,
-        });
+        self.links.slow_path = Some(SlowPath { from, to, bytes_per_second, until });
     }
 
     /// Sends what the slow links have room for, and checks the bounds of their queues.

@@ -65,9 +65,7 @@ impl ClusterWorld {
         };
         let process = self.process(wire.node);
         if self.clients[client].only_node.is_some()
-            || process.workers[wire.connect_id.core.index()]
-                .stalled_since
-                .is_some()
+            || process.workers[wire.connect_id.core.index()].stalled_since.is_some()
             || process.cluster != self.meta.cluster
         {
             self.clients[client].stranded_through = wire.number;
@@ -99,16 +97,8 @@ impl ClusterWorld {
         let stamp = process.stamp(wall_ms);
         let worker = process.worker(core);
         worker.connections += 1;
-        let connect_id = ConnectId {
-            core,
-            slot: worker.connections,
-            generation: 1,
-        };
-        let wire = ClusterConnection {
-            node,
-            connect_id,
-            number,
-        };
+        let connect_id = ConnectId { core, slot: worker.connections, generation: 1 };
+        let wire = ClusterConnection { node, connect_id, number };
         let opened = session::Event::Opened {
             connect_id,
             stamp,
@@ -155,9 +145,8 @@ impl ClusterWorld {
 
     /// Closes the connections of a core over this time.
     pub(super) fn move_clients(&mut self, node: usize, core: CoreId, window: Duration) {
-        let here = self
-            .connections()
-            .filter(|wire| (wire.node, wire.connect_id.core) == (node, core));
+        let here =
+            self.connections().filter(|wire| (wire.node, wire.connect_id.core) == (node, core));
         for wire in here.collect::<Vec<_>>() {
             let delay = window * self.random.below(1_000) as u32 / 1_000;
             self.moving.push((self.now.monotonic + delay, wire));
@@ -195,48 +184,28 @@ impl ClusterWorld {
 
     fn close(&mut self, wire: ClusterConnection, closed_by: ClosedBy) {
         let connect_id = wire.connect_id;
-        self.enqueue(
-            wire.node,
-            connect_id.core,
-            session::Event::Closed {
-                connect_id,
-                closed_by,
-            },
-        );
+        self.enqueue(wire.node, connect_id.core, session::Event::Closed { connect_id, closed_by });
     }
 
     /// Ends the connections of a process that has exited.
     pub(super) fn disconnect_all(&mut self, node: usize) {
         self.closing.retain(|(_, wire)| wire.node != node);
         self.moving.retain(|(_, wire)| wire.node != node);
-        for client in self
-            .clients
-            .iter_mut()
-            .filter(|_| !self.outage.is_underway())
-        {
+        for client in self.clients.iter_mut().filter(|_| !self.outage.is_underway()) {
             if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
                 client.orphaned_through = wire.number;
             }
         }
         // Some clients take long to find another server.
-        let away_ms = if self.random.chance(300) {
-            10_000
-        } else {
-            1_000
-        };
+        let away_ms = if self.random.chance(300) { 10_000 } else { 1_000 };
         let back_at = self.now.monotonic + Duration::from_millis(self.random.below(away_ms));
         self.disconnect(back_at, |wire| wire.node == node);
     }
 
     fn disconnect(&mut self, back_at: Instant, is_closed: impl Fn(&ClusterConnection) -> bool) {
-        let clients = self
-            .clients
-            .iter_mut()
-            .map(|it| (&mut it.connection, &mut it.reconnects_at));
-        let subscribers = self
-            .subscribers
-            .iter_mut()
-            .map(|it| (&mut it.connection, &mut it.reconnects_at));
+        let clients = self.clients.iter_mut().map(|it| (&mut it.connection, &mut it.reconnects_at));
+        let subscribers =
+            self.subscribers.iter_mut().map(|it| (&mut it.connection, &mut it.reconnects_at));
         for (connection, reconnects_at) in clients.chain(subscribers) {
             if connection.take_if(|wire| is_closed(wire)).is_some() {
                 *reconnects_at = back_at;
@@ -253,8 +222,7 @@ impl ClusterWorld {
         answer: &ClientResponse,
     ) {
         let is_success = matches!(answer, ClientResponse::Registered { .. });
-        self.load
-            .on_response(self.now.monotonic, (node, connect_id), reply_to, is_success);
+        self.load.on_response(self.now.monotonic, (node, connect_id), reply_to, is_success);
         // Some responses are lost; the client resends, as it does after a rejection.
         let is_late = !self.calm && self.random.chance(50);
         let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);
@@ -292,18 +260,10 @@ impl ClusterWorld {
         let one = &mut self.clients[client].publishers[index];
         if let Some((above, epoch)) = newest {
             let entry = one.is_registered.then_some((one.version, wire.number));
-            one.confirmed = Some(ConfirmedChange {
-                above,
-                epoch,
-                entry,
-            });
+            one.confirmed = Some(ConfirmedChange { above, epoch, entry });
         }
         if one.is_registered
-            && let ClientResponse::Registered {
-                register_id,
-                version,
-                ..
-            } = answer
+            && let ClientResponse::Registered { register_id, version, .. } = answer
         {
             self.check_stored(service, register_id, *version);
         }
@@ -320,10 +280,7 @@ impl ClusterWorld {
             return None;
         }
         self.datum_at(self.processes[node_index(row.owner)].as_ref()?, service)?;
-        let newest = self
-            .datums(service)
-            .map(|datum| datum.version().wire())
-            .max()?;
+        let newest = self.datums(service).map(|datum| datum.version().wire()).max()?;
         Some((newest, row.epoch))
     }
 
@@ -335,11 +292,7 @@ impl ClusterWorld {
 
     fn datum_at<'a>(&self, process: &'a SimProcess, service: usize) -> Option<&'a Datum> {
         let id = &self.ids[service];
-        let core = self
-            .scenario
-            .slots
-            .slot_of(id.ring_hash())
-            .core(process.me().weight);
+        let core = self.scenario.slots.slot_of(id.ring_hash()).core(process.me().weight);
         process.workers[core.index()].engine.data().datum(id)
     }
 }
@@ -350,15 +303,6 @@ pub(super) fn request_event(
     request_id: u32,
     request: ClientRequest,
 ) -> session::Event {
-    let reply_to = ReplyTo {
-        protocol: bolt::Protocol::V1,
-        codec: 1,
-        request_id,
-        one_way: false,
-    };
-    session::Event::Request {
-        connect_id,
-        reply_to,
-        request,
-    }
+    let reply_to = ReplyTo { protocol: bolt::Protocol::V1, codec: 1, request_id, one_way: false };
+    session::Event::Request { connect_id, reply_to, request }
 }

@@ -173,10 +173,7 @@ impl ClusterWorld {
             }
         }
         // A process has no data links before its first slot table.
-        if let Some(process) = self.processes[node]
-            .as_ref()
-            .filter(|it| it.installed.is_some())
-        {
+        if let Some(process) = self.processes[node].as_ref().filter(|it| it.installed.is_some()) {
             let core = message.slot.core(process.me().weight);
             self.post(node, core, CoreInput::FromNode(from, message));
         }
@@ -202,10 +199,7 @@ impl ClusterWorld {
         let is_probed = std::mem::take(&mut worker.is_probed);
         if worker.wakes_at <= now
             || worker.slow.as_ref().is_some_and(|it| it.is_due(now))
-            || worker
-                .gateway
-                .as_ref()
-                .is_some_and(|it| it.wakes_at() <= now)
+            || worker.gateway.as_ref().is_some_and(|it| it.wakes_at() <= now)
         {
             self.turn(node, core);
         }
@@ -266,11 +260,7 @@ impl ClusterWorld {
             }
             CoreInput::Linked(other) => engine.on_linked(other),
             CoreInput::LinkedFrom(other) => engine.on_linked_from(other),
-            CoreInput::Table {
-                table,
-                incarnation,
-                grace,
-            } => {
+            CoreInput::Table { table, incarnation, grace } => {
                 engine.data_mut().set_session_grace(grace);
                 self.install_on_core(node, core, &table, incarnation);
             }
@@ -290,17 +280,11 @@ impl ClusterWorld {
         let links = self.silences(node, core);
         let now = self.now_at(node);
         let peers = self.links.peer_count(node, core);
-        let signs = self
-            .process_mut(node)
-            .worker(core)
-            .sample_load(now, &links, peers);
+        let signs = self.process_mut(node).worker(core).sample_load(now, &links, peers);
         if signs.is_any() {
             self.notify(node, now.monotonic, Event::CoreLoad(signs));
         }
-        let stored = self.process(node).workers[core.index()]
-            .engine
-            .data()
-            .stored_amount();
+        let stored = self.process(node).workers[core.index()].engine.data().stored_amount();
         self.notify(node, self.now.monotonic, Event::CoreStores(core, stored));
         self.notify(node, self.now.monotonic, Event::CoreProbed { core, links });
     }
@@ -332,19 +316,11 @@ impl ClusterWorld {
         output.reports.clear();
         for effect in output.clients.drain(..) {
             match effect {
-                ClientEffect::Response {
-                    connect_id,
-                    reply_to,
-                    response,
-                } => self.on_answer(node, connect_id, reply_to, &response),
-                ClientEffect::Push {
-                    connect_id,
-                    request_id,
-                } => {
-                    let events = self
-                        .push(node, connect_id, request_id)
-                        .into_iter()
-                        .flatten();
+                ClientEffect::Response { connect_id, reply_to, response } => {
+                    self.on_answer(node, connect_id, reply_to, &response)
+                }
+                ClientEffect::Push { connect_id, request_id } => {
+                    let events = self.push(node, connect_id, request_id).into_iter().flatten();
                     let arrives_at = self.now.monotonic + ACKNOWLEDGEMENT_DELAY_MAX;
                     let worker = self.process_mut(node).worker(core);
                     worker.inbox.extend(events.map(CoreInput::Session));

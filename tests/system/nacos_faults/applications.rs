@@ -32,20 +32,13 @@ struct Provider {
 impl Provider {
     /// No address is used by two providers, or again after its deregistration. Round 0 precedes the first registration.
     fn instances(self, round: usize) -> Vec<String> {
-        let Self {
-            application,
-            service,
-        } = self;
+        let Self { application, service } = self;
         if round == 0 {
             return Vec::new();
         }
         let ports = if SERVICES[service] == LONG_SERVICE {
             // The whole list exceeds the initial HTTP/2 window of 64 KiB.
-            let count = if SDKS[application] == HTTP_SDK {
-                10
-            } else {
-                200
-            };
+            let count = if SDKS[application] == HTTP_SDK { 10 } else { 200 };
             round..round + count
         } else {
             // An instance lives for three rounds of four. In each round, each application adds one and removes one.
@@ -60,14 +53,8 @@ impl Provider {
 /// The living instances of each service.
 fn lists_of(round: usize) -> [BTreeSet<Text>; SERVICES.len()] {
     std::array::from_fn(|service| {
-        let providers = (0..SDKS.len()).map(|application| Provider {
-            application,
-            service,
-        });
-        providers
-            .flat_map(|it| it.instances(round))
-            .map(Text::from)
-            .collect()
+        let providers = (0..SDKS.len()).map(|application| Provider { application, service });
+        providers.flat_map(|it| it.instances(round)).map(Text::from).collect()
     })
 }
 
@@ -86,24 +73,14 @@ impl View {
         let length = list.len();
         let list = BTreeSet::from_iter(list);
         let duplicates = length - list.len();
-        let missing: Vec<_> = before
-            .intersection(after)
-            .filter(|it| !list.contains(it))
-            .collect();
-        let extra: Vec<_> = list
-            .difference(after)
-            .filter(|it| !before.contains(it))
-            .collect();
+        let missing: Vec<_> = before.intersection(after).filter(|it| !list.contains(it)).collect();
+        let extra: Vec<_> = list.difference(after).filter(|it| !before.contains(it)).collect();
         assert!(
             missing.is_empty() && extra.is_empty() && duplicates == 0,
             "{} saw a wrong list: {duplicates} duplicates, missing {missing:?}, extra {extra:?}",
             self.label()
         );
-        self.repeats = if list == self.last {
-            self.repeats + 1
-        } else {
-            1
-        };
+        self.repeats = if list == self.last { self.repeats + 1 } else { 1 };
         self.last = list;
     }
 
@@ -112,22 +89,13 @@ impl View {
         let is_confirmed = self.name.starts_with(LISTENER) || self.repeats >= CONFIRMATIONS;
         (!is_confirmed || self.last != *wanted).then(|| {
             let wrong: Vec<_> = self.last.symmetric_difference(wanted).collect();
-            format!(
-                "{} saw {} lists that differ by {wrong:?}",
-                self.label(),
-                self.repeats
-            )
+            format!("{} saw {} lists that differ by {wrong:?}", self.label(), self.repeats)
         })
     }
 
     fn label(&self) -> String {
-        let Self {
-            name, application, ..
-        } = self;
-        format!(
-            "{name} of application {application} ({:?})",
-            SDKS[*application]
-        )
+        let Self { name, application, .. } = self;
+        format!("{name} of application {application} ({:?})", SDKS[*application])
     }
 }
 
@@ -146,11 +114,7 @@ impl Applications {
         for client in &mut clients {
             client.command("connect", json!({"servers": servers.join(",")}));
         }
-        let mut applications = Self {
-            clients,
-            views: Vec::new(),
-            round: 0,
-        };
+        let mut applications = Self { clients, views: Vec::new(), round: 0 };
         applications.publish_next_round();
         (0..SDKS.len()).for_each(|application| applications.start_consumers(application));
         applications.check_lists(0, || None);
@@ -168,9 +132,7 @@ impl Applications {
         // the old registration after the new one.
         let living: u64 = lists_of(self.round).iter().map(|it| it.len() as u64).sum();
         self.check_lists(self.round, || {
-            let counts = running
-                .into_iter()
-                .map(|it| it.metric("rollcall_publishers"));
+            let counts = running.into_iter().map(|it| it.metric("rollcall_publishers"));
             let registered: u64 = counts.sum();
             (registered != living)
                 .then(|| format!("{registered} publishers for {living} instances"))
@@ -216,18 +178,11 @@ impl Applications {
         for (application, client) in self.clients.iter_mut().enumerate() {
             let mut commands = Vec::new();
             for (service, name) in SERVICES.into_iter().enumerate() {
-                let provider = Provider {
-                    application,
-                    service,
-                };
+                let provider = Provider { application, service };
                 let before = provider.instances(self.round);
                 let after = provider.instances(self.round + 1);
                 if before != after {
-                    let verb = if before.is_empty() {
-                        "publish"
-                    } else {
-                        "republish"
-                    };
+                    let verb = if before.is_empty() { "publish" } else { "republish" };
                     commands
                         .push(json!({"do": verb, "name": name, "dataId": name, "values": after}));
                 }
@@ -257,10 +212,7 @@ impl Applications {
             let Some(pending) = pending.or_else(lag) else {
                 return;
             };
-            assert!(
-                Instant::now() < deadline,
-                "timed out: {pending}; errors: {errors:?}"
-            );
+            assert!(Instant::now() < deadline, "timed out: {pending}; errors: {errors:?}");
             std::thread::sleep(Duration::from_millis(250));
         }
     }

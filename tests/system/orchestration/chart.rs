@@ -101,11 +101,7 @@ fn the_objects_of_the_chart_refer_to_each_other() {
     assert_eq!(budget["maxUnavailable"], 1);
     let zones = &pod["spec"]["topologySpreadConstraints"][0];
     assert_eq!(zones["topologyKey"], "topology.kubernetes.io/zone");
-    for selector in [
-        &set["selector"],
-        &budget["selector"],
-        &zones["labelSelector"],
-    ] {
+    for selector in [&set["selector"], &budget["selector"], &zones["labelSelector"]] {
         assert!(selects(&selector["matchLabels"], pod));
     }
 
@@ -211,11 +207,7 @@ fn an_upgrade_stops_no_ready_pod_while_another_is_down() {
         let output = upgrade(&live, pods, &format!("replicas=4,{value}"));
 
         let error = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(
-            output.status.success(),
-            is_allowed,
-            "{pods} {value} {error}"
-        );
+        assert_eq!(output.status.success(), is_allowed, "{pods} {value} {error}");
         assert_eq!(error.contains("would stop"), !is_allowed, "{error}");
     }
 }

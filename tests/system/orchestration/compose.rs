@@ -32,9 +32,7 @@ fn the_services_of_the_compose_file_form_a_cluster() {
     for (name, service) in services {
         let words = items(&service["healthcheck"]["test"])[1..].iter();
         let check: Vec<_> = words.map(text).collect();
-        eventually("the health check passes", || {
-            containers.exec(name, &check.join(" ")).is_ok()
-        });
+        eventually("the health check passes", || containers.exec(name, &check.join(" ")).is_ok());
     }
     let mut publisher = RawClient::connect(containers.address("rollcall-1", 9600));
     let mut subscriber = RawClient::connect(containers.address("rollcall-3", 9600));
@@ -54,11 +52,7 @@ fn flags(service: &Value) -> Vec<String> {
         format!("--read-only={}", service["read_only"]),
         format!("--cap-drop {}", text(&service["cap_drop"][0])),
         format!("--security-opt {}", text(&service["security_opt"][0])),
-        format!(
-            "--volume {}:{}",
-            text(&volume["source"]),
-            text(&volume["target"])
-        ),
+        format!("--volume {}:{}", text(&volume["source"]), text(&volume["target"])),
     ];
     let variables = service["environment"].as_object().unwrap().iter();
     flags.extend(variables.map(|(name, value)| format!("--env {name}={}", text(value))));

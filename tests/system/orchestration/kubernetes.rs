@@ -69,27 +69,17 @@ fn the_chart_forms_a_cluster_and_a_rolling_update_shortens_no_list() {
 }
 
 fn wait_until_ready(containers: &Containers, release: &Release, pod: &str) {
-    eventually(&format!("{pod} is ready"), || {
-        probe(containers, release, pod, "readinessProbe")
-    });
+    eventually(&format!("{pod} is ready"), || probe(containers, release, pod, "readinessProbe"));
 }
 
 fn cluster_status(containers: &Containers, release: &Release, pod: &str) -> Value {
     let token = decode_secret(&release.get("Secret")["data"]["admin-token"]);
     let header = format!("Authorization: Bearer {token}\r\n");
-    http::request_with(
-        containers.address(pod, 9603),
-        "GET",
-        "/api/cluster",
-        &header,
-    )
-    .json()
+    http::request_with(containers.address(pod, 9603), "GET", "/api/cluster", &header).json()
 }
 
 fn assert_serves_although_unready(containers: &Containers, release: &Release, pod: &str) {
-    eventually("the last pod is not ready", || {
-        !probe(containers, release, pod, "readinessProbe")
-    });
+    eventually("the last pod is not ready", || !probe(containers, release, pod, "readinessProbe"));
     assert!(probe(containers, release, pod, "livenessProbe"));
     let own = format!("{}:9600", dns_name(release, pod));
     eventually("discovery names the last pod", || {

@@ -55,11 +55,7 @@ impl Load {
             let scope = "global";
             thread::spawn(move || check_raw_lists(&addresses, scope, checker, &violated))
         };
-        Self {
-            progress,
-            subscribers: (0..CLIENTS).map(subscribe).collect(),
-            violations,
-        }
+        Self { progress, subscribers: (0..CLIENTS).map(subscribe).collect(), violations }
     }
 
     /// Waits until every subscriber has the final values, and asserts that no list was wrong.

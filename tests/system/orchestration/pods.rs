@@ -40,11 +40,7 @@ pub(super) fn start_pod(
     }
     for mount in items(&container["volumeMounts"]) {
         let folder = volume(containers.folder(), release, pod, &mount["name"]);
-        let access = if mount["readOnly"] == true {
-            "ro"
-        } else {
-            "rw"
-        };
+        let access = if mount["readOnly"] == true { "ro" } else { "rw" };
         let path = text(&mount["mountPath"]);
         flags.push(format!("--volume {}:{path}:{access}", folder.display()));
     }
@@ -100,11 +96,9 @@ fn environment(container: &Value, pod: &str, zone: Option<&str>) -> Vec<(String,
             Some("metadata.name") => pod.to_owned(),
             Some("metadata.labels['topology.kubernetes.io/zone']") => zone.unwrap_or("").to_owned(),
             Some(other) => panic!("unknown field {other}"),
-            None => variables
-                .iter()
-                .fold(text(&variable["value"]), |text, (name, value)| {
-                    text.replace(&format!("$({name})"), value)
-                }),
+            None => variables.iter().fold(text(&variable["value"]), |text, (name, value)| {
+                text.replace(&format!("$({name})"), value)
+            }),
         };
         variables.push((text(&variable["name"]), value));
     }
@@ -124,14 +118,10 @@ fn volume(root: &Path, release: &Release, pod: &str, name: &Value) -> PathBuf {
     }
     let source = named(&spec["volumes"], name);
     let (object, mode) = match &source["secret"] {
-        Value::Null => (
-            release.find("ConfigMap", &text(&source["configMap"]["name"])),
-            0o644,
-        ),
-        secret => (
-            release.find("Secret", &text(&secret["secretName"])),
-            number(&secret["defaultMode"]),
-        ),
+        Value::Null => (release.find("ConfigMap", &text(&source["configMap"]["name"])), 0o644),
+        secret => {
+            (release.find("Secret", &text(&secret["secretName"])), number(&secret["defaultMode"]))
+        }
     };
     let object = object.expect("the source of a volume");
     // Each file is a symbolic link into a folder that is replaced as a whole.

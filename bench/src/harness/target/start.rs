@@ -122,10 +122,7 @@ impl Startup {
         let is_replay = text("message").is_some_and(|message| message.starts_with("replayed"));
         if let (true, Some(publishers), Some(ms)) = (is_replay, number("publishers"), number("ms"))
         {
-            self.replayed.push(Replayed {
-                publishers,
-                took: Duration::from_millis(ms),
-            });
+            self.replayed.push(Replayed { publishers, took: Duration::from_millis(ms) });
         }
     }
 }
@@ -141,14 +138,9 @@ mod tests {
 {"level":"INFO","message":"ready"}
 "#;
 
-        let start = read_log(&log[..], Instant::now())
-            .ready()
-            .expect("it is ready");
+        let start = read_log(&log[..], Instant::now()).ready().expect("it is ready");
 
-        let found = Replayed {
-            publishers: 7,
-            took: Duration::from_millis(3),
-        };
+        let found = Replayed { publishers: 7, took: Duration::from_millis(3) };
         assert_eq!(start.replayed, [found]);
         assert_eq!(start.bolt, Some(SocketAddr::from(([127, 0, 0, 1], 9600))));
         assert_eq!(start.http, None);

@@ -60,12 +60,7 @@ impl Caller {
     /// Records a latency. An operation of the setup does not count in the measurement, even if it ends there.
     pub(super) fn record(&self, timing: Timing, due_at: Instant) {
         let mut tally = self.dialer.thread().tally();
-        if self
-            .run()
-            .measured_from
-            .get()
-            .is_none_or(|&from| due_at >= from)
-        {
+        if self.run().measured_from.get().is_none_or(|&from| due_at >= from) {
             tally.record(timing, due_at.elapsed());
         }
     }
@@ -82,9 +77,7 @@ impl Caller {
         }
         let mut changes = self.link.subscribe();
         let link = changes.wait_for(Option::is_some).await;
-        link.ok()
-            .and_then(|it| it.clone())
-            .expect("the sender lives")
+        link.ok().and_then(|it| it.clone()).expect("the sender lives")
     }
 
     /// Makes one attempt, and counts its failure.
@@ -94,19 +87,12 @@ impl Caller {
         request: Request<'_>,
     ) -> Result<Reply, Failure> {
         let _permit = self.permits.acquire().await;
-        link.call(request)
-            .await
-            .inspect_err(|it| self.count_failure(link, it))
+        link.call(request).await.inspect_err(|it| self.count_failure(link, it))
     }
 
     /// Counts a failure, unless the link has ended, which is counted once.
     pub(super) fn count_failure(&self, link: &Rc<Link>, failure: &Failure) {
-        if self
-            .link
-            .borrow()
-            .as_ref()
-            .is_some_and(|it| Rc::ptr_eq(it, link))
-        {
+        if self.link.borrow().as_ref().is_some_and(|it| Rc::ptr_eq(it, link)) {
             self.dialer.count_error(failure);
         }
     }
@@ -129,16 +115,11 @@ mod tests {
         let plan = Plan::new(Workload::default(), 1, None).expect("valid");
         let run = Arc::new(Run::new(plan, Cluster::default(), 1));
         let (caller, in_setup) = (Caller::new(&run, 0), Instant::now());
-        let from = *run
-            .measured_from
-            .get_or_init(|| in_setup + Duration::from_millis(1));
+        let from = *run.measured_from.get_or_init(|| in_setup + Duration::from_millis(1));
 
         caller.record(Timing::Heartbeat, in_setup);
         caller.record(Timing::Query, from);
 
-        assert_eq!(
-            Vec::from_iter(run.take_tally().times.into_keys()),
-            [Timing::Query]
-        );
+        assert_eq!(Vec::from_iter(run.take_tally().times.into_keys()), [Timing::Query]);
     }
 }

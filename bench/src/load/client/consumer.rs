@@ -40,8 +40,7 @@ impl Consumer {
             is_pending: Cell::new(true),
             task: Cell::new(None),
         });
-        this.task
-            .set(Some(spawn_local(Rc::clone(&this).follow()).abort_handle()));
+        this.task.set(Some(spawn_local(Rc::clone(&this).follow()).abort_handle()));
         this
     }
 
@@ -51,11 +50,8 @@ impl Consumer {
     }
 
     pub(super) fn on_list(&self, list: &List, arrival: Arrival) {
-        let (run, mut view, mut seen) = (
-            self.caller.run(),
-            self.view.borrow_mut(),
-            Observations::default(),
-        );
+        let (run, mut view, mut seen) =
+            (self.caller.run(), self.view.borrow_mut(), Observations::default());
         let ledger = run.ledger(self.topic);
         view.on_list(&ledger, list, arrival, &mut seen);
         let timing = match self.poll_interval() {
@@ -74,17 +70,9 @@ impl Consumer {
 
     /// Returns whether the list has every change.
     pub(super) fn check(&self, now: Instant) -> bool {
-        let (ledger, mut view, mut seen) = (
-            self.caller.run().ledger(self.topic),
-            self.view.borrow_mut(),
-            Observations::default(),
-        );
-        view.on_tick(
-            &ledger,
-            now,
-            self.poll_interval().unwrap_or_default(),
-            &mut seen,
-        );
+        let (ledger, mut view, mut seen) =
+            (self.caller.run().ledger(self.topic), self.view.borrow_mut(), Observations::default());
+        view.on_tick(&ledger, now, self.poll_interval().unwrap_or_default(), &mut seen);
         report(&self.caller, seen);
         view.is_current(&ledger)
     }
@@ -93,9 +81,7 @@ impl Consumer {
         self.task.take().inspect(|it| it.abort());
         self.settle();
         let mut seen = Observations::default();
-        self.view
-            .borrow_mut()
-            .finish(Instant::now(), true, &mut seen);
+        self.view.borrow_mut().finish(Instant::now(), true, &mut seen);
         report(&self.caller, seen);
     }
 
@@ -128,41 +114,20 @@ impl Consumer {
 
     async fn subscribe(&self, due_at: Instant) -> Result<(), Failure> {
         let (caller, link) = (&self.caller, self.caller.link().await);
-        let (is_config, requested_at) = (
-            caller.run().plan.is_config(self.topic),
-            Some(Instant::now()),
-        );
+        let (is_config, requested_at) =
+            (caller.run().plan.is_config(self.topic), Some(Instant::now()));
         let reply = caller
             .call(
                 &link,
-                if is_config {
-                    Request::Query(self.topic)
-                } else {
-                    Request::Subscribe(self.topic)
-                },
+                if is_config { Request::Query(self.topic) } else { Request::Subscribe(self.topic) },
             )
             .await?;
         if let Some(list) = &reply.list {
-            self.on_list(
-                list,
-                Arrival {
-                    node: reply.node,
-                    requested_at,
-                    at: Instant::now(),
-                },
-            );
+            self.on_list(list, Arrival { node: reply.node, requested_at, at: Instant::now() });
         }
         if !is_config {
-            caller.record(
-                self.poll_interval()
-                    .map_or(Timing::Subscribe, |_| Timing::Poll),
-                due_at,
-            );
-        } else if caller
-            .call(&link, Request::Listen(self.topic, &reply.md5))
-            .await?
-            .is_outdated
-        {
+            caller.record(self.poll_interval().map_or(Timing::Subscribe, |_| Timing::Poll), due_at);
+        } else if caller.call(&link, Request::Listen(self.topic, &reply.md5)).await?.is_outdated {
             self.refresh();
         }
         Ok(())
@@ -187,14 +152,8 @@ async fn query_once(caller: &Caller, topic: usize, due_at: Instant) -> Result<()
     let link = within(TIMEOUT, async { Ok(caller.link().await) }).await?;
     let (run, requested_at) = (caller.run(), Some(Instant::now()));
     let reply = caller.call(&link, Request::Query(topic)).await?;
-    caller.record(
-        if run.plan.is_config(topic) {
-            Timing::ConfigRead
-        } else {
-            Timing::Query
-        },
-        due_at,
-    );
+    caller
+        .record(if run.plan.is_config(topic) { Timing::ConfigRead } else { Timing::Query }, due_at);
     check_reply(caller, topic, reply, requested_at);
     Ok(())
 }
@@ -207,20 +166,13 @@ pub(super) fn check_reply(
     requested_at: Option<Instant>,
 ) {
     let run = caller.run();
-    let (mut view, mut seen, at) = (
-        new_view(caller, topic),
-        Observations::default(),
-        Instant::now(),
-    );
+    let (mut view, mut seen, at) =
+        (new_view(caller, topic), Observations::default(), Instant::now());
     view.assume_setup(&run.ledger(topic));
     view.on_list(
         &run.ledger(topic),
         &reply.list.unwrap_or_default(),
-        Arrival {
-            node: reply.node,
-            requested_at,
-            at,
-        },
+        Arrival { node: reply.node, requested_at, at },
         &mut seen,
     );
     view.finish(at, false, &mut seen);
@@ -240,11 +192,7 @@ fn new_view(caller: &Caller, topic: usize) -> View {
 fn report(caller: &Caller, seen: Observations) {
     if seen.begun > 0 {
         caller.run().has_faults.store(true, Ordering::Relaxed);
-        caller
-            .dialer
-            .thread()
-            .tally()
-            .add(Counter::Faults, seen.begun);
+        caller.dialer.thread().tally().add(Counter::Faults, seen.begun);
     }
     for finding in seen.ended {
         lock(&caller.run().findings).add(finding);

@@ -45,15 +45,11 @@ pub(in crate::load) struct Providers {
 
 impl Providers {
     pub(super) fn start(caller: &Rc<Caller>) -> Rc<Self> {
-        let all = caller
-            .role()
-            .provides
-            .iter()
-            .map(|&(topic, index)| Provider {
-                topic,
-                index,
-                ..Provider::default()
-            });
+        let all = caller.role().provides.iter().map(|&(topic, index)| Provider {
+            topic,
+            index,
+            ..Provider::default()
+        });
         let this = Rc::new(Self {
             caller: Rc::clone(caller),
             all: all.collect(),
@@ -78,10 +74,7 @@ impl Providers {
         due_at: Option<Instant>,
     ) {
         let position = self.position_of(topic);
-        self.caller
-            .run()
-            .ledger_mut(topic)
-            .push(self.all[position].index, step, due_at);
+        self.caller.run().ledger_mut(topic).push(self.all[position].index, step, due_at);
         self.caller.dialer.thread().begin();
         self.wake(position);
     }
@@ -147,10 +140,7 @@ impl Providers {
     }
 
     fn instances(&self) -> impl Iterator<Item = (usize, &Provider)> {
-        self.all
-            .iter()
-            .take_while(|it| !self.caller.run().plan.is_config(it.topic))
-            .enumerate()
+        self.all.iter().take_while(|it| !self.caller.run().plan.is_config(it.topic)).enumerate()
     }
 
     /// Returns whether the latest revision is a registration.
@@ -207,10 +197,7 @@ impl Providers {
         provider: &Provider,
         revision: Revision,
     ) -> Result<(), Failure> {
-        let (run, instance) = (
-            self.caller.run(),
-            provider.instance(provider.done.get() + 1),
-        );
+        let (run, instance) = (self.caller.run(), provider.instance(provider.done.get() + 1));
         let timing = match revision.step {
             Step::Register if instance.revision > provider.obsolete.get() => {
                 provider.must_repeat.set(false);
@@ -224,9 +211,7 @@ impl Providers {
                 })
             }
             Step::Deregister if provider.may_be_listed.get() => {
-                self.caller
-                    .call(link, Request::Deregister(instance))
-                    .await?;
+                self.caller.call(link, Request::Deregister(instance)).await?;
                 provider.may_be_listed.set(false);
                 provider.generation.update(|it| it + 1);
                 Some(Timing::Deregister)
@@ -236,10 +221,7 @@ impl Providers {
         if let Some(timing) = timing {
             run.ledger_mut(provider.topic).providers[provider.index]
                 .acknowledge(instance.revision, Instant::now());
-            revision
-                .due_at
-                .into_iter()
-                .for_each(|at| self.caller.record(timing, at));
+            revision.due_at.into_iter().for_each(|at| self.caller.record(timing, at));
         }
         provider.done.set(instance.revision);
         self.caller.dialer.thread().end();

@@ -66,18 +66,12 @@ impl RampCalls {
         let Ok(_permit) =
             timeout_at((due_at + SEND_DELAY_MAX).into(), caller.permits.acquire()).await
         else {
-            return SliceCounts {
-                blocked: 1,
-                ..counts
-            };
+            return SliceCounts { blocked: 1, ..counts };
         };
         counts.sent = 1;
         let turn = self.next_turn.replace(self.next_turn.get() + 1);
-        let result = timeout_at(
-            (due_at + TIMEOUT).into(),
-            self.call(turn, &mut counts.refusals),
-        )
-        .await;
+        let result =
+            timeout_at((due_at + TIMEOUT).into(), self.call(turn, &mut counts.refusals)).await;
         let latency = due_at.elapsed();
         match result {
             Ok(None) => {}
@@ -93,9 +87,7 @@ impl RampCalls {
                     check_reply(caller, self.topics.at(turn), reply, Some(due_at));
                 }
             }
-            _ => caller
-                .dialer
-                .count_error(&format!("given up after {TIMEOUT:?}").into()),
+            _ => caller.dialer.count_error(&format!("given up after {TIMEOUT:?}").into()),
         }
         counts
     }

@@ -37,9 +37,8 @@ impl BoltLink {
         node: usize,
         on_push: impl Fn(Push) + 'static,
     ) -> Result<(Self, Driver), Failure> {
-        let stream = dialer
-            .connect(node, dialer.address(node, Protocol::Bolt), Protocol::Bolt)
-            .await?;
+        let stream =
+            dialer.connect(node, dialer.address(node, Protocol::Bolt), Protocol::Bolt).await?;
         let codec = BoltCalls {
             dialer: Rc::clone(&dialer),
             on_push,
@@ -59,10 +58,7 @@ impl BoltLink {
     fn encode(&self, request: Request<'_>) -> Vec<u8> {
         let run = &self.dialer.run;
         let mut frame = Vec::with_capacity(FRAME_BYTES + run.plan.metadata_query.len());
-        let now_ms = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_millis() as u64;
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let sign = |out: &mut Vec<u8>| {
             if let Some(key) = &run.cluster.key {
                 Signer::new(&key.name, &key.secret)
@@ -86,11 +82,8 @@ impl BoltLink {
                     plan.metadata_query
                 );
                 wire::head(0, publisher_register::CLASS).write(&mut frame, |out| {
-                    PublisherRegister {
-                        base,
-                        boxes: [url.as_str()].into_iter().collect(),
-                    }
-                    .encode(out);
+                    PublisherRegister { base, boxes: [url.as_str()].into_iter().collect() }
+                        .encode(out);
                     sign(out);
                 });
             }
@@ -179,10 +172,8 @@ impl<F: Fn(Push)> CallCodec for BoltCalls<F> {
             if frame.class == received_data::CLASS.as_bytes() {
                 (self.on_push)(read_push(&self.dialer.run.scanner, frame.content)?);
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
-            } else if matches!(
-                frame.kind,
-                Kind::Response { .. } | Kind::HeartbeatAck { .. }
-            ) && let Some(responder) = self.waiting.remove(&frame.request_id)
+            } else if matches!(frame.kind, Kind::Response { .. } | Kind::HeartbeatAck { .. })
+                && let Some(responder) = self.waiting.remove(&frame.request_id)
             {
                 let _ = responder.send(read_response(&frame));
             }
@@ -198,9 +189,7 @@ fn read_push(scanner: &Scanner, content: &[u8]) -> Result<Push, Failure> {
     }
 
     let push = ReceivedData::decode(content)?;
-    let topic = scanner
-        .topic(push.data_id.as_bytes())
-        .ok_or("a push names an unknown service")?;
+    let topic = scanner.topic(push.data_id.as_bytes()).ok_or("a push names an unknown service")?;
     LAST.with_borrow_mut(|(data, list)| {
         list.take_if(|it| it.version != push.version || *data != push.data);
         let list = list.get_or_insert_with(|| scanner.bolt(&push)).clone();
@@ -214,14 +203,10 @@ fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
         let response = RegisterResponse::decode(frame.content)
             .map_err(|_| format!("unexpected Bolt response with status {}", status.name()))?;
         if response.refused || !response.success {
-            let reason = response
-                .message
-                .as_deref()
-                .unwrap_or("the registration was refused");
+            let reason = response.message.as_deref().unwrap_or("the registration was refused");
             // The protocol has no code for this.
-            let is_denial = ["permission denied", "authentication"]
-                .iter()
-                .any(|it| reason.contains(it));
+            let is_denial =
+                ["permission denied", "authentication"].iter().any(|it| reason.contains(it));
             return Err(Failure::refusal(reason, is_denial));
         }
     }

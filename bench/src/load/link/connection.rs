@@ -38,10 +38,7 @@ pub(super) struct CallSender<T>(mpsc::Sender<(Vec<u8>, Responder<T>)>);
 impl<T> CallSender<T> {
     pub(super) async fn call(&self, request: Vec<u8>) -> Result<T, Failure> {
         let (responder, response) = oneshot::channel();
-        self.0
-            .send((request, responder))
-            .await
-            .map_err(|_| Failure::closed())?;
+        self.0.send((request, responder)).await.map_err(|_| Failure::closed())?;
         response.await.map_err(|_| Failure::closed())?
     }
 }
@@ -57,22 +54,13 @@ pub(super) struct CallConnection<C: CallCodec> {
 impl<C: CallCodec> CallConnection<C> {
     pub(super) fn new(stream: Box<dyn Stream>, codec: C) -> (Self, CallSender<C::Response>) {
         let (sender, calls) = mpsc::channel(QUEUED_CALLS_MAX);
-        let connection = Self {
-            codec,
-            output: Vec::new(),
-            input: Vec::new(),
-            stream,
-            calls,
-        };
+        let connection = Self { codec, output: Vec::new(), input: Vec::new(), stream, calls };
         (connection, CallSender(sender))
     }
 
     /// Sends and receives until the connection ends.
     pub(super) async fn run(&mut self) -> Failure {
-        self.run_until(|_| false)
-            .await
-            .err()
-            .unwrap_or_else(Failure::closed)
+        self.run_until(|_| false).await.err().unwrap_or_else(Failure::closed)
     }
 
     /// Sends and receives until the codec is in the given state. Cancelling this loses no data.

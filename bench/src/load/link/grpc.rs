@@ -51,10 +51,7 @@ impl CallStatus {
             return Ok(());
         }
         let (code, message) = (self.error_code, self.message.as_deref().unwrap_or_default());
-        Err(Failure::refusal(
-            &format!("error {code}: {message}"),
-            matches!(code, 401 | 403),
-        ))
+        Err(Failure::refusal(&format!("error {code}: {message}"), matches!(code, 401 | 403)))
     }
 }
 
@@ -66,17 +63,11 @@ impl GrpcLink {
     ) -> Result<(Self, Driver), Failure> {
         let address = dialer.address(node, Protocol::Grpc);
         let stream = dialer.connect(node, address, Protocol::Grpc).await?;
-        let headers = RequestHeaders::new(
-            dialer.authority(node, address),
-            dialer.run.cluster.tls.is_some(),
-        );
+        let headers =
+            RequestHeaders::new(dialer.authority(node, address), dialer.run.cluster.tls.is_some());
         let (mut connection, calls) = CallConnection::new(stream, ClientStreams::new(headers));
         http2::preface_with_window(WINDOW_BYTES, &mut connection.output);
-        let link = Self {
-            dialer: Rc::clone(&dialer),
-            node,
-            calls,
-        };
+        let link = Self { dialer: Rc::clone(&dialer), node, calls };
         link.set_up(&mut connection).await?;
         Ok((link, Box::pin(serve(dialer, connection, on_push))))
     }
@@ -90,16 +81,12 @@ impl GrpcLink {
         let status: CallStatus = serde_json::from_slice(payload::decode(&response)?.1)?;
         status.check()?;
         let setup = self.encode("ConnectionSetupRequest", SETUP);
-        connection
-            .codec
-            .send_on_push_stream(&setup, &mut connection.output)?;
+        connection.codec.send_on_push_stream(&setup, &mut connection.output)?;
         let acknowledged = connection.run_until(ClientStreams::has_pushed);
         if status.support_ability_negotiation == Some(true) {
             return acknowledged.await;
         }
-        tokio::time::timeout(SETUP_DELAY, acknowledged)
-            .await
-            .unwrap_or(Ok(()))
+        tokio::time::timeout(SETUP_DELAY, acknowledged).await.unwrap_or(Ok(()))
     }
 
     pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
@@ -110,18 +97,12 @@ impl GrpcLink {
         };
         let response = self.calls.call(message).await?;
         let (_, body) = payload::decode(&response)?;
-        let mut reply = Reply {
-            node: self.node,
-            ..Reply::default()
-        };
+        let mut reply = Reply { node: self.node, ..Reply::default() };
         let reads_config = matches!(request, Request::Query(it) if run.plan.is_config(it));
         if payload::SUCCESS.find(body).is_none() {
             let status: CallStatus = serde_json::from_slice(body)?;
             if reads_config && status.error_code == CONFIG_NOT_FOUND {
-                return Ok(Reply {
-                    list: Some(List::default()),
-                    ..reply
-                });
+                return Ok(Reply { list: Some(List::default()), ..reply });
             }
             status.check()?;
         }
@@ -158,11 +139,7 @@ async fn serve(
         let mut result = connection.run_until(ClientStreams::has_pushed).await;
         for message in std::mem::take(&mut connection.codec.pushed) {
             let (kind, body) = payload::decode(&message)?;
-            let topic = || {
-                scanner
-                    .topic(body)
-                    .ok_or("a push names an unknown service or entry")
-            };
+            let topic = || scanner.topic(body).ok_or("a push names an unknown service or entry");
             match kind {
                 b"NotifySubscriberRequest" => on_push(Push::List(topic()?, scanner.nacos(body))),
                 b"ConfigChangeNotifyRequest" => on_push(Push::ConfigChanged(topic()?)),
@@ -177,9 +154,7 @@ async fn serve(
             }
             let response = payload::acknowledgement(kind, body);
             result = result.and_then(|()| {
-                connection
-                    .codec
-                    .send_on_push_stream(&response, &mut connection.output)
+                connection.codec.send_on_push_stream(&response, &mut connection.output)
             });
         }
         result?;
@@ -214,10 +189,7 @@ fn instance_request(plan: &Plan, instance: Instance, action: &str) -> String {
 fn describe(plan: &Plan, request: Request<'_>) -> (&'static str, String) {
     let namespace = &plan.namespace;
     let entry = |topic| {
-        format!(
-            r#""tenant":"{namespace}","group":"{GROUP}","dataId":"{}""#,
-            plan.name(topic)
-        )
+        format!(r#""tenant":"{namespace}","group":"{GROUP}","dataId":"{}""#, plan.name(topic))
     };
     let config = |topic, rest: &str| format!(r#"{{"module":"config",{}{rest}}}"#, entry(topic));
     let naming = |topic, rest: &str| {
@@ -232,10 +204,7 @@ fn describe(plan: &Plan, request: Request<'_>) -> (&'static str, String) {
             "ConfigPublishRequest",
             config(
                 it.topic,
-                &format!(
-                    r#","additionMap":{{}},"content":"{}""#,
-                    plan.config_content(it)
-                ),
+                &format!(r#","additionMap":{{}},"content":"{}""#, plan.config_content(it)),
             ),
         ),
         Request::Deregister(it) if plan.is_config(it.topic) => {
@@ -251,10 +220,9 @@ fn describe(plan: &Plan, request: Request<'_>) -> (&'static str, String) {
         ),
         Request::Register(it) | Request::Renew(it) => instance(it, "registerInstance"),
         Request::Deregister(it) => instance(it, "deregisterInstance"),
-        Request::Subscribe(topic) => (
-            "SubscribeServiceRequest",
-            naming(topic, r#""subscribe":true,"clusters":"""#),
-        ),
+        Request::Subscribe(topic) => {
+            ("SubscribeServiceRequest", naming(topic, r#""subscribe":true,"clusters":"""#))
+        }
         Request::Query(topic) => (
             "ServiceQueryRequest",
             naming(topic, r#""cluster":"","healthyOnly":false,"udpPort":0"#),

@@ -50,18 +50,12 @@ struct BeatResponse {
 
 impl HttpLink {
     pub(in crate::load) fn new(dialer: Rc<Dialer>, first_node: usize) -> Self {
-        Self {
-            dialer,
-            turn: Cell::new(first_node),
-            idle: RefCell::default(),
-        }
+        Self { dialer, turn: Cell::new(first_node), idle: RefCell::default() }
     }
 
     pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
-        let (first, nodes) = (
-            self.turn.replace(self.turn.get() + 1),
-            self.dialer.run.cluster.nodes.len(),
-        );
+        let (first, nodes) =
+            (self.turn.replace(self.turn.get() + 1), self.dialer.run.cluster.nodes.len());
         for turn in first..first + nodes - 1 {
             match self.call_node(turn % nodes, request).await {
                 Err(failure) if !failure.is_denial => self
@@ -83,13 +77,8 @@ impl HttpLink {
         if let Some(token) = run.token() {
             form.query += &format!("&accessToken={}", escaped(&token));
         }
-        let response = self
-            .send(node, self.dialer.address(node, Protocol::Http), &form)
-            .await?;
-        let mut reply = Reply {
-            node,
-            ..Reply::default()
-        };
+        let response = self.send(node, self.dialer.address(node, Protocol::Http), &form).await?;
+        let mut reply = Reply { node, ..Reply::default() };
         match request {
             Request::Query(topic) if run.plan.is_config(topic) => {
                 reply.list = Some(if response.status == 404 {
@@ -114,30 +103,16 @@ impl HttpLink {
     pub(in crate::load) async fn log_in(&self, node: usize) -> Result<(), Failure> {
         let run = &self.dialer.run;
         let is_due = !run.plan.nacos_clients.is_empty()
-            && lock(&run.token)
-                .as_ref()
-                .is_none_or(|(_, at)| *at <= Instant::now());
+            && lock(&run.token).as_ref().is_none_or(|(_, at)| *at <= Instant::now());
         let Some(key) = run.cluster.key.as_ref().filter(|_| is_due) else {
             return Ok(());
         };
-        let body = format!(
-            "username={}&password={}",
-            escaped(&key.name),
-            escaped(&key.secret)
-        );
-        let form = Form {
-            method: "POST",
-            path: "/nacos/v1/auth/users/login",
-            query: String::new(),
-            body,
-        };
-        let login = self
-            .send(node, self.dialer.address(node, Protocol::Http), &form)
-            .await?
-            .json()?;
-        let token = login["accessToken"]
-            .as_str()
-            .ok_or("the response has no access token")?;
+        let body = format!("username={}&password={}", escaped(&key.name), escaped(&key.secret));
+        let form =
+            Form { method: "POST", path: "/nacos/v1/auth/users/login", query: String::new(), body };
+        let login =
+            self.send(node, self.dialer.address(node, Protocol::Http), &form).await?.json()?;
+        let token = login["accessToken"].as_str().ok_or("the response has no access token")?;
         let life = Duration::from_secs(login["tokenTtl"].as_u64().unwrap_or(0).clamp(10, 86_400));
         *lock(&run.token) = Some((token.into(), Instant::now() + life / 2));
         Ok(())
@@ -145,15 +120,9 @@ impl HttpLink {
 
     pub(in crate::load) async fn metrics(&self, node: usize, port: u16) -> Result<String, Failure> {
         let address = SocketAddr::new(self.dialer.address(node, Protocol::Http).ip(), port);
-        let form = Form {
-            method: "GET",
-            path: "/metrics",
-            query: String::new(),
-            body: String::new(),
-        };
-        Ok(String::from_utf8(
-            self.send(node, address, &form).await?.success()?,
-        )?)
+        let form =
+            Form { method: "GET", path: "/metrics", query: String::new(), body: String::new() };
+        Ok(String::from_utf8(self.send(node, address, &form).await?.success()?)?)
     }
 
     async fn send(
@@ -162,31 +131,19 @@ impl HttpLink {
         address: SocketAddr,
         form: &Form,
     ) -> Result<Response, Failure> {
-        let Form {
-            method,
-            path,
-            query,
-            body,
-        } = form;
+        let Form { method, path, query, body } = form;
         let request = format!(
             "{method} {path}{query} HTTP/1.1\r\nHost: {}\r\nUser-Agent: Nacos-Java-Client:v1.4.6\r\n\
              Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{body}",
             self.dialer.authority(node, address),
             body.len(),
         );
-        let mut reused = self
-            .idle
-            .borrow_mut()
-            .extract_if(.., |it| it.0 == address)
-            .next();
+        let mut reused = self.idle.borrow_mut().extract_if(.., |it| it.0 == address).next();
         within(TIMEOUT, async {
             loop {
                 let (is_new, mut stream) = match reused.take() {
                     Some((_, stream)) => (false, stream),
-                    None => (
-                        true,
-                        self.dialer.connect(node, address, Protocol::Http).await?,
-                    ),
+                    None => (true, self.dialer.connect(node, address, Protocol::Http).await?),
                 };
                 match exchange(&mut stream, request.as_bytes()).await {
                     // The server may have closed an idle connection.
@@ -229,10 +186,7 @@ async fn exchange(stream: &mut Box<dyn Stream>, request: &[u8]) -> Result<Respon
         if let Some(head) = http1::any_head(&input)?
             && let Some((body, _)) = http1::body(&head, &input)?
         {
-            return Ok(Response {
-                status: head.status,
-                body: body.into_owned(),
-            });
+            return Ok(Response { status: head.status, body: body.into_owned() });
         }
     }
     Err(format!("HTTP response of more than {MESSAGE_BYTES_MAX} bytes").into())
@@ -244,18 +198,9 @@ fn escaped(text: &str) -> PercentEncode<'_> {
 
 fn describe(plan: &Plan, request: Request<'_>) -> Form {
     let namespace = &plan.namespace;
-    let entry = |topic| {
-        format!(
-            "?tenant={namespace}&group={GROUP}&dataId={}",
-            plan.name(topic)
-        )
-    };
-    let service = |topic| {
-        format!(
-            "?namespaceId={namespace}&serviceName={GROUP}%40%40{}",
-            plan.name(topic)
-        )
-    };
+    let entry = |topic| format!("?tenant={namespace}&group={GROUP}&dataId={}", plan.name(topic));
+    let service =
+        |topic| format!("?namespaceId={namespace}&serviceName={GROUP}%40%40{}", plan.name(topic));
     let instance = |it: Instance| {
         format!(
             "{}&ip={}&port={}&clusterName=DEFAULT&ephemeral=true",
@@ -264,12 +209,7 @@ fn describe(plan: &Plan, request: Request<'_>) -> Form {
             it.port()
         )
     };
-    let form = |method, path, query| Form {
-        method,
-        path,
-        query,
-        body: String::new(),
-    };
+    let form = |method, path, query| Form { method, path, query, body: String::new() };
     match request {
         Request::Register(it) if plan.is_config(it.topic) => Form {
             body: format!("content={}", plan.config_content(it)),
@@ -285,11 +225,9 @@ fn describe(plan: &Plan, request: Request<'_>) -> Form {
         },
         Request::Deregister(it) => form("DELETE", INSTANCE, instance(it)),
         Request::Renew(it) => form("PUT", "/nacos/v1/ns/instance/beat", instance(it)),
-        Request::Subscribe(topic) | Request::Query(topic) => form(
-            "GET",
-            "/nacos/v1/ns/instance/list",
-            service(topic) + "&healthyOnly=false",
-        ),
+        Request::Subscribe(topic) | Request::Query(topic) => {
+            form("GET", "/nacos/v1/ns/instance/list", service(topic) + "&healthyOnly=false")
+        }
         Request::Ping | Request::Listen(..) => {
             unreachable!("only clients with a connection do that")
         }

@@ -60,22 +60,12 @@ pub(in crate::load) struct Failure {
 impl Failure {
     /// Shortens the reason and keeps it printable, because a server may have chosen it.
     pub(in crate::load) fn refusal(reason: &str, is_denial: bool) -> Self {
-        let printable = reason
-            .trim()
-            .chars()
-            .map(|it| if it.is_control() { ' ' } else { it });
-        Self {
-            reason: printable.take(REASON_CHARS_MAX).collect(),
-            is_denial,
-            is_refusal: true,
-        }
+        let printable = reason.trim().chars().map(|it| if it.is_control() { ' ' } else { it });
+        Self { reason: printable.take(REASON_CHARS_MAX).collect(), is_denial, is_refusal: true }
     }
 
     pub(in crate::load) fn at(self, address: SocketAddr) -> Self {
-        Self {
-            reason: format!("{address}: {}", self.reason),
-            ..self
-        }
+        Self { reason: format!("{address}: {}", self.reason), ..self }
     }
 
     pub(in crate::load) fn is_overload(&self) -> bool {
@@ -89,10 +79,7 @@ impl Failure {
 
 impl<E: std::fmt::Display> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self {
-            is_refusal: false,
-            ..Self::refusal(&error.to_string(), false)
-        }
+        Self { is_refusal: false, ..Self::refusal(&error.to_string(), false) }
     }
 }
 

@@ -33,11 +33,7 @@ pub(in crate::load) struct Dialer {
 
 impl Dialer {
     pub(in crate::load) fn new(run: &Arc<Run>, client: Option<usize>) -> Rc<Self> {
-        Rc::new(Self {
-            run: Arc::clone(run),
-            client,
-            is_stalled: Cell::new(false),
-        })
+        Rc::new(Self { run: Arc::clone(run), client, is_stalled: Cell::new(false) })
     }
 
     pub(in crate::load) fn thread(&self) -> &ThreadState {
@@ -73,24 +69,16 @@ impl Dialer {
     ) -> Result<Box<dyn Stream>, Failure> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let socket = Socket {
-            stream,
-            dialer: Rc::clone(self),
-        };
+        let socket = Socket { stream, dialer: Rc::clone(self) };
         let Some(config) = &self.run.cluster.tls else {
             return Ok(Box::new(socket));
         };
         let name = ServerName::try_from(self.run.cluster.nodes[node].host.clone())?;
         let alpn = Vec::from_iter((protocol == Protocol::Grpc).then(|| b"h2".to_vec()));
-        let stream = Box::pin(
-            TlsConnector::from(Arc::clone(config))
-                .with_alpn(alpn)
-                .connect(name, socket),
-        )
-        .await;
-        Ok(Box::new(stream.map_err(|error| {
-            format!("TLS handshake failed: {error}")
-        })?))
+        let stream =
+            Box::pin(TlsConnector::from(Arc::clone(config)).with_alpn(alpn).connect(name, socket))
+                .await;
+        Ok(Box::new(stream.map_err(|error| format!("TLS handshake failed: {error}"))?))
     }
 }
 
@@ -120,10 +108,7 @@ impl AsyncRead for Socket {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let (bytes, dialer) = (buffer.filled().len() - before, &self.dialer);
         self.count(Counter::BytesReceived, bytes);
-        if dialer
-            .client
-            .is_some_and(|it| dialer.run.plan.is_reader(it))
-        {
+        if dialer.client.is_some_and(|it| dialer.run.plan.is_reader(it)) {
             self.count(Counter::BytesToReaders, bytes);
         }
         Poll::Ready(Ok(()))

@@ -22,19 +22,13 @@ impl fmt::Display for KeyFigure {
 
 pub(in crate::load) fn key_figures(ramp: &RampSummary) -> Vec<KeyFigure> {
     let rate = |rate| format!("{}/s", format_number(rate));
-    let bound = if ramp.generator_limited {
-        "at least "
-    } else {
-        ""
-    };
+    let bound = if ramp.generator_limited { "at least " } else { "" };
     let capacity = ramp.capacity_per_second.map(|it| KeyFigure {
         name: "Capacity",
         value: format!("{bound}{}", rate(it)),
         detail: format!("{} answered within 3 s", ramp.operation.plural()),
     });
-    let overload = ramp
-        .overload_answered_per_second
-        .zip(ramp.overload_percent_of_capacity);
+    let overload = ramp.overload_answered_per_second.zip(ramp.overload_percent_of_capacity);
     let overload = overload.map(|(answered, percent)| KeyFigure {
         name: "Answered in time at 2.5 times the capacity",
         value: rate(answered),
@@ -57,23 +51,14 @@ pub(in crate::load) fn key_figures(ramp: &RampSummary) -> Vec<KeyFigure> {
         value: format!("{} µs", format_number(it)),
         detail: "at the capacity".to_owned(),
     });
-    [capacity, overload, recovery, headroom, generator]
-        .into_iter()
-        .flatten()
-        .collect()
+    [capacity, overload, recovery, headroom, generator].into_iter().flatten().collect()
 }
 
 pub(in crate::load) fn comparable(ramp: &RampSummary) -> [(String, Json); 5] {
     [
         ("capacity_per_second", json!(ramp.capacity_per_second)),
-        (
-            "overload_answered_per_second",
-            json!(ramp.overload_answered_per_second),
-        ),
-        (
-            "overload_percent_of_capacity",
-            json!(ramp.overload_percent_of_capacity),
-        ),
+        ("overload_answered_per_second", json!(ramp.overload_answered_per_second)),
+        ("overload_percent_of_capacity", json!(ramp.overload_percent_of_capacity)),
         ("recovery_seconds", json!(ramp.recovery_seconds)),
         ("refusals_at_70_percent", json!(ramp.refusals_at_70_percent)),
     ]
@@ -106,10 +91,8 @@ pub(in crate::load) fn answered_against_offered(ramps: &[(&str, &RampSummary)]) 
         name: format!("{label}{}", ramp.operation.plural()),
         lines: vec![curve(ramp)],
     }));
-    if let Some(capacity) = ramps
-        .iter()
-        .filter_map(|(_, it)| it.capacity_per_second)
-        .reduce(f64::max)
+    if let Some(capacity) =
+        ramps.iter().filter_map(|(_, it)| it.capacity_per_second).reduce(f64::max)
     {
         let offered = series.iter().flat_map(|it| &it.lines[0]).map(|it| it.0);
         let end = offered.fold(capacity, f64::max);
@@ -152,16 +135,8 @@ pub(in crate::load) fn over_time(ramps: &[(&str, &RampSummary)]) -> Plot {
                 name: format!("{label}offered"),
                 lines: vec![[(0.0, 0.0)].into_iter().chain(offered).collect()],
             },
-            Series {
-                name: format!("{label}answered within 3 s"),
-                lines: answered.collect(),
-            },
+            Series { name: format!("{label}answered within 3 s"), lines: answered.collect() },
         ]
     });
-    Plot::over(
-        "seconds",
-        "The steps of the ramp".to_owned(),
-        "per second",
-        series.collect(),
-    )
+    Plot::over("seconds", "The steps of the ramp".to_owned(), "per second", series.collect())
 }

@@ -41,10 +41,7 @@ pub(in crate::load) fn next_steps(done: &[StepOutcome]) -> Vec<RampStep> {
                 one(StepKind::Headroom, HEADROOM * capacity)
             }
             Some(capacity) => OVERLOAD_STEPS
-                .map(|(kind, factor)| RampStep {
-                    kind,
-                    rate: factor * capacity,
-                })
+                .map(|(kind, factor)| RampStep { kind, rate: factor * capacity })
                 .into(),
         }
     }
@@ -70,10 +67,7 @@ pub(in crate::load) fn of_kind(
 /// A server may still work on requests that were given up, which would fail the next step too.
 fn settle_rate(done: &[StepOutcome]) -> Option<f64> {
     let last = done.last()?.total();
-    let settle_steps = done
-        .iter()
-        .rev()
-        .take_while(|it| it.step.kind == StepKind::Settle);
+    let settle_steps = done.iter().rev().take_while(|it| it.step.kind == StepKind::Settle);
     let has_given_up = last.is_significant(last.sent.saturating_sub(last.answered));
     let sustained = of_kind(done, StepKind::Climb).rfind(|it| it.is_sustained())?;
     (has_given_up && settle_steps.count() < SETTLE_STEPS_MAX).then_some(sustained.step.rate / 10.0)
@@ -87,10 +81,7 @@ fn climb_rate(done: &[StepOutcome]) -> Option<f64> {
         Some(last) if last.is_sustained() => {
             Some(2.0 * last.step.rate).filter(|&it| it <= RATE_MAX)
         }
-        Some(last) => latest
-            .next()
-            .is_none_or(StepOutcome::is_sustained)
-            .then_some(last.step.rate),
+        Some(last) => latest.next().is_none_or(StepOutcome::is_sustained).then_some(last.step.rate),
     }
 }
 

@@ -71,8 +71,8 @@ impl Slices {
     /// Records operations that were due together and ended together.
     pub(in crate::load) fn record(&mut self, due: Duration, counts: SliceCounts) {
         self.at(due).merge(&counts);
-        self.at(due + counts.latency_sum / counts.answered.max(1) as u32)
-            .arrived += counts.answered;
+        self.at(due + counts.latency_sum / counts.answered.max(1) as u32).arrived +=
+            counts.answered;
     }
 
     /// Adds the slices from `start` on to `sums`.

@@ -96,9 +96,7 @@ impl StepOutcome {
         };
         let rise_max = (self.length() / 3).mul_f64(growth_max).max(LATENCY_NOISE);
         self.total().is_answered()
-            && before
-                .zip(after)
-                .is_none_or(|(before, after)| after <= before + rise_max)
+            && before.zip(after).is_none_or(|(before, after)| after <= before + rise_max)
     }
 
     pub(in crate::load) fn is_generator_limited(&self) -> bool {

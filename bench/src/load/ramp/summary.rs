@@ -56,9 +56,7 @@ impl RampSummary {
         let capacity = best.map(|it| it.step.rate);
         let overload = find(StepKind::Overload).map(StepOutcome::answered_per_second);
         let headroom = find(StepKind::Headroom).map(StepOutcome::total);
-        let usual_latency = headroom
-            .and_then(|it| it.mean_latency())
-            .unwrap_or_default();
+        let usual_latency = headroom.and_then(|it| it.mean_latency()).unwrap_or_default();
         let recovery =
             find(StepKind::Recovery).and_then(|it| recovery_time(&it.slices, usual_latency));
         let cpu_us =
@@ -93,19 +91,15 @@ impl RampSummary {
         } else if overload.is_some_and(|it| it.generator_limited) {
             warnings.push(limited(" in the overload, which distorts that figure"));
         }
-        if let Some(percent) = overload
-            .map(|it| it.blocked_percent)
-            .filter(|&it| it >= 10.0)
-        {
+        if let Some(percent) = overload.map(|it| it.blocked_percent).filter(|&it| it >= 10.0) {
             warnings.push(format!(
                 "{percent:.0} % of the overload was not sent, because the clients had all their calls open. \
                  For a harder test, raise --clients, with a provider or entry for each."
             ));
         }
         if let count @ 1.. = self.unknown_instance_responses {
-            warnings.push(format!(
-                "{count} heartbeats of living instances were answered as unknown"
-            ));
+            warnings
+                .push(format!("{count} heartbeats of living instances were answered as unknown"));
         }
         warnings
     }

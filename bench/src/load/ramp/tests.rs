@@ -27,11 +27,7 @@ struct Model {
 
 impl Model {
     fn shedding(capacity: f64) -> Self {
-        Self {
-            capacity,
-            wait_max: Some(Duration::from_secs(1)),
-            ..Self::default()
-        }
+        Self { capacity, wait_max: Some(Duration::from_secs(1)), ..Self::default() }
     }
 
     fn ramp(&mut self) -> RampSummary {
@@ -54,22 +50,12 @@ impl Model {
                 |tick: u64, rate: f64| ((tick * TICK_MS) as f64 * rate / 1e3).ceil() as u64;
             let [offered, sent] =
                 [step.rate, sent_rate].map(|it| due_before(tick + 1, it) - due_before(tick, it));
-            self.serve(SliceCounts {
-                offered,
-                sent,
-                ..SliceCounts::default()
-            });
+            self.serve(SliceCounts { offered, sent, ..SliceCounts::default() });
             self.now += Duration::from_millis(TICK_MS);
         }
         let mut slices = vec![SliceCounts::default(); slices::index_of(length)];
         self.slices.add_to(start, &mut slices);
-        StepOutcome {
-            step,
-            start,
-            slices,
-            generator_demand: 0.1,
-            generator_cpu: length / 10,
-        }
+        StepOutcome { step, start, slices, generator_demand: 0.1, generator_cpu: length / 10 }
     }
 
     fn serve(&mut self, mut counts: SliceCounts) {
@@ -77,10 +63,7 @@ impl Model {
         if self.pauses_at == Some(self.now) {
             self.busy_until += Duration::from_millis(500);
         }
-        if self
-            .wait_max
-            .is_some_and(|it| self.busy_until > self.now + it)
-        {
+        if self.wait_max.is_some_and(|it| self.busy_until > self.now + it) {
             counts.refusals = counts.sent;
         } else {
             self.busy_until += Duration::from_secs_f64(counts.sent as f64 / self.capacity);
@@ -94,10 +77,7 @@ impl Model {
 
 #[track_caller]
 fn assert_near(found: Option<f64>, expected: f64) {
-    assert!(
-        found.is_some_and(|it| (it / expected - 1.0).abs() < 0.06),
-        "{found:?} for {expected}"
-    );
+    assert!(found.is_some_and(|it| (it / expected - 1.0).abs() < 0.06), "{found:?} for {expected}");
 }
 
 #[test]
@@ -109,11 +89,7 @@ fn the_capacity_of_a_slow_or_a_fast_server_is_found_in_about_90_seconds() {
 
         assert_near(ramp.capacity_per_second, capacity);
         assert_near(ramp.overload_answered_per_second, capacity);
-        assert!(
-            ramp.recovery_seconds
-                .is_some_and(|it| (0.7..1.5).contains(&it)),
-            "{ramp:?}"
-        );
+        assert!(ramp.recovery_seconds.is_some_and(|it| (0.7..1.5).contains(&it)), "{ramp:?}");
         assert_eq!(ramp.refusals_at_70_percent, Some(0));
         assert!(ramp.warnings().is_empty(), "{ramp:?}");
         assert!((70..110).contains(&model.now.as_secs()), "{:?}", model.now);
@@ -122,11 +98,7 @@ fn the_capacity_of_a_slow_or_a_fast_server_is_found_in_about_90_seconds() {
 
 #[test]
 fn a_server_that_queues_everything_collapses_and_does_not_recover() {
-    let ramp = Model {
-        capacity: 1_000.0,
-        ..Model::default()
-    }
-    .ramp();
+    let ramp = Model { capacity: 1_000.0, ..Model::default() }.ramp();
 
     assert_near(ramp.capacity_per_second, 1_000.0);
     assert_eq!(ramp.overload_percent_of_capacity, Some(0.0));
@@ -135,11 +107,8 @@ fn a_server_that_queues_everything_collapses_and_does_not_recover() {
 
 #[test]
 fn a_pause_does_not_end_the_climb() {
-    let ramp = Model {
-        pauses_at: Some(Duration::from_secs(1)),
-        ..Model::shedding(50_000.0)
-    }
-    .ramp();
+    let ramp =
+        Model { pauses_at: Some(Duration::from_secs(1)), ..Model::shedding(50_000.0) }.ramp();
 
     assert!(!ramp.steps[0].sustained);
     assert_near(ramp.capacity_per_second, 50_000.0);
@@ -147,11 +116,7 @@ fn a_pause_does_not_end_the_climb() {
 
 #[test]
 fn a_slow_generator_is_named_as_the_limit() {
-    let ramp = Model {
-        generator_rate_max: Some(5_000.0),
-        ..Model::shedding(50_000.0)
-    }
-    .ramp();
+    let ramp = Model { generator_rate_max: Some(5_000.0), ..Model::shedding(50_000.0) }.ramp();
 
     assert_near(ramp.capacity_per_second, 5_000.0);
     assert!(ramp.warnings()[0].contains("generator was the limit"));
@@ -172,9 +137,6 @@ fn the_image_has_a_line_and_a_legend_entry_for_the_ramp_and_the_ideal() {
 
     let image = display::answered_against_offered(&[("a<b: ", &ramp)]).to_svg();
 
-    assert!(
-        image.starts_with("<svg xmlns=") && image.contains("a&lt;b: registrations"),
-        "{image}"
-    );
+    assert!(image.starts_with("<svg xmlns=") && image.contains("a&lt;b: registrations"), "{image}");
     assert_eq!(image.matches("<polyline").count(), 4);
 }

@@ -36,9 +36,7 @@ impl ProtocolMix {
     }
 
     pub(crate) fn used(self) -> impl Iterator<Item = Protocol> {
-        Protocol::ALL
-            .into_iter()
-            .filter(move |&it| self.weight(it) > 0)
+        Protocol::ALL.into_iter().filter(move |&it| self.weight(it) > 0)
     }
 }
 
@@ -59,9 +57,7 @@ impl FromStr for ProtocolMix {
                 .parse()
                 .map_err(|_| format!("weight {weight:?} must be a whole number up to 65535"))?;
         }
-        (weights != [0; 3])
-            .then_some(Self(weights))
-            .ok_or_else(|| "all weights are 0".to_owned())
+        (weights != [0; 3]).then_some(Self(weights)).ok_or_else(|| "all weights are 0".to_owned())
     }
 }
 

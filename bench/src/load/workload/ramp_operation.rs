@@ -33,9 +33,7 @@ impl RampOperation {
             (Self::Register, workload.change_rate),
         ];
         let highest = rates.into_iter().max_by(|a, b| a.1.total_cmp(&b.1));
-        workload
-            .operation
-            .unwrap_or(highest.map_or(Self::Register, |it| it.0))
+        workload.operation.unwrap_or(highest.map_or(Self::Register, |it| it.0))
     }
 
     pub(crate) fn plural(self) -> &'static str {
@@ -74,9 +72,7 @@ impl RampOperation {
             Self::ConfigRead | Self::ConfigWrite => "services = 0\nconfigs = 500",
             Self::Heartbeat => "services = 100\nproviders = 5\nprotocols = 'http'",
         };
-        format!("clients = 500\nconsumers = 0\nduration = 90\n{sizes}")
-            .parse()
-            .expect("valid TOML")
+        format!("clients = 500\nconsumers = 0\nduration = 90\n{sizes}").parse().expect("valid TOML")
     }
 
     /// Makes this the only scheduled operation. The setup registers every provider.
@@ -98,10 +94,7 @@ impl RampOperation {
         }
         let needed = if !workload.protocols.used().any(|it| self.exists_in(it)) {
             let usable = Protocol::ALL.into_iter().filter(|&it| self.exists_in(it));
-            &format!(
-                "the protocol {}",
-                Vec::from_iter(usable.map(Protocol::name)).join(" or ")
-            )
+            &format!("the protocol {}", Vec::from_iter(usable.map(Protocol::name)).join(" or "))
         } else if self.is_config() && workload.configs == 0 {
             "entries; set configs"
         } else if !self.is_config() && workload.services * workload.providers == 0 {
@@ -144,20 +137,14 @@ mod tests {
     fn a_preset_chooses_the_operation_and_the_sizes() {
         let it = workload(Some(Preset::NacosConfigRead), "run --ramp").expect("valid");
 
-        assert_eq!(
-            (it.operation, it.configs),
-            (Some(RampOperation::ConfigRead), 200)
-        );
+        assert_eq!((it.operation, it.configs), (Some(RampOperation::ConfigRead), 200));
     }
 
     #[test]
     fn an_impossible_ramp_names_what_it_needs() {
         for (line, cause) in [
             ("run --operation query", "needs --ramp"),
-            (
-                "run --ramp --operation query --protocols bolt",
-                "grpc or http",
-            ),
+            ("run --ramp --operation query --protocols bolt", "grpc or http"),
             ("run --ramp --providers 0", "services with providers"),
             ("run --ramp --duration 1", "5 s to 1 h"),
         ] {

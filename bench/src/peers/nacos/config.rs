@@ -131,9 +131,7 @@ impl ByteHandler for ConfigClients {
             self.connections[connection].on_frame(&incoming, out, |kind, body| {
                 self.unanswered -= usize::from(kind.ends_with(b"Response"));
                 is_notified |= kind == NOTIFICATION;
-                has_arrived |= self
-                    .step
-                    .is_some_and(|it| it.ends_with(kind, body, &self.text));
+                has_arrived |= self.step.is_some_and(|it| it.ends_with(kind, body, &self.text));
             })?;
             if is_notified && self.step == Some(ConfigStep::Fetched) {
                 let query = json!({"dataId": LISTENED, "group": GROUP, "tenant": ""});

@@ -82,11 +82,7 @@ impl Connection {
         let stream = PUSH_STREAM + 2 * self.started_calls;
         call(stream, "/Request/request", out);
         message(stream, &request, true, out);
-        self.calls.push(Call {
-            stream,
-            request,
-            partial_response: Vec::new(),
-        });
+        self.calls.push(Call { stream, request, partial_response: Vec::new() });
     }
 
     /// Handles a frame. `on_message` gets the type and the body of each successful response, and of
@@ -136,12 +132,7 @@ impl Connection {
             if kind == b"SetupAckRequest" {
                 self.on_set_up(out);
             } else {
-                message(
-                    PUSH_STREAM,
-                    &payload::acknowledgement(kind, body),
-                    false,
-                    out,
-                );
+                message(PUSH_STREAM, &payload::acknowledgement(kind, body), false, out);
                 on_message(kind, body);
             }
             rest = &rest[len..];
@@ -273,17 +264,11 @@ mod tests {
 
         for stream in [5, 7] {
             let received = receive(&mut connection, stream, "ErrorResponse", &unregistered);
-            assert_eq!(
-                received.expect("repeated"),
-                [vec!["InstanceRequest"], vec![]]
-            );
+            assert_eq!(received.expect("repeated"), [vec!["InstanceRequest"], vec![]]);
         }
         let received = receive(&mut connection, 9, "InstanceResponse", &accepted);
 
-        assert_eq!(
-            received.expect("accepted"),
-            [vec![], vec!["InstanceResponse"]]
-        );
+        assert_eq!(received.expect("accepted"), [vec![], vec!["InstanceResponse"]]);
     }
 
     #[test]
@@ -311,12 +296,7 @@ mod tests {
         let (mut connection, _) = checked(false);
         let probe = json!({"requestId": "9"});
 
-        let received = receive(
-            &mut connection,
-            PUSH_STREAM,
-            "ClientDetectionRequest",
-            &probe,
-        );
+        let received = receive(&mut connection, PUSH_STREAM, "ClientDetectionRequest", &probe);
 
         let expected = [["ClientDetectionResponse"], ["ClientDetectionRequest"]];
         assert_eq!(received.expect("accepted"), expected);

@@ -47,12 +47,7 @@ pub(super) fn encode(kind: &str, json: &[u8]) -> Vec<u8> {
 /// The same with an access token, which is an entry of the map in field 7 of the metadata.
 pub(crate) fn encode_with_token(kind: &str, json: &[u8], token: Option<&str>) -> Vec<u8> {
     let headers = token
-        .map(|it| {
-            field(
-                7,
-                &[field(1, b"accessToken"), field(2, it.as_bytes())].concat(),
-            )
-        })
+        .map(|it| field(7, &[field(1, b"accessToken"), field(2, it.as_bytes())].concat()))
         .unwrap_or_default();
     let mut out = Vec::with_capacity(kind.len() + headers.len() + json.len() + 16);
     for (outer, inner, bytes, rest) in [(2, 3, kind.as_bytes(), &headers[..]), (3, 2, json, &[])] {
@@ -78,10 +73,7 @@ pub(crate) fn acknowledgement(kind: &[u8], request: &[u8]) -> Vec<u8> {
     let kind = [str::from_utf8(name).unwrap_or_default(), "Response"].concat();
     let start = br#"{"resultCode":200,"errorCode":0,"success":true,"requestId":""#;
     let id = strings(&REQUEST_ID, request).next();
-    encode(
-        &kind,
-        &[&start[..], id.unwrap_or_default(), &b"\"}"[..]].concat(),
-    )
+    encode(&kind, &[&start[..], id.unwrap_or_default(), &b"\"}"[..]].concat())
 }
 
 /// Extracts the type and the JSON body of a payload.

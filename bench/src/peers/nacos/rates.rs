@@ -49,9 +49,7 @@ impl Registrations {
                 sent: 0,
             }
         });
-        Self {
-            clients: clients.collect(),
-        }
+        Self { clients: clients.collect() }
     }
 }
 
@@ -114,9 +112,7 @@ impl Heartbeats {
             format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
                 .into_bytes()
         };
-        Self {
-            requests: (0..connections).map(beat).collect(),
-        }
+        Self { requests: (0..connections).map(beat).collect() }
     }
 }
 

@@ -32,11 +32,8 @@ pub(super) fn run(layout: CpuLayout, changes: usize, report: &mut Report) -> io:
     let [(west_name, west_octet), (_, east_octet)] = CENTERS;
     add_remote_center(east_octet, west_name, west_octet)?;
     let services = data_ids("Center", SERVICES);
-    let mut probe = ChangeProbe::open(
-        services.clone(),
-        west.address,
-        &[west.address, east.address],
-    )?;
+    let mut probe =
+        ChangeProbe::open(services.clone(), west.address, &[west.address, east.address])?;
     let mut latencies = [latency_histogram(), latency_histogram()];
     for data_id in services.iter().cycle().take(changes) {
         let from = Instant::now();
@@ -73,10 +70,7 @@ fn start(name: &str, last: u8, folder: &Path, layout: CpuLayout) -> io::Result<T
         format!("--data-dir={}", folder.join(name).display()),
         "--cores=1".to_owned(),
     ];
-    let settings = LaunchSettings {
-        flags,
-        variables: Vec::new(),
-    };
+    let settings = LaunchSettings { flags, variables: Vec::new() };
     let clients = SocketAddr::from((address, 9600)).into();
     Target::launch(Kind::Rollcall, name, clients, &settings, layout.shared())?.ready()
 }
@@ -85,14 +79,7 @@ fn start(name: &str, last: u8, folder: &Path, layout: CpuLayout) -> io::Result<T
 fn add_remote_center(from: u8, name: &str, last: u8) -> io::Result<()> {
     let (admin_address, other) = (format!("{}:9615", loopback(from)), loopback(last));
     let mut command = Command::new(target::binary()?);
-    command.args([
-        "center",
-        "add",
-        name,
-        &other.to_string(),
-        "--http",
-        &admin_address,
-    ]);
+    command.args(["center", "add", name, &other.to_string(), "--http", &admin_address]);
     let output = command.output()?;
     let reason = || io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned());
     output.status.success().then_some(()).ok_or_else(reason)

@@ -135,9 +135,7 @@ impl ChangeProbe {
     pub(super) fn delivered_at(&self, data_id: &str) -> Vec<Option<Instant>> {
         let service = self.state.services[data_id];
         let subscribers = self.state.subscribers.iter();
-        subscribers
-            .map(|delivery| delivery[service].changed)
-            .collect()
+        subscribers.map(|delivery| delivery[service].changed).collect()
     }
 }
 
@@ -170,17 +168,11 @@ impl ProbeState {
         };
         let delivery = &mut self.subscribers[subscriber][service];
         let version = push.version.unwrap_or(0);
-        let mut texts = push
-            .data
-            .iter()
-            .flat_map(|(_, boxes)| boxes.texts())
-            .flatten();
+        let mut texts = push.data.iter().flat_map(|(_, boxes)| boxes.texts()).flatten();
         match texts.next() {
             // The service is published only in another data center.
             None if version == DatumVersion::UNKNOWN.wire() => {}
-            None => self
-                .faults
-                .push(format!("{} was shown empty", push.data_id)),
+            None => self.faults.push(format!("{} was shown empty", push.data_id)),
             Some(_) if version < delivery.version => {
                 let (from, data_id) = (delivery.version, &push.data_id);
                 let fault = format!("{data_id} went back from version {from} to {version}");
@@ -216,7 +208,6 @@ impl FrameHandler for ProbeState {
     }
 
     fn on_close(&mut self, connection: usize) {
-        self.faults
-            .push(format!("connection {connection} was ended"));
+        self.faults.push(format!("connection {connection} was ended"));
     }
 }

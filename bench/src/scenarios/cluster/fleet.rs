@@ -110,9 +110,7 @@ impl Fleet {
             clients: Clients::new()?,
             state: FleetState {
                 services: (0..services).map(service).collect(),
-                members: (0..count)
-                    .map(|number| FleetClient::new(number, true))
-                    .collect(),
+                members: (0..count).map(|number| FleetClient::new(number, true)).collect(),
                 of_connection: Vec::new(),
                 lost: (0..count).collect(),
                 acknowledgement: wire::acknowledgement(),
@@ -169,12 +167,10 @@ impl Fleet {
         let mut connected = Instant::now();
         loop {
             let is_done = meanwhile(self)?;
-            self.clients
-                .poll(Duration::from_millis(1), &mut self.state)?;
+            self.clients.poll(Duration::from_millis(1), &mut self.state)?;
             let now = Instant::now();
             for member in std::mem::take(&mut self.state.lost) {
-                self.due
-                    .push((now + reconnect_delay(member, within), member, 0));
+                self.due.push((now + reconnect_delay(member, within), member, 0));
             }
             if self.connect_due(now, |member, tries| nodes[(member + tries) % nodes.len()])? {
                 connected = Instant::now();
@@ -236,11 +232,7 @@ impl Fleet {
 
     /// Returns the number of lost connections of each client.
     pub(super) fn disconnects(&self) -> Vec<usize> {
-        self.state
-            .members
-            .iter()
-            .map(|member| member.disconnects)
-            .collect()
+        self.state.members.iter().map(|member| member.disconnects).collect()
     }
 
     /// Plots the rate of received lists since setup, with `events` as markers.
@@ -295,10 +287,7 @@ fn reconnect_delay(member: usize, within: Duration) -> Duration {
 }
 
 fn is_unreachable(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset
-    )
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset)
 }
 
 /// Returns a client's published value. All values have the same length.

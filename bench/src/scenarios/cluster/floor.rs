@@ -34,19 +34,13 @@ impl Floor {
         socket2::SockRef::from(&end).set_read_timeout(Some(TIMEOUT))?;
         let mut publisher = TcpStream::connect(relays[ROUTE[0]].address.socket)?;
         publisher.set_nodelay(true)?;
-        let ports = ROUTE[1..]
-            .iter()
-            .map(|&hop| relays[hop].address.socket.port());
+        let ports = ROUTE[1..].iter().map(|&hop| relays[hop].address.socket.port());
         for port in ports.chain([end.local_addr()?.port()]) {
             publisher.write_all(&port.to_be_bytes())?;
         }
         let (subscriber, _) = end.accept()?;
         subscriber.set_read_timeout(Some(TIMEOUT))?;
-        Ok(Self {
-            publisher,
-            subscriber,
-            _relays: relays,
-        })
+        Ok(Self { publisher, subscriber, _relays: relays })
     }
 
     /// Returns the time that one message takes.

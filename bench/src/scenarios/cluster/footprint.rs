@@ -67,10 +67,7 @@ pub(super) fn empty(context: &StepContext<'_>, report: &mut Report) -> io::Resul
             _ => Nodes::start_with(std::slice::from_ref(&spec), context.layout)?,
         };
         thread::sleep(context.sizes.rest);
-        let pid = nodes
-            .up(0)
-            .and_then(Target::pid)
-            .expect("it was just started");
+        let pid = nodes.up(0).and_then(Target::pid).expect("it was just started");
         let megabytes = |kib: u64| rounded((kib << 10) as f64 / 1e6);
         report.row(
             EMPTY_TITLE,
@@ -132,10 +129,7 @@ pub(super) fn memory(
             }),
         );
     }
-    passive
-        .problem()
-        .into_iter()
-        .for_each(|problem| report.problem(problem));
+    passive.problem().into_iter().for_each(|problem| report.problem(problem));
     Ok(())
 }
 

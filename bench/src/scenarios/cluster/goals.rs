@@ -76,10 +76,7 @@ fn evaluate_growth(report: &mut Report) {
         let all = report.figures(list_length::TITLE, &[], name);
         all.last().copied()
     };
-    let (bytes, cpu) = (
-        longest(report, "bytes_by_shortest"),
-        longest(report, "cpu_by_shortest"),
-    );
+    let (bytes, cpu) = (longest(report, "bytes_by_shortest"), longest(report, "cpu_by_shortest"));
     let measure = "one change in a list of 10,000 against one of 10: bytes between nodes";
     at_most(report, measure, "x", bytes, 1.2, 1.05);
     let measure = "the same: CPU of nodes without its subscribers";
@@ -89,9 +86,7 @@ fn evaluate_growth(report: &mut Report) {
 /// Sums all client-visible faults in a table, or returns `None` if the step did not run.
 fn fault_count(report: &Report, title: &str) -> Option<f64> {
     let names = ["shorter", "versions_back", "wrong"];
-    let all = names
-        .iter()
-        .flat_map(|name| report.figures(title, &[], name));
+    let all = names.iter().flat_map(|name| report.figures(title, &[], name));
     all.reduce(|sum, more| sum + more)
 }
 
@@ -117,16 +112,10 @@ fn evaluate_failures(report: &mut Report) {
         back.map(|ms| ms / 1e3),
         3.0,
     );
-    let (one, all) = (
-        fault_count(report, node_kills::ONE_TITLE),
-        fault_count(report, node_kills::ALL_TITLE),
-    );
+    let (one, all) =
+        (fault_count(report, node_kills::ONE_TITLE), fault_count(report, node_kills::ALL_TITLE));
     must_be_zero(report, "the same: lists shorter, versions back", one);
-    must_be_zero(
-        report,
-        "all nodes killed at once: lists shorter, versions back",
-        all,
-    );
+    must_be_zero(report, "all nodes killed at once: lists shorter, versions back", all);
     evaluate_restarts(report, fault_count(report, rolling::TITLE));
     if let Some(wrong) = fault_count(report, rolling::UPGRADE_TITLE) {
         let measure = "each replaced by another build, and back: lists shorter, versions back";
@@ -145,42 +134,20 @@ fn evaluate_failures(report: &mut Report) {
 
 fn evaluate_restarts(report: &mut Report, wrong: Option<f64>) {
     let of = |report: &Report, name: &str| report.figure(rolling::TITLE, &[], name);
-    let (even, moves) = (
-        of(report, "even_after_ms"),
-        of(report, "most_reconnects_of_a_client"),
-    );
+    let (even, moves) = (of(report, "even_after_ms"), of(report, "most_reconnects_of_a_client"));
     let measure = "each restarted in order, 6,000 clients: even within 10 % after the last";
     required(report, measure, " s", even.map(|ms| ms / 1e3), 60.0);
-    required(
-        report,
-        "the same: reconnects of a client at most",
-        "",
-        moves,
-        3.0,
-    );
+    required(report, "the same: reconnects of a client at most", "", moves, 3.0);
     must_be_zero(report, "the same: lists shorter, versions back", wrong);
 }
 
 fn evaluate_footprint(report: &mut Report) {
     let busiest = report.figures(footprint::IDLE_TITLE, &[], "cpu_percent");
     let busiest = highest(busiest);
-    at_most(
-        report,
-        "idle: CPU of the busiest node",
-        " %",
-        busiest,
-        0.5,
-        0.2,
-    );
+    at_most(report, "idle: CPU of the busiest node", " %", busiest, 0.5, 0.2);
     let row = [("mode", json!(footprint::STANDALONE))];
     let resident = report.figure(footprint::EMPTY_TITLE, &row, "resident_mb");
-    target(
-        report,
-        "idle: resident memory of a node with two cores",
-        " MB",
-        resident,
-        15.0,
-    );
+    target(report, "idle: resident memory of a node with two cores", " MB", resident, 15.0);
     let row = [("node", json!(footprint::REPLICA_ONLY))];
     let replica = report.figure(footprint::MEMORY_TITLE, &row, "overhead_bytes_each");
     let measure = "memory of a copied publisher, all but its own text";
@@ -191,28 +158,15 @@ fn evaluate_resends(report: &mut Report) {
     let pushes = report.figure(resends::RESTART_TITLE, &[], "pushes");
     must_be_zero(report, "restart of a node without clients: pushes", pushes);
     let bytes = report.figure(resends::RESTART_TITLE, &[], "by_data");
-    required(
-        report,
-        "the same: bytes between nodes, against its data",
-        "x",
-        bytes,
-        2.0,
-    );
+    required(report, "the same: bytes between nodes, against its data", "x", bytes, 2.0);
     for (links, measure) in [
         (
             resends::ONE_LINK,
             "one link is reset: bytes against those of its slots, worst core count",
         ),
-        (
-            resends::ALL_LINKS,
-            "all links of two nodes are reset: the same",
-        ),
+        (resends::ALL_LINKS, "all links of two nodes are reset: the same"),
     ] {
-        let all = report.figures(
-            resends::RESET_TITLE,
-            &[("reset", json!(links))],
-            "by_needed",
-        );
+        let all = report.figures(resends::RESET_TITLE, &[("reset", json!(links))], "by_needed");
         required(report, measure, "x", highest(all), 2.0);
     }
     let bytes = report.figure(resends::KILL_TITLE, &[], "by_needed");
@@ -225,16 +179,8 @@ fn evaluate_limits(report: &mut Report) {
     let measure = "10 MB of lists over a slow link: bytes against those of the lists";
     required(report, measure, "x", bytes, 1.2);
     let grown = report.figure(slow_links::PEER_TITLE, &[], "grown_mib");
-    required(
-        report,
-        "a slow peer: growth of the owner",
-        " MiB",
-        grown,
-        20.0,
-    );
-    let lag = report
-        .figure(slow_links::PEER_TITLE, &[], "lag_ms")
-        .map(|ms| ms / 1e3);
+    required(report, "a slow peer: growth of the owner", " MiB", grown, 20.0);
+    let lag = report.figure(slow_links::PEER_TITLE, &[], "lag_ms").map(|ms| ms / 1e3);
     required(report, "the same: lag of its subscriber", " s", lag, 5.0);
     let grown = highest(report.figures(memory_limit::TITLE, &[], "grown_mib"));
     let measure = "60 MB offered to nodes with a limit of 4 MiB: growth of a node";
@@ -245,26 +191,14 @@ fn evaluate_limits(report: &mut Report) {
 
 fn evaluate_cores_and_zones(report: &mut Report) {
     let dropped = report.figure(many_cores::JOIN_TITLE, &[], "dropped_handshakes");
-    must_be_zero(
-        report,
-        "a node with 96 cores joins: handshakes dropped",
-        dropped,
-    );
+    must_be_zero(report, "a node with 96 cores joins: handshakes dropped", dropped);
     let serial = highest(report.figures(many_cores::SERIAL_TITLE, &[], "serial_percent"));
     let measure = "serial share of a loaded 8-core node's CPU time, worst load";
     target(report, measure, " %", serial, 3.0);
     let together = report.figure(zones::TITLE, &[], "first_replica_with_owner");
-    must_be_zero(
-        report,
-        "services with owner and first replica in one zone",
-        together,
-    );
+    must_be_zero(report, "services with owner and first replica in one zone", together);
     let wrong = fault_count(report, zones::TITLE);
-    must_be_zero(
-        report,
-        "a zone is lost: lists shorter, versions back",
-        wrong,
-    );
+    must_be_zero(report, "a zone is lost: lists shorter, versions back", wrong);
 }
 
 fn highest(figures: Vec<f64>) -> Option<f64> {

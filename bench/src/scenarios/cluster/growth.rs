@@ -96,9 +96,7 @@ pub(super) fn run(
         }),
     );
     let problem = background.passive.problem();
-    problem
-        .into_iter()
-        .for_each(|problem| report.problem(problem));
+    problem.into_iter().for_each(|problem| report.problem(problem));
     Ok(())
 }
 
@@ -135,12 +133,10 @@ impl BackgroundLoad {
             let mut frames = Vec::new();
             (first..last).for_each(|number| background.write_registration(number, 1, &mut frames));
             let at = connection..connection + 1;
-            background
-                .passive
-                .register(&mut background.clients, at, 0, |_, out| {
-                    out.append(&mut frames);
-                    last - first
-                })?;
+            background.passive.register(&mut background.clients, at, 0, |_, out| {
+                out.append(&mut frames);
+                last - first
+            })?;
         }
         Ok(background)
     }
@@ -159,8 +155,7 @@ impl BackgroundLoad {
             let number = change % self.publishers;
             frames.clear();
             self.write_registration(number, version, &mut frames);
-            self.clients
-                .register(number / PUBLISHERS_PER_CONNECTION, &frames)?;
+            self.clients.register(number / PUBLISHERS_PER_CONNECTION, &frames)?;
         }
         self.changed = due;
         self.clients.poll(Duration::ZERO, &mut self.passive)?;

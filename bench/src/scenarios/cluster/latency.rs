@@ -53,14 +53,8 @@ pub(super) fn run(
     let traffic = meter.read(nodes)?;
     probe.write_rows(report);
     probe.draw(report);
-    let row = [
-        ("owned_by", json!(REMOTE_OWNER)),
-        ("event", json!(PUSHED_AT_THIRD_NODE)),
-    ];
-    let (p50, floor_p50) = (
-        report.figure(TITLE, &row, "p50_ms"),
-        quantile_ms(&floor_times, 0.5),
-    );
+    let row = [("owned_by", json!(REMOTE_OWNER)), ("event", json!(PUSHED_AT_THIRD_NODE))];
+    let (p50, floor_p50) = (report.figure(TITLE, &row, "p50_ms"), quantile_ms(&floor_times, 0.5));
     report.row(
         FLOOR_TITLE,
         json!({
@@ -130,17 +124,8 @@ impl LatencyProbe {
             self.probe.change(|changed| changed == data_id)?;
             self.probe.await_delivery()?;
             self.timeline.record(Instant::now(), nanos(from.elapsed()));
-            let owner_label = if owner == 0 {
-                LOCAL_OWNER
-            } else {
-                REMOTE_OWNER
-            };
-            self.record(
-                owner_label,
-                ANSWERED,
-                from,
-                self.probe.acknowledged_at(&data_id),
-            );
+            let owner_label = if owner == 0 { LOCAL_OWNER } else { REMOTE_OWNER };
+            self.record(owner_label, ANSWERED, from, self.probe.acknowledged_at(&data_id));
             for (index, delivered_at) in self.probe.delivered_at(&data_id).into_iter().enumerate() {
                 let event = match index {
                     0 => PUSHED_LOCALLY,
@@ -162,11 +147,7 @@ impl LatencyProbe {
     ) {
         let is_it = |times: &EventLatencies| (times.owner, times.event) == (owner, event);
         let index = self.times.iter().position(is_it).unwrap_or_else(|| {
-            self.times.push(EventLatencies {
-                owner,
-                event,
-                times: latency_histogram(),
-            });
+            self.times.push(EventLatencies { owner, event, times: latency_histogram() });
             self.times.len() - 1
         });
         let took = to.expect("it was waited for") - from;

@@ -13,14 +13,7 @@ use crate::report::{Report, quantile_ms, rounded};
 /// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: no meta node lives";
 pub(super) const WITHOUT: &str = "no meta node";
-const ROLES: [&str; 6] = [
-    "meta",
-    "meta",
-    "meta",
-    "session,data",
-    "session,data",
-    "session,data",
-];
+const ROLES: [&str; 6] = ["meta", "meta", "meta", "session,data", "session,data", "session,data"];
 
 /// Starts nodes with separate roles and publishes changes for `length` without meta nodes, after a
 /// baseline of a fifth of that time.

@@ -59,9 +59,7 @@ pub(super) fn run(
             }),
         );
         let problem = list.passive.problem();
-        problem
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        problem.into_iter().for_each(|problem| report.problem(problem));
     }
     Ok(())
 }
@@ -86,9 +84,7 @@ impl PublishedList {
         let candidates = data_ids(&format!("Length{publishers}x"), CANDIDATES);
         let owners = nodes.owners(&candidates)?;
         let mut owned = owners.into_iter().filter(|(_, owner)| *owner == OWNER_NODE);
-        let (data_id, _) = owned
-            .next()
-            .ok_or_else(|| io::Error::other("a node owns nothing"))?;
+        let (data_id, _) = owned.next().ok_or_else(|| io::Error::other("a node owns nothing"))?;
         let mut clients = Clients::new()?;
         let mut list = Self {
             data_id,
@@ -101,11 +97,10 @@ impl PublishedList {
         }
         let subscriber = list.clients.connect(nodes.address(SUBSCRIBER_NODE), 1)?;
         let registration = list.registration(2, 0, 1);
-        list.passive
-            .register(&mut list.clients, subscriber, 1, |_, out| {
-                registration.subscribe(1, out);
-                1
-            })?;
+        list.passive.register(&mut list.clients, subscriber, 1, |_, out| {
+            registration.subscribe(1, out);
+            1
+        })?;
         Ok(list)
     }
 
@@ -116,8 +111,7 @@ impl PublishedList {
             let text = format!("10.0.0.1:12200?publisher={number:08}&version={version:08}");
             let boxes: Boxes = [text.as_str()].into_iter().collect();
             let request_id = u32::try_from(number).expect("fewer than request ids");
-            self.registration(1, number, version)
-                .publish(request_id, &boxes, &mut frames);
+            self.registration(1, number, version).publish(request_id, &boxes, &mut frames);
         }
         let at = self.connection..self.connection + 1;
         self.passive.register(&mut self.clients, at, 0, |_, out| {

@@ -58,16 +58,12 @@ pub(super) fn registrations(
         report.note("this host cannot count instructions: see bench/instructions".to_owned());
     }
     let us = |round: &PublishRound| round.server_us().unwrap_or(f64::NAN);
-    let ratios = cluster
-        .iter()
-        .zip(&standalone)
-        .map(|(ours, one)| us(ours) / us(one));
+    let ratios = cluster.iter().zip(&standalone).map(|(ours, one)| us(ours) / us(one));
     let ratio = rounded(median(ratios));
     let unbatched = unbatched_bytes_each(nodes, options, length, report)?;
-    for (server, rounds, instructions) in [
-        (CLUSTER, &cluster, in_cluster),
-        (STANDALONE, &standalone, in_one),
-    ] {
+    for (server, rounds, instructions) in
+        [(CLUSTER, &cluster, in_cluster), (STANDALONE, &standalone, in_one)]
+    {
         let is_cluster = server == CLUSTER;
         report.row(
             TITLE,
@@ -88,9 +84,7 @@ pub(super) fn registrations(
     }
     report_problems(nodes, &at_nodes, report);
     let problem = at_alone.problem(&alone);
-    problem
-        .into_iter()
-        .for_each(|problem| report.problem(problem));
+    problem.into_iter().for_each(|problem| report.problem(problem));
     Ok(())
 }
 
@@ -107,12 +101,7 @@ pub(super) fn sustained(
     let mut rounds = Vec::new();
     while let Some(left) = length.checked_sub(start.elapsed()) {
         let index = rounds.len() % generators.len();
-        rounds.push(run_round(
-            nodes,
-            &mut generators,
-            index,
-            left.min(ROUND_LENGTH),
-        )?);
+        rounds.push(run_round(nodes, &mut generators, index, left.min(ROUND_LENGTH))?);
     }
     let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
     report.row(
@@ -181,10 +170,7 @@ fn unbatched_bytes_each(
         let meter = TrafficMeter::start(nodes)?;
         generator.round(&[node], length / 2)?;
         bytes += meter.read(nodes)?.bytes / generator.answered() as f64;
-        generator
-            .problem(node)
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        generator.problem(node).into_iter().for_each(|problem| report.problem(problem));
     }
     Ok(rounded(bytes / nodes.count() as f64))
 }
@@ -202,9 +188,7 @@ fn instructions_each(
     let before = generator.answered();
     generator.round(targets, length)?;
     let answered = (generator.answered() - before).max(1);
-    Ok(counter
-        .stop()
-        .map(|all| (all as f64 / answered as f64).round()))
+    Ok(counter.stop().map(|all| (all as f64 / answered as f64).round()))
 }
 
 fn report_problems(nodes: &Nodes, generators: &[Generator], report: &mut Report) {

@@ -39,17 +39,12 @@ pub(super) fn join(context: &StepContext<'_>, report: &mut Report) -> io::Result
     while links(&nodes)? < Some(2.0 * cores as f64) {
         interrupt::check()?;
         if started.elapsed() > JOIN_TIMEOUT {
-            return Err(io::Error::other(format!(
-                "links are missing after {JOIN_TIMEOUT:?}"
-            )));
+            return Err(io::Error::other(format!("links are missing after {JOIN_TIMEOUT:?}")));
         }
         thread::sleep(POLL_INTERVAL);
     }
     let linked = started.elapsed();
-    let dropped = nodes.sum(
-        "rollcall_link_refusals_total",
-        &[r#"by="us""#, r#"reason="full""#],
-    )?;
+    let dropped = nodes.sum("rollcall_link_refusals_total", &[r#"by="us""#, r#"reason="full""#])?;
     report.row(
         JOIN_TITLE,
         json!({
@@ -67,11 +62,7 @@ pub(super) fn join(context: &StepContext<'_>, report: &mut Report) -> io::Result
 pub(super) fn serial_share(context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
     let sizes = context.sizes;
     let spec = |roles| NodeSpec::steady(roles).cores(sizes.loaded_cores);
-    let specs = [
-        spec(ALL_ROLES).with_all_ports(),
-        spec(sizes.peer_roles),
-        spec(sizes.peer_roles),
-    ];
+    let specs = [spec(ALL_ROLES).with_all_ports(), spec(sizes.peer_roles), spec(sizes.peer_roles)];
     let nodes = Nodes::start_with(&specs, context.layout)?;
     await_calm(&nodes, sizes.calm, sizes.observe_for)?;
     let node = nodes.up(0).expect("it was just started");
@@ -93,22 +84,16 @@ pub(super) fn serial_share(context: &StepContext<'_>, report: &mut Report) -> io
         );
         io::Result::Ok(())
     };
-    let options = Publish {
-        spread: true,
-        ..load::options(connections, 0)
-    };
+    let options = Publish { spread: true, ..load::options(connections, 0) };
     let mut bolt = Generator::connect(node, &options, OUTSTANDING, 0)?;
-    measure("Bolt registrations", &mut || {
-        Ok(bolt.round(&[node], length)?.per_second())
-    })?;
+    measure("Bolt registrations", &mut || Ok(bolt.round(&[node], length)?.per_second()))?;
     let mut grpc =
         RequestBench::set_up(Registrations::new(connections), nodes.nacos(0), connections)?;
     measure("gRPC registrations", &mut || rate(&mut grpc, length))?;
     let beats = Heartbeats::new(connections, connections);
     let mut http = RequestBench::set_up(beats, nodes.nacos(0), connections)?;
     measure("HTTP heartbeats", &mut || rate(&mut http, length))?;
-    bolt.problem(node)
-        .map_or(Ok(()), |problem| Err(io::Error::other(problem)))
+    bolt.problem(node).map_or(Ok(()), |problem| Err(io::Error::other(problem)))
 }
 
 fn rate(bench: &mut RequestBench<impl RequestProtocol>, length: Duration) -> io::Result<f64> {
@@ -134,9 +119,7 @@ impl CpuShares {
         let (mut total, mut control, mut cores) = (0.0, 0.0, Vec::<f64>::new());
         for thread in after {
             let earlier = before.iter().find(|it| it.id == thread.id);
-            let used = thread
-                .ran
-                .saturating_sub(earlier.map_or(Duration::ZERO, |it| it.ran));
+            let used = thread.ran.saturating_sub(earlier.map_or(Duration::ZERO, |it| it.ran));
             total += used.as_secs_f64();
             if let Some(core) = core_of(&thread.name) {
                 cores.resize(cores.len().max(core + 1), 0.0);
@@ -151,21 +134,13 @@ impl CpuShares {
             [first, others @ ..] => first - others.iter().sum::<f64>() / others.len() as f64,
         };
         let total = total.max(f64::MIN_POSITIVE);
-        Self {
-            control: control / total,
-            first_core_excess: excess.max(0.0) / total,
-        }
+        Self { control: control / total, first_core_excess: excess.max(0.0) / total }
     }
 }
 
 /// The core of a thread with a name such as `core-3` or `core-3-1`.
 fn core_of(thread: &str) -> Option<usize> {
-    thread
-        .strip_prefix("core-")?
-        .split('-')
-        .next()?
-        .parse()
-        .ok()
+    thread.strip_prefix("core-")?.split('-').next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -175,35 +150,19 @@ mod tests {
     #[test]
     fn the_control_threads_and_the_excess_of_core_0_are_serial() {
         let threads = |seconds: [u64; 6]| -> Vec<_> {
-            let names = [
-                "rollcall",
-                "core-0",
-                "core-0-2",
-                "core-1",
-                "core-2",
-                "iou-wrk-7",
-            ];
+            let names = ["rollcall", "core-0", "core-0-2", "core-1", "core-2", "iou-wrk-7"];
             let thread = |(id, (name, seconds)): (u32, (&str, u64))| Thread {
                 id,
                 name: name.to_owned(),
                 ran: Duration::from_secs(seconds),
                 waited: Duration::ZERO,
             };
-            (0..)
-                .zip(names.into_iter().zip(seconds))
-                .map(thread)
-                .collect()
+            (0..).zip(names.into_iter().zip(seconds)).map(thread).collect()
         };
 
-        let shares = CpuShares::of(
-            &threads([9, 0, 0, 0, 0, 0]),
-            &threads([11, 30, 8, 20, 36, 4]),
-        );
+        let shares = CpuShares::of(&threads([9, 0, 0, 0, 0, 0]), &threads([11, 30, 8, 20, 36, 4]));
 
-        let expected = CpuShares {
-            control: 0.02,
-            first_core_excess: 0.1,
-        };
+        let expected = CpuShares { control: 0.02, first_core_excess: 0.1 };
         assert_eq!(shares, expected);
     }
 }

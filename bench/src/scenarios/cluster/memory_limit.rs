@@ -22,19 +22,10 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     let sizes = context.sizes;
     let limited = |roles| {
         let spec = NodeSpec::steady(roles).variable("ROLLCALL__DATA__JOURNAL", "off");
-        spec.variable(
-            "ROLLCALL__SESSION__PUBLISHED_BYTES_MAX",
-            sizes.memory_limit_bytes,
-        )
+        spec.variable("ROLLCALL__SESSION__PUBLISHED_BYTES_MAX", sizes.memory_limit_bytes)
     };
     let [meta, session] = ["meta", "session"].map(NodeSpec::steady);
-    let specs = [
-        meta,
-        limited("data"),
-        limited("session"),
-        session.clone(),
-        session,
-    ];
+    let specs = [meta, limited("data"), limited("session"), session.clone(), session];
     let nodes = Nodes::start_with(&specs, context.layout)?;
     let node = |number| nodes.up(number).expect("it was just started");
     let resident_kib = |number| node(number).resident_kib().unwrap_or(0);
@@ -50,26 +41,12 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     let stored = node(DATA_NODE).metric("rollcall_stored_publishers")? as usize;
     let subscribers = population.passive.accepted - accepted;
     let rows = [
-        (
-            "data",
-            DATA_NODE,
-            accepted,
-            refused,
-            accepted.saturating_sub(stored),
-        ),
-        (
-            "session",
-            SUBSCRIBING_NODE,
-            subscribers,
-            population.passive.refused - refused,
-            0,
-        ),
+        ("data", DATA_NODE, accepted, refused, accepted.saturating_sub(stored)),
+        ("session", SUBSCRIBING_NODE, subscribers, population.passive.refused - refused, 0),
     ];
     let link_bytes = meter.read(&nodes)?.bytes;
     for ((role, number, accepted, refused, lost), before) in rows.into_iter().zip(before) {
-        let held = node(number)
-            .metrics()?
-            .sum("rollcall_published_bytes", &[r#"of="held""#]);
+        let held = node(number).metrics()?.sum("rollcall_published_bytes", &[r#"of="held""#]);
         report.row(
             TITLE,
             json!({

@@ -24,14 +24,8 @@ const QUIET: Duration = Duration::from_millis(500);
 /// New clients that connect for the first time after all nodes were killed.
 const NEW_CLIENTS: usize = 10;
 /// All start orders of three nodes.
-const START_ORDERS: [[usize; 3]; 6] = [
-    [0, 1, 2],
-    [2, 1, 0],
-    [1, 0, 2],
-    [2, 0, 1],
-    [1, 2, 0],
-    [0, 2, 1],
-];
+const START_ORDERS: [[usize; 3]; 6] =
+    [[0, 1, 2], [2, 1, 0], [1, 0, 2], [2, 0, 1], [1, 2, 0], [0, 2, 1]];
 
 /// Kills the node that has 90 % of the clients. The rest observe from the other nodes, and all keep
 /// observing for `after`.

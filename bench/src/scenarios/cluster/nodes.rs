@@ -127,9 +127,7 @@ impl Nodes {
             has_many_cores: specs.iter().any(|spec| spec.cores > 1),
             folder: target::data_directory()?,
         };
-        specs
-            .iter()
-            .try_for_each(|spec| nodes.configure(spec.clone()))?;
+        specs.iter().try_for_each(|spec| nodes.configure(spec.clone()))?;
         (0..specs.len()).try_for_each(|number| nodes.spawn(number))?;
         Ok(nodes)
     }
@@ -145,10 +143,7 @@ impl Nodes {
 
     fn configure(&mut self, spec: NodeSpec) -> io::Result<()> {
         let number = u8::try_from(self.nodes.len()).expect("few nodes");
-        let (name, address) = (
-            format!("node{}", number + 1),
-            loopback(FIRST_OCTET + number),
-        );
+        let (name, address) = (format!("node{}", number + 1), loopback(FIRST_OCTET + number));
         let data_dir = self.folder.path().join(&name);
         let flags = [
             ("--bind", address.to_string()),
@@ -159,18 +154,11 @@ impl Nodes {
             ("--cores", spec.cores.to_string()),
         ];
         let flags = flags.into_iter().filter(|(_, value)| !value.is_empty());
-        let flags = flags
-            .map(|(flag, value)| format!("{flag}={value}"))
-            .collect();
-        let proxy = spec
-            .is_proxied
-            .then(|| LinkProxy::start((address, LINK_PORT).into()));
+        let flags = flags.map(|(flag, value)| format!("{flag}={value}")).collect();
+        let proxy = spec.is_proxied.then(|| LinkProxy::start((address, LINK_PORT).into()));
         let (proxy, mut variables) = (proxy.transpose()?, spec.variables);
         if let Some(proxy) = &proxy {
-            variables.push((
-                "ROLLCALL__CLUSTER__ADVERTISE",
-                Some(proxy.address.to_string()),
-            ));
+            variables.push(("ROLLCALL__CLUSTER__ADVERTISE", Some(proxy.address.to_string())));
         }
         if self.has_many_cores {
             variables.push((TEST_SLOTS, None));
@@ -233,30 +221,19 @@ impl Nodes {
 
     /// Sums a metric over the running nodes. `None` if none of them has it.
     pub(super) fn sum(&self, name: &str, labels: &[&str]) -> io::Result<Option<f64>> {
-        let values = self
-            .running()
-            .map(|(_, node)| Ok(node.metrics()?.sum(name, labels)));
+        let values = self.running().map(|(_, node)| Ok(node.metrics()?.sum(name, labels)));
         let values = values.collect::<io::Result<Vec<_>>>()?;
-        Ok(values
-            .into_iter()
-            .flatten()
-            .reduce(|sum, value| sum + value))
+        Ok(values.into_iter().flatten().reduce(|sum, value| sum + value))
     }
 
     /// Returns the proxy of a node that was started with one.
     pub(super) fn proxy(&self, number: usize) -> &LinkProxy {
-        self.nodes[number]
-            .proxy
-            .as_ref()
-            .expect("the step asked for it")
+        self.nodes[number].proxy.as_ref().expect("the step asked for it")
     }
 
     /// Returns a node as a server for Nacos clients. It must have all its ports.
     pub(super) fn nacos(&self, number: usize) -> Target {
-        Target::running_nacos(
-            (self.nodes[number].address, GRPC_PORT).into(),
-            NACOS_HTTP_PORT,
-        )
+        Target::running_nacos((self.nodes[number].address, GRPC_PORT).into(), NACOS_HTTP_PORT)
     }
 
     /// Returns the session servers from the discovery endpoint of a running node.
@@ -366,9 +343,7 @@ impl Nodes {
 
     /// Returns the Bolt addresses of all nodes.
     pub(super) fn addresses(&self) -> Vec<Address> {
-        (0..self.count())
-            .map(|number| self.address(number))
-            .collect()
+        (0..self.count()).map(|number| self.address(number)).collect()
     }
 
     /// Returns the Nacos gRPC addresses of all nodes, which must be of the kind `ForNacos`.
@@ -388,9 +363,8 @@ impl Nodes {
     /// Returns the highest Raft term of any node. Each election starts a new term.
     pub(super) fn term(&self) -> io::Result<u64> {
         let mut running = self.running();
-        running.try_fold(0, |highest, (_, node)| {
-            Ok(highest.max(node.metric("rollcall_raft_term")?))
-        })
+        running
+            .try_fold(0, |highest, (_, node)| Ok(highest.max(node.metric("rollcall_raft_term")?)))
     }
 
     /// Returns the index of the node that owns each service.
@@ -408,10 +382,7 @@ impl Nodes {
         let holders = std::iter::once(&response["owner"]).chain(replicas);
         let index = |holder: &Json| self.nodes.iter().position(|it| holder["name"] == *it.name);
         let unowned = || io::Error::other(format!("nobody owns {data_id}: {response}"));
-        holders
-            .map(index)
-            .collect::<Option<_>>()
-            .ok_or_else(unowned)
+        holders.map(index).collect::<Option<_>>().ok_or_else(unowned)
     }
 
     fn first_running(&self) -> io::Result<(usize, &Target)> {
@@ -422,8 +393,7 @@ impl Nodes {
 
 /// Whether a node reports that it is the Raft leader.
 pub(super) fn is_leader(node: &Target) -> bool {
-    node.metric("rollcall_raft_leads")
-        .is_ok_and(|leads| leads == 1)
+    node.metric("rollcall_raft_leads").is_ok_and(|leads| leads == 1)
 }
 
 fn json(node: &Target, path: &str) -> io::Result<Json> {

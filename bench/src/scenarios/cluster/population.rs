@@ -69,9 +69,7 @@ impl Population {
                     registration.publish(number as u32, &boxes, &mut frames);
                     population.record_bytes += registration.data_len(&text) as f64;
                 }
-                let Self {
-                    clients, passive, ..
-                } = &mut population;
+                let Self { clients, passive, .. } = &mut population;
                 passive.register(clients, connection.clone(), 0, |_, out| {
                     out.append(&mut frames);
                     batch.len()
@@ -91,11 +89,10 @@ impl Population {
                 registration.subscribe(service as u32, &mut frames);
             }
             self.subscriptions += self.services.len();
-            self.passive
-                .register(&mut self.clients, connection, 0, |_, out| {
-                    out.append(&mut frames);
-                    self.services.len()
-                })?;
+            self.passive.register(&mut self.clients, connection, 0, |_, out| {
+                out.append(&mut frames);
+                self.services.len()
+            })?;
         }
         Ok(())
     }
@@ -103,21 +100,15 @@ impl Population {
     /// Waits until there are as many pushes as subscriptions.
     pub(super) fn await_lists(&mut self) -> io::Result<()> {
         let has_all = |passive: &PassiveClients| passive.pushes >= self.subscriptions;
-        match self
-            .clients
-            .poll_until(TIMEOUT, &mut self.passive, has_all)?
-        {
+        match self.clients.poll_until(TIMEOUT, &mut self.passive, has_all)? {
             true => Ok(()),
-            false => Err(io::Error::other(format!(
-                "lists are missing after {TIMEOUT:?}"
-            ))),
+            false => Err(io::Error::other(format!("lists are missing after {TIMEOUT:?}"))),
         }
     }
 
     /// Acknowledges pushes for this long.
     pub(super) fn run_for(&mut self, time: Duration) -> io::Result<()> {
-        self.clients
-            .poll_until(time, &mut self.passive, |_| false)?;
+        self.clients.poll_until(time, &mut self.passive, |_| false)?;
         Ok(())
     }
 
@@ -147,16 +138,12 @@ impl Population {
                 return Ok(());
             }
         }
-        Err(io::Error::other(format!(
-            "the nodes are still busy after {TIMEOUT:?}"
-        )))
+        Err(io::Error::other(format!("the nodes are still busy after {TIMEOUT:?}")))
     }
 
     /// Fails if a registration was refused or a connection was closed.
     pub(super) fn check(&self) -> io::Result<()> {
-        self.passive
-            .problem()
-            .map_or(Ok(()), |problem| Err(io::Error::other(problem)))
+        self.passive.problem().map_or(Ok(()), |problem| Err(io::Error::other(problem)))
     }
 
     fn registration(&self, service: usize, kind: u16, number: usize) -> Registration {

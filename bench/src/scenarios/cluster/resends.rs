@@ -38,9 +38,8 @@ pub(super) fn restart(context: &StepContext<'_>, report: &mut Report) -> io::Res
     population.run_until("the node has stopped", || Nodes::has_exited(2)(&nodes))?;
     nodes.spawn(2)?;
     nodes.all_ready()?;
-    population.run_until("the slots are balanced", || {
-        Ok(nodes.owns_slots(2)? && nodes.is_settled()?)
-    })?;
+    population
+        .run_until("the slots are balanced", || Ok(nodes.owns_slots(2)? && nodes.is_settled()?))?;
     let settled = stopped.elapsed();
     population.run_until_calm(&nodes, calm)?;
 
@@ -70,11 +69,7 @@ pub(super) fn reset_links(context: &StepContext<'_>, report: &mut Report) -> io:
 fn reset_links_of(cores: usize, context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
     let sizes = context.sizes;
     let proxied = |roles| NodeSpec::steady(roles).cores(cores).proxied();
-    let specs = [
-        NodeSpec::steady("meta"),
-        proxied("session,data"),
-        proxied(sizes.peer_roles),
-    ];
+    let specs = [NodeSpec::steady("meta"), proxied("session,data"), proxied(sizes.peer_roles)];
     let nodes = Nodes::start_with(&specs, context.layout)?;
     let proxies = [nodes.proxy(1), nodes.proxy(2)];
     await_calm(&nodes, sizes.calm, sizes.observe_for)?;
@@ -87,22 +82,15 @@ fn reset_links_of(cores: usize, context: &StepContext<'_>, report: &mut Report) 
     population.run_until_calm(&nodes, sizes.calm)?;
     // Half of the registrations go to the other node's owner. Each list goes to the other node's
     // subscriber, and to its replica if it has one.
-    let crossings = if sizes.peer_roles.contains("data") {
-        2.5
-    } else {
-        1.5
-    };
+    let crossings = if sizes.peer_roles.contains("data") { 2.5 } else { 1.5 };
 
-    for (label, proxies, count) in [
-        (ONE_LINK, &proxies[1..], 1),
-        (ALL_LINKS, &proxies[..], cores),
-    ] {
+    for (label, proxies, count) in [(ONE_LINK, &proxies[1..], 1), (ALL_LINKS, &proxies[..], cores)]
+    {
         let (meter, pushes) = (TrafficMeter::start(&nodes)?, population.passive.pushes);
         let (links, reconnects) = (proxies.len() * count, nodes.sum(RECONNECTS, &[])?);
         proxies.iter().for_each(|proxy| proxy.reset_busiest(count));
-        population.run_until("a link is up again", || {
-            Ok(nodes.sum(RECONNECTS, &[])? > reconnects)
-        })?;
+        population
+            .run_until("a link is up again", || Ok(nodes.sum(RECONNECTS, &[])? > reconnects))?;
         population.run_until_calm(&nodes, sizes.calm)?;
         population.run_until("the replicas are in sync", || nodes.is_settled())?;
         let traffic = meter.read(&nodes)?;

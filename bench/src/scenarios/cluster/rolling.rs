@@ -80,13 +80,7 @@ pub(super) fn upgrade(layout: CpuLayout, clients: usize, report: &mut Report) ->
         nodes.kind = kind;
         let started = Instant::now();
         for number in 0..nodes.count() {
-            restart(
-                &mut nodes,
-                number,
-                &mut fleet,
-                &mut server_lists,
-                &mut events,
-            )?;
+            restart(&mut nodes, number, &mut fleet, &mut server_lists, &mut events)?;
         }
         let faults = fleet.take_faults();
         report.row(
@@ -154,9 +148,7 @@ fn restart(
     nodes.spawn(number)?;
     nodes.all_ready()?;
     note("serves");
-    fleet.run_until(server_lists, |server_lists| {
-        server_lists.poll(nodes, Nodes::is_settled)
-    })
+    fleet.run_until(server_lists, |server_lists| server_lists.poll(nodes, Nodes::is_settled))
 }
 
 /// Returns the largest relative deviation of a node's client count from the average.

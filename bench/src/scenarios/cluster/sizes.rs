@@ -149,9 +149,5 @@ impl Sizes {
 }
 
 fn population(services: usize, publishers_each: usize, value_bytes: usize) -> PopulationSize {
-    PopulationSize {
-        services,
-        publishers_each,
-        value_bytes,
-    }
+    PopulationSize { services, publishers_each, value_bytes }
 }

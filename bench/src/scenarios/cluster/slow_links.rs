@@ -36,10 +36,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn start(context: &StepContext<'_>) -> io::Result<Nodes> {
     let owner = NodeSpec::steady(ALL_ROLES).variable("ROLLCALL__DATA__JOURNAL", "off");
-    Nodes::start_with(
-        &[owner, NodeSpec::steady("session").proxied()],
-        context.layout,
-    )
+    Nodes::start_with(&[owner, NodeSpec::steady("session").proxied()], context.layout)
 }
 
 /// Subscribes to lists that take seconds to cross the link, and then times one more change.
@@ -93,18 +90,13 @@ pub(super) fn peer(context: &StepContext<'_>, report: &mut Report) -> io::Result
         if change.is_multiple_of(CHANGES_PER_SAMPLE) {
             let metrics = owner.metrics()?;
             queue_bytes = higher(queue_bytes, metrics.sum("rollcall_link_queue_bytes", &[]));
-            queue_age_s = higher(
-                queue_age_s,
-                metrics.sum("rollcall_link_queue_age_seconds", &[]),
-            );
+            queue_age_s = higher(queue_age_s, metrics.sum("rollcall_link_queue_age_seconds", &[]));
         }
         let due = start + CHANGE_INTERVAL * change as u32;
         service.run_until(due.saturating_duration_since(Instant::now()), usize::MAX)?;
     }
-    let grown_kib = owner
-        .resident_kib()
-        .zip(resident_kib)
-        .map(|(now, before)| now.saturating_sub(before));
+    let grown_kib =
+        owner.resident_kib().zip(resident_kib).map(|(now, before)| now.saturating_sub(before));
     let (last, ended) = (service.published_at.len() - 1, Instant::now());
     let lag = service.published_at[last] - service.published_at[service.subscriber.newest];
     let has_caught_up = service.run_until(CATCH_UP_TIMEOUT, last)?;
@@ -176,8 +168,7 @@ impl BusyService {
     fn run_until(&mut self, within: Duration, change: usize) -> io::Result<bool> {
         self.clients.poll(Duration::ZERO, &mut self.subscriber)?;
         let has_it = |subscriber: &Subscriber| subscriber.newest >= change;
-        self.clients
-            .poll_until(within, &mut self.subscriber, has_it)
+        self.clients.poll_until(within, &mut self.subscriber, has_it)
     }
 }
 

@@ -30,11 +30,7 @@ pub(super) fn run(
     report: &mut Report,
 ) -> io::Result<()> {
     let leader = nodes.leader()?;
-    let victim = if kills_leader {
-        leader
-    } else {
-        (leader + 1) % 3
-    };
+    let victim = if kills_leader { leader } else { (leader + 1) % 3 };
     let others = [(victim + 1) % 3, (victim + 2) % 3];
     let addresses = others.map(|number| nodes.address(number));
     let data_ids = data_ids(&format!("Takeover{round}{kills_leader}"), SERVICES);

@@ -22,11 +22,7 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     let sizes = context.sizes;
     let zone_of = |number: usize| number % sizes.zones;
     let spec = |number| {
-        let roles = if number == 0 {
-            ALL_ROLES
-        } else {
-            "session,data"
-        };
+        let roles = if number == 0 { ALL_ROLES } else { "session,data" };
         NodeSpec::steady(roles).variable("ROLLCALL__NODE__ZONE", format!("zone{}", zone_of(number)))
     };
     let specs: Vec<_> = (0..sizes.zones * sizes.nodes_per_zone).map(spec).collect();

@@ -47,9 +47,7 @@ impl Failures {
     pub(super) fn without_failed(&self, common: &CommonOptions, load: FanoutLoad) -> CommonOptions {
         let others = common.vs.iter().copied();
         CommonOptions {
-            vs: others
-                .filter(|&kind| self.find(kind, load).is_none())
-                .collect(),
+            vs: others.filter(|&kind| self.find(kind, load).is_none()).collect(),
             ..common.clone()
         }
     }
@@ -83,11 +81,7 @@ mod tests {
     use super::*;
 
     fn load(subscribers: usize, payload: usize) -> FanoutLoad {
-        FanoutLoad {
-            subscribers,
-            payload,
-            length: RoundLength::exactly(1),
-        }
+        FanoutLoad { subscribers, payload, length: RoundLength::exactly(1) }
     }
 
     #[test]
@@ -112,9 +106,6 @@ mod tests {
         let ended =
             failures.handler_for(load(1, 1))(Kind::Rollcall, io::Error::other("a push was lost"));
 
-        assert_eq!(
-            ended.map_err(|error| error.to_string()),
-            Err("a push was lost".to_owned())
-        );
+        assert_eq!(ended.map_err(|error| error.to_string()), Err("a push was lost".to_owned()));
     }
 }

@@ -33,9 +33,7 @@ pub(super) fn write_rows(benches: &[FanoutBench], load: FanoutLoad, report: &mut
         let cpu = ratios(us, us);
         let middle = |values: Vec<f64>| rounded(median(values));
         let each: Option<Vec<_>> = rounds.iter().map(FanoutRound::server_us).collect();
-        let client_us = rounds
-            .iter()
-            .map(|round| round.window.client_us_each(round.count()));
+        let client_us = rounds.iter().map(|round| round.window.client_us_each(round.count()));
         let kind = bench.target.kind;
         report.row(
             TITLE,
@@ -58,10 +56,7 @@ pub(super) fn write_rows(benches: &[FanoutBench], load: FanoutLoad, report: &mut
                 "cpu_ratio_rounds": cpu,
             }),
         );
-        bench
-            .problem()
-            .into_iter()
-            .for_each(|problem| report.problem(problem));
+        bench.problem().into_iter().for_each(|problem| report.problem(problem));
         let name = &bench.target.name;
         match bottleneck {
             Some(limit) => report.note(format!(
@@ -140,9 +135,6 @@ impl FanoutBench {
             let changes = round.changes.iter();
             changes.map(|(at, latency)| (*at, ms(*latency))).collect()
         };
-        TimeSeries {
-            name: self.target.name.clone(),
-            lines: self.rounds.iter().map(line).collect(),
-        }
+        TimeSeries { name: self.target.name.clone(), lines: self.rounds.iter().map(line).collect() }
     }
 }

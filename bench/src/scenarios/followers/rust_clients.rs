@@ -85,11 +85,7 @@ impl RustClients {
         self.changes += 1;
         let text = wire::text(self.changes, payload);
         let published_at = Instant::now();
-        let Self {
-            publisher,
-            subscribers,
-            ..
-        } = self;
+        let Self { publisher, subscribers, .. } = self;
         publisher.announce([&text]).map_err(io::Error::other)?;
         let delivered = async {
             for subscriber in subscribers {
@@ -98,8 +94,7 @@ impl RustClients {
                 {}
             }
         };
-        self.runtime
-            .block_on(async { timeout(TIMEOUT, delivered).await })?;
+        self.runtime.block_on(async { timeout(TIMEOUT, delivered).await })?;
         let latency = published_at.elapsed();
         self.settle()?;
         Ok(latency)

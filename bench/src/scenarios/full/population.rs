@@ -47,13 +47,8 @@ pub(super) enum Step {
 
 impl Step {
     /// All steps in order.
-    pub(super) const ALL: [Self; 5] = [
-        Self::First,
-        Self::Connection,
-        Self::Service,
-        Self::Publisher,
-        Self::Subscription,
-    ];
+    pub(super) const ALL: [Self; 5] =
+        [Self::First, Self::Connection, Self::Service, Self::Publisher, Self::Subscription];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -90,9 +85,7 @@ impl Population {
     /// Creates `1/part` of the full population, not yet connected.
     pub(super) fn new(part: usize) -> io::Result<Self> {
         let descriptors = usize::try_from(host::raise_descriptors()).unwrap_or(usize::MAX);
-        let most = descriptors
-            .saturating_sub(SPARE_DESCRIPTORS)
-            .min(SOCKETS_MAX);
+        let most = descriptors.saturating_sub(SPARE_DESCRIPTORS).min(SOCKETS_MAX);
         // Round to whole applications, in the first step too.
         let lot = FIRST_STEP_DIVISOR * SUBSCRIBERS;
         Ok(Self {
@@ -155,10 +148,9 @@ impl Population {
             for some in own.chunks(BATCH) {
                 let sockets = app * size + instances.start..app * size + instances.end;
                 let pushes = if subscribes { some.len() } else { 0 };
-                self.passive
-                    .register(&mut self.clients, sockets, pushes, |socket, out| {
-                        write(subscribes, socket, some, out)
-                    })?;
+                self.passive.register(&mut self.clients, sockets, pushes, |socket, out| {
+                    write(subscribes, socket, some, out)
+                })?;
                 if self.pinged.elapsed() >= PING_INTERVAL {
                     self.ping()?;
                 }
@@ -172,8 +164,7 @@ impl Population {
     /// Leaves the server idle for `length`, so that it can do background work.
     pub(super) fn idle(&mut self, length: Duration) -> io::Result<()> {
         let until = Instant::now() + length;
-        self.clients
-            .poll_until(length, &mut self.passive, |_| Instant::now() >= until)?;
+        self.clients.poll_until(length, &mut self.passive, |_| Instant::now() >= until)?;
         Ok(())
     }
 
@@ -189,9 +180,7 @@ impl Population {
             }
             if !self
                 .clients
-                .poll_until(PING_INTERVAL, &mut self.passive, |it| {
-                    it.heartbeats >= answered
-                })?
+                .poll_until(PING_INTERVAL, &mut self.passive, |it| it.heartbeats >= answered)?
             {
                 return Err(io::Error::other("heartbeats were not answered"));
             }

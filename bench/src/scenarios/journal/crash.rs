@@ -96,9 +96,7 @@ fn publish(target: &Target, clients: &mut Clients, publishers: usize) -> io::Res
         }
         to - from
     })?;
-    passive
-        .problem()
-        .map_or(Ok(()), |problem| Err(io::Error::other(problem)))
+    passive.problem().map_or(Ok(()), |problem| Err(io::Error::other(problem)))
 }
 
 fn write_rows(

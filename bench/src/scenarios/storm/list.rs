@@ -57,10 +57,7 @@ impl ListChecker {
                 self.complete = push.list.to_vec();
             }
         }
-        Some(CheckedPush {
-            version: push.version,
-            is_complete,
-        })
+        Some(CheckedPush { version: push.version, is_complete })
     }
 
     /// Checks a push by decoding it, for output of another encoder or an unknown list.
@@ -110,10 +107,8 @@ mod tests {
 
     #[test]
     fn a_push_for_another_subscriber_or_service_is_ignored() {
-        let (mut mine, mut other) = (
-            ListChecker::new(3, 1, &boxes(["a"])),
-            ListChecker::new(4, 1, &boxes(["a"])),
-        );
+        let (mut mine, mut other) =
+            (ListChecker::new(3, 1, &boxes(["a"])), ListChecker::new(4, 1, &boxes(["a"])));
         let push = push(1, &boxes(["a"]));
 
         assert_eq!(mine.check(&push, &ME.replace('7', "8")), None);

@@ -41,16 +41,9 @@ impl HeldUpCore {
         for (number, &slot) in slots.iter().enumerate() {
             assert_eq!(control.hold(at(0), registration(1), (slot, number)), Ok(()));
         }
-        let conditions = TurnConditions {
-            has_slept: true,
-            ..unconfirmed(limits::ADMISSION_REGISTRATIONS_MIN)
-        };
-        Self {
-            control,
-            conditions,
-            now: at(0),
-            decodes: 0,
-        }
+        let conditions =
+            TurnConditions { has_slept: true, ..unconfirmed(limits::ADMISSION_REGISTRATIONS_MIN) };
+        Self { control, conditions, now: at(0), decodes: 0 }
     }
 
     /// Returns the requests that start. `late` has the ages of the unconfirmed changes in milliseconds.
@@ -62,11 +55,7 @@ impl HeldUpCore {
             self.decodes += 1;
             Some(*table.count().hashes(slot?).start())
         };
-        self.control.overtake(
-            || LaggingPeer::find(&table, ME, late),
-            ring_hash_of,
-            &mut decisions,
-        );
+        self.control.overtake(|| LaggingPeer::find(&table, ME, late), ring_hash_of, &mut decisions);
         self.conditions.registrations.started += decisions.len() as u64;
         let numbers = decisions.into_iter().map(|decision| match decision {
             Start((_, number)) => number,
@@ -118,17 +107,11 @@ fn only_the_progress_of_a_lagging_peer_makes_room_for_more_of_its_work() {
     for _ in 0..10 {
         core.conditions.registrations.finished += core.turn(&LAGGING).len() as u64;
     }
-    assert_eq!(
-        core.conditions.registrations.finished,
-        limits::ADMISSION_COPIES_MAX
-    );
+    assert_eq!(core.conditions.registrations.finished, limits::ADMISSION_COPIES_MAX);
 
     core.conditions.registrations.finished += 1;
 
-    assert_eq!(
-        core.turn(&LAGGING).len() as u64,
-        1 + limits::ADMISSION_COPIES_PER_START
-    );
+    assert_eq!(core.turn(&LAGGING).len() as u64, 1 + limits::ADMISSION_COPIES_PER_START);
 }
 
 #[test]

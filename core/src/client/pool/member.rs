@@ -37,11 +37,7 @@ pub(super) struct UnsentRegistration {
 impl Member {
     pub(super) fn new(mut machine: ClientMachine) -> Self {
         machine.steps = Some(Vec::new());
-        Self {
-            machine,
-            connected_at: None,
-            oneway: OnewayProgress::Read,
-        }
+        Self { machine, connected_at: None, oneway: OnewayProgress::Read }
     }
 
     /// The member's registrations for a service, including those being removed.
@@ -78,11 +74,7 @@ impl Member {
         self.machine.active_count -= movable.len();
         let take = |registration| {
             let state = self.machine.registrations.remove(&registration)?;
-            Some(UnsentRegistration {
-                registration,
-                boxes: state.boxes?,
-                delivery: state.delivery,
-            })
+            Some(UnsentRegistration { registration, boxes: state.boxes?, delivery: state.delivery })
         };
         movable.into_iter().filter_map(take).collect()
     }

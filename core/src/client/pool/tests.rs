@@ -57,25 +57,17 @@ impl World {
             zone: "zone".into(),
             key: None,
         };
-        let options = PoolOptions {
-            size,
-            balancer,
-            compression: Compression::Zstd,
-        };
+        let options = PoolOptions { size, balancer, compression: Compression::Zstd };
         Self {
             pool: ConnectionPool::new(&identity, options),
-            now: Now {
-                monotonic: Instant(1),
-                wall_ms: 1,
-            },
+            now: Now { monotonic: Instant(1), wall_ms: 1 },
             wires: (0..size).map(|_| None).collect(),
             stored: BTreeMap::new(),
         }
     }
 
     fn discover(&mut self) {
-        self.pool
-            .replace_servers(self.now.monotonic, ["a:1", "b:1", "c:1"].into_iter());
+        self.pool.replace_servers(self.now.monotonic, ["a:1", "b:1", "c:1"].into_iter());
     }
 
     fn connected(size: usize) -> Self {
@@ -97,28 +89,18 @@ impl World {
     }
 
     fn publish(&mut self, key: &RegistrationKey, text: &str, delivery: Delivery) -> bool {
-        self.pool.register(
-            self.now.monotonic,
-            key,
-            [text].into_iter().collect(),
-            delivery,
-        )
+        self.pool.register(self.now.monotonic, key, [text].into_iter().collect(), delivery)
     }
 
     fn submit(&mut self, delivery: Delivery, bytes: usize) -> Result<CallId, RequestRefusal> {
         let request = Request::new("Echo", vec![7; bytes]);
-        self.pool
-            .submit(request, delivery, SECOND, Some(self.now.monotonic + SECOND))
+        self.pool.submit(request, delivery, SECOND, Some(self.now.monotonic + SECOND))
     }
 
     /// Sends what is due, and returns those frames.
     fn transmit(&mut self, member: usize) -> Vec<Vec<u8>> {
         let mut out = Vec::new();
-        if self
-            .pool
-            .poll_transmit(self.now, member, false, &mut out)
-            .is_err()
-        {
+        if self.pool.poll_transmit(self.now, member, false, &mut out).is_err() {
             self.disconnect(member);
         }
         let (mut rest, mut frames) = (&out[..], Vec::new());
@@ -152,15 +134,9 @@ impl World {
         } else if frame.class == publisher_register::CLASS.as_bytes() {
             let PublisherRegister { base, boxes } =
                 PublisherRegister::decode(frame.content).expect("valid");
-            let (id, version) = (
-                base.regist_id.expect("an id"),
-                base.version.expect("a version"),
-            );
-            let text = boxes
-                .texts()
-                .flatten()
-                .next()
-                .filter(|_| base.event_type == EventType::Register);
+            let (id, version) = (base.regist_id.expect("an id"), base.version.expect("a version"));
+            let text =
+                boxes.texts().flatten().next().filter(|_| base.event_type == EventType::Register);
             let stored = self.stored.entry(id.into_owned()).or_default();
             if (is_oneway || answer == Answer::Accept) && version > stored.0 {
                 *stored = (version, text.map(|it| it.to_string_lossy().into_owned()));
@@ -183,35 +159,23 @@ impl World {
 
     /// Has the registry handle a member's next frame. Returns false if there is none.
     fn serve(&mut self, member: usize, answer: Answer) -> bool {
-        let Some(request) = self.wires[member]
-            .as_mut()
-            .and_then(|it| it.requests.pop_front())
+        let Some(request) = self.wires[member].as_mut().and_then(|it| it.requests.pop_front())
         else {
             return false;
         };
         let response = self.handle(&request, answer);
-        self.wires[member]
-            .as_mut()
-            .expect("open")
-            .responses
-            .extend(response);
+        self.wires[member].as_mut().expect("open").responses.extend(response);
         true
     }
 
     /// Delivers a member's next response. Returns false if there is none.
     fn deliver(&mut self, member: usize) -> bool {
-        let Some(response) = self.wires[member]
-            .as_mut()
-            .and_then(|it| it.responses.pop_front())
+        let Some(response) = self.wires[member].as_mut().and_then(|it| it.responses.pop_front())
         else {
             return false;
         };
-        let handled = self.pool.on_frame(
-            self.now.monotonic,
-            member,
-            &frame(&response).0,
-            &mut Vec::new(),
-        );
+        let handled =
+            self.pool.on_frame(self.now.monotonic, member, &frame(&response).0, &mut Vec::new());
         handled.expect("valid");
         true
     }
@@ -222,21 +186,13 @@ impl World {
     }
 
     fn listed(&self) -> Vec<&str> {
-        let mut listed: Vec<_> = self
-            .stored
-            .values()
-            .filter_map(|it| it.1.as_deref())
-            .collect();
+        let mut listed: Vec<_> = self.stored.values().filter_map(|it| it.1.as_deref()).collect();
         listed.sort_unstable();
         listed
     }
 
     fn events(&mut self) -> Vec<CallEvent> {
-        self.pool
-            .take_call_events()
-            .into_iter()
-            .map(|(_, event)| event)
-            .collect()
+        self.pool.take_call_events().into_iter().map(|(_, event)| event).collect()
     }
 }
 
@@ -282,16 +238,9 @@ fn a_service_keeps_its_member_until_its_last_removal_is_acknowledged() {
     world.exchange(0, Answer::Accept);
     world.disconnect(0);
 
-    world
-        .pool
-        .unregister(world.now.monotonic, &first, Acknowledged);
+    world.pool.unregister(world.now.monotonic, &first, Acknowledged);
     world.publish(&second, "b", Acknowledged);
-    world.pool.register(
-        world.now.monotonic,
-        &subscriber,
-        Boxes::default(),
-        Acknowledged,
-    );
+    world.pool.register(world.now.monotonic, &subscriber, Boxes::default(), Acknowledged);
 
     assert_eq!([1, 2].map(|member| world.transmit(member).len()), [0, 0]);
     world.connect(0);
@@ -328,10 +277,7 @@ fn a_call_on_a_registration_outlasts_a_rejection_and_a_reconnect() {
     world.connect(0);
     world.exchange(0, Answer::Accept);
 
-    assert_eq!(
-        world.events(),
-        [sent(0, 1), RECEIVED, sent(0, 2), RECEIVED, succeeded()]
-    );
+    assert_eq!(world.events(), [sent(0, 1), RECEIVED, sent(0, 2), RECEIVED, succeeded()]);
 }
 
 #[test]
@@ -343,14 +289,9 @@ fn a_publisher_whose_update_was_refused_is_still_removed() {
     world.publish(&key, "b", Acknowledged);
     world.pool.await_registration(key.clone(), None);
     world.exchange(0, Answer::Refuse);
-    assert_eq!(
-        world.events().pop(),
-        Some(failed(CallFailure::Refused("why".into())))
-    );
+    assert_eq!(world.events().pop(), Some(failed(CallFailure::Refused("why".into()))));
 
-    world
-        .pool
-        .unregister(world.now.monotonic, &key, Acknowledged);
+    world.pool.unregister(world.now.monotonic, &key, Acknowledged);
     world.exchange(0, Answer::Accept);
 
     assert!(world.listed().is_empty());
@@ -400,32 +341,16 @@ fn a_general_request_gets_its_response_or_fails_and_is_never_repeated() {
     world.transmit(0);
     world.disconnect(0);
     world.submit(Acknowledged, 2).expect("room");
-    assert_eq!(
-        world.pool.expire_calls(world.now.monotonic),
-        Some(world.now.monotonic + SECOND)
-    );
+    assert_eq!(world.pool.expire_calls(world.now.monotonic), Some(world.now.monotonic + SECOND));
     assert_eq!(world.pool.expire_calls(world.now.monotonic + SECOND), None);
 
     world.connect(0);
 
     assert!(world.transmit(0).is_empty());
-    let response = Response {
-        class: "Echo".into(),
-        codec: 1,
-        body: vec![7, 7],
-    };
-    let (closed, late) = (
-        failed(CallFailure::Disconnected),
-        failed(CallFailure::TimedOut),
-    );
-    let expected = [
-        sent(0, 1),
-        RECEIVED,
-        CallEvent::Finished(Ok(response)),
-        sent(0, 2),
-        closed,
-        late,
-    ];
+    let response = Response { class: "Echo".into(), codec: 1, body: vec![7, 7] };
+    let (closed, late) = (failed(CallFailure::Disconnected), failed(CallFailure::TimedOut));
+    let expected =
+        [sent(0, 1), RECEIVED, CallEvent::Finished(Ok(response)), sent(0, 2), closed, late];
     assert_eq!(world.events(), expected);
 }
 
@@ -433,9 +358,7 @@ fn a_general_request_gets_its_response_or_fails_and_is_never_repeated() {
 fn a_congested_connection_takes_nothing_and_its_queue_is_bounded() {
     let mut world = World::connected(1);
     world.publish(&publisher(1, 1), "a", Oneway);
-    let queued = (0..100)
-        .take_while(|_| world.submit(Oneway, 1 << 20).is_ok())
-        .count();
+    let queued = (0..100).take_while(|_| world.submit(Oneway, 1 << 20).is_ok()).count();
     assert_eq!(queued, (limits::CLIENT_QUEUED_BYTES_MAX >> 20) - 1);
     let mut out = Vec::new();
 
@@ -445,13 +368,8 @@ fn a_congested_connection_takes_nothing_and_its_queue_is_bounded() {
     assert_eq!(world.transmit_kinds(0), ["oneway"; 2]);
     assert!(world.submit(Oneway, 1 << 20).is_ok());
     let size = limits::FRAME_BYTES_MAX;
-    assert_eq!(
-        world.submit(Oneway, size),
-        Err(RequestRefusal::BodyTooLarge(size))
-    );
-    let long_class = world
-        .pool
-        .submit(Request::new("x".repeat(70_000), []), Oneway, SECOND, None);
+    assert_eq!(world.submit(Oneway, size), Err(RequestRefusal::BodyTooLarge(size)));
+    let long_class = world.pool.submit(Request::new("x".repeat(70_000), []), Oneway, SECOND, None);
     assert_eq!(long_class, Err(RequestRefusal::ClassLength(70_000)));
 }
 

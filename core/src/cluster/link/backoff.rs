@@ -37,11 +37,7 @@ mod tests {
         let mut backoff = Backoff::default();
         let delays: Vec<_> = (0..40).map(|_| backoff.next_delay(u64::MAX)).collect();
 
-        assert!(
-            delays
-                .iter()
-                .all(|delay| (LINK_RETRY_MIN..=LINK_RETRY_MAX).contains(delay))
-        );
+        assert!(delays.iter().all(|delay| (LINK_RETRY_MIN..=LINK_RETRY_MAX).contains(delay)));
         assert!(delays[9] >= LINK_RETRY_MAX / 2);
         let [mut one, mut other] = [backoff; 2];
         assert_ne!(one.next_delay(1), other.next_delay(1_000_000_000));

@@ -131,13 +131,7 @@ pub enum LinkFrameError {
 impl LinkFrame<'_> {
     /// Creates a frame without a topic, number or body.
     pub fn bare(version: u8, kind: LinkFrameKind) -> Self {
-        Self {
-            version,
-            kind,
-            topic: LinkTopic::default(),
-            number: 0,
-            body: &[],
-        }
+        Self { version, kind, topic: LinkTopic::default(), number: 0, body: &[] }
     }
 
     /// Appends the encoded frame.
@@ -180,27 +174,10 @@ pub fn decode(
     let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Ok(None);
     };
-    let [
-        l0,
-        l1,
-        l2,
-        l3,
-        c0,
-        c1,
-        c2,
-        c3,
-        version,
-        kind,
-        t0,
-        t1,
-        number @ ..,
-    ] = *header;
+    let [l0, l1, l2, l3, c0, c1, c2, c3, version, kind, t0, t1, number @ ..] = *header;
     let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
     if length > body_max {
-        return Err(LinkFrameError::TooLong {
-            bytes: length,
-            max: body_max,
-        });
+        return Err(LinkFrameError::TooLong { bytes: length, max: body_max });
     }
     let Some(body) = rest.get(..length) else {
         return Ok(None);
@@ -257,13 +234,7 @@ mod tests {
 
         assert_eq!(decode(&bytes, MAX), Ok(Some((request(), length))));
         let second = decode(&bytes[length..], MAX);
-        assert_eq!(
-            second,
-            Ok(Some((
-                LinkFrame::bare(1, LinkFrameKind::Heartbeat),
-                HEADER_BYTES
-            )))
-        );
+        assert_eq!(second, Ok(Some((LinkFrame::bare(1, LinkFrameKind::Heartbeat), HEADER_BYTES))));
     }
 
     #[test]
@@ -295,10 +266,7 @@ mod tests {
             flipped[bit / 8] ^= 1 << (bit % 8);
             let decoded = decode(&flipped, MAX);
             let is_length = bit < 32;
-            assert!(
-                decoded.is_err() || is_length && decoded == Ok(None),
-                "bit {bit}: {decoded:?}"
-            );
+            assert!(decoded.is_err() || is_length && decoded == Ok(None), "bit {bit}: {decoded:?}");
         }
     }
 

@@ -111,13 +111,7 @@ impl Handshake {
     }
 
     fn new(hello: Hello, secret: Option<Secret>, nonce: Nonce, awaiting: HandshakeState) -> Self {
-        Self {
-            hello,
-            secret,
-            nonce,
-            transcript: Vec::new(),
-            awaiting,
-        }
+        Self { hello, secret, nonce, transcript: Vec::new(), awaiting }
     }
 
     /// Processes all received bytes that are not yet consumed. Responses, including a refusal, are
@@ -165,9 +159,7 @@ impl Handshake {
                 Err(LinkFrameError::Unexpected(kind).into())
             }
             (_, LinkFrameKind::Refusal) => {
-                let reason = body
-                    .first()
-                    .and_then(|byte| LinkRefusalReason::from_byte(*byte));
+                let reason = body.first().and_then(|byte| LinkRefusalReason::from_byte(*byte));
                 let reason = reason.ok_or(LinkFrameError::Body(LinkFrameKind::Refusal))?;
                 return Err(HandshakeError::RefusedByPeer(reason));
             }
@@ -211,10 +203,8 @@ impl Handshake {
         self.hello.wall_ms = wall_ms;
         self.hello.purpose = theirs.purpose;
         let Hello { identity, .. } = &theirs;
-        self.hello.target = DialTarget::Node {
-            node: identity.node,
-            incarnation: Some(identity.incarnation),
-        };
+        self.hello.target =
+            DialTarget::Node { node: identity.node, incarnation: Some(identity.incarnation) };
         let peer = self.check_peer(wall_ms, theirs)?;
         let hello = self.hello.encode();
         self.transcript.push(hello.clone());
@@ -282,10 +272,7 @@ impl Handshake {
     fn check_cluster(&self, theirs: &Hello) -> Result<(), LinkRefusal> {
         let (mine, theirs) = (&self.hello.identity, &theirs.identity);
         if mine.protocols.negotiate(theirs.protocols).is_none() {
-            return Err(LinkRefusal::Version {
-                theirs: theirs.protocols,
-                ours: mine.protocols,
-            });
+            return Err(LinkRefusal::Version { theirs: theirs.protocols, ours: mine.protocols });
         }
         if mine.cluster != theirs.cluster {
             return Err(LinkRefusal::Cluster {
@@ -336,11 +323,7 @@ impl Handshake {
             }
         }
         let clock_ahead_ms = clock_ahead(wall_ms, &theirs)?;
-        Ok(Peer {
-            hello: theirs,
-            protocol,
-            clock_ahead_ms,
-        })
+        Ok(Peer { hello: theirs, protocol, clock_ahead_ms })
     }
 }
 
@@ -355,13 +338,7 @@ fn clock_ahead(wall_ms: u64, theirs: &Hello) -> Result<Option<i64>, LinkRefusal>
 }
 
 fn frame(kind: LinkFrameKind, body: &[u8]) -> LinkFrame<'_> {
-    LinkFrame {
-        version: HANDSHAKE_VERSION,
-        kind,
-        topic: LinkTopic::default(),
-        number: 0,
-        body,
-    }
+    LinkFrame { version: HANDSHAKE_VERSION, kind, topic: LinkTopic::default(), number: 0, body }
 }
 
 /// Prefixes a proof with its length.

@@ -62,10 +62,7 @@ pub struct ProtocolRange {
 
 impl ProtocolRange {
     /// The versions that this build supports.
-    pub const SUPPORTED: Self = Self {
-        lowest: 1,
-        highest: 9,
-    };
+    pub const SUPPORTED: Self = Self { lowest: 1, highest: 9 };
 
     /// Returns the highest version that both ranges contain.
     pub(super) fn negotiate(self, other: Self) -> Option<u8> {
@@ -93,20 +90,12 @@ pub struct Roles {
 
 impl Roles {
     /// All roles, which is the default.
-    pub const ALL: Self = Self {
-        session: true,
-        data: true,
-        meta: true,
-    };
+    pub const ALL: Self = Self { session: true, data: true, meta: true };
 }
 
 impl fmt::Display for Roles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let roles = [
-            (self.session, "session"),
-            (self.data, "data"),
-            (self.meta, "meta"),
-        ];
+        let roles = [(self.session, "session"), (self.data, "data"), (self.meta, "meta")];
         let enabled = roles.iter().filter(|(is_enabled, _)| *is_enabled);
         for (index, (_, name)) in enabled.enumerate() {
             f.write_str(if index > 0 { "," } else { "" })?;
@@ -124,11 +113,7 @@ impl FromStr for Roles {
     type Err = UnknownRole;
 
     fn from_str(text: &str) -> Result<Self, UnknownRole> {
-        let mut roles = Self {
-            session: false,
-            data: false,
-            meta: false,
-        };
+        let mut roles = Self { session: false, data: false, meta: false };
         for role in text.split(',').map(str::trim) {
             match role {
                 "session" => roles.session = true,
@@ -260,15 +245,8 @@ impl Hello {
     /// Decodes a hello from a frame of this kind. Trailing fields from a later build are ignored.
     pub(super) fn decode(bytes: &[u8], kind: LinkFrameKind) -> Result<Self, LinkFrameError> {
         let options = options().allow_trailing_bytes();
-        let hello: Self = options
-            .deserialize(bytes)
-            .map_err(|_| LinkFrameError::Body(kind))?;
-        let NodeIdentity {
-            cluster,
-            name,
-            advertised,
-            ..
-        } = &hello.identity;
+        let hello: Self = options.deserialize(bytes).map_err(|_| LinkFrameError::Body(kind))?;
+        let NodeIdentity { cluster, name, advertised, .. } = &hello.identity;
         let names = [cluster, name, &advertised.links];
         let names = names.into_iter().chain(&advertised.clients);
         if names.into_iter().any(|name| name.len() > NAME_BYTES_MAX) {
@@ -298,10 +276,7 @@ mod tests {
         for text in ["session,data,meta", "data", "session,meta"] {
             assert_eq!(text.parse::<Roles>().expect(text).to_string(), text);
         }
-        assert_eq!(
-            " meta , session ".parse::<Roles>().map(|roles| roles.data),
-            Ok(false)
-        );
+        assert_eq!(" meta , session ".parse::<Roles>().map(|roles| roles.data), Ok(false));
         for text in ["", "sessions", "data,"] {
             assert_eq!(text.parse::<Roles>(), Err(UnknownRole), "{text}");
         }

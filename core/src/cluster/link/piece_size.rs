@@ -15,10 +15,7 @@ pub struct PieceSize {
 
 impl Default for PieceSize {
     fn default() -> Self {
-        Self {
-            bytes: limits::STATE_PIECE_BYTES_MIN,
-            fastest: Duration::MAX,
-        }
+        Self { bytes: limits::STATE_PIECE_BYTES_MIN, fastest: Duration::MAX }
     }
 }
 

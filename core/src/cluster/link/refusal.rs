@@ -258,10 +258,7 @@ impl LinkRefusal {
 
     /// Creates the refusal for two nodes with the same id.
     pub fn duplicate_node_id(one: &NodeIdentity, other: &NodeIdentity) -> Self {
-        Self::DuplicateNodeId {
-            node: one.node,
-            at: [one, other].map(|identity| identity.label()),
-        }
+        Self::DuplicateNodeId { node: one.node, at: [one, other].map(|identity| identity.label()) }
     }
 }
 

@@ -72,10 +72,7 @@ impl Secret {
     fn mac(&self, purpose: &str, parts: &[Vec<u8>]) -> Hmac<Sha256> {
         let mut mac = <Hmac<Sha256> as KeyInit>::new_from_slice(&self.0)
             .expect("HMAC accepts keys of any length");
-        for part in [purpose.as_bytes()]
-            .into_iter()
-            .chain(parts.iter().map(Vec::as_slice))
-        {
+        for part in [purpose.as_bytes()].into_iter().chain(parts.iter().map(Vec::as_slice)) {
             mac.update(&(part.len() as u64).to_le_bytes());
             mac.update(part);
         }
@@ -115,10 +112,7 @@ mod tests {
         let secret = Secret::new(b"correct-horse-battery").expect("long enough");
 
         assert_eq!(format!("{secret:?}"), "***");
-        assert_eq!(
-            Secret::new(b" short \n"),
-            Err(InvalidSecretLength { bytes: 5 })
-        );
+        assert_eq!(Secret::new(b" short \n"), Err(InvalidSecretLength { bytes: 5 }));
         let long = vec![b'a'; LINK_SECRET_BYTES_MAX + 1];
         assert!(Secret::new(&long).is_err());
     }

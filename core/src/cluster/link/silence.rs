@@ -26,10 +26,7 @@ pub struct SilenceTimer {
 impl SilenceTimer {
     /// Starts at a moment when something was received.
     pub fn new(received_at: Instant) -> Self {
-        Self {
-            received_at,
-            excused: Duration::ZERO,
-        }
+        Self { received_at, excused: Duration::ZERO }
     }
 
     /// When something was last received.
@@ -41,10 +38,7 @@ impl SilenceTimer {
     #[must_use]
     pub fn excusing(self, stall: Duration, now: Instant) -> Self {
         let excused = self.excused.saturating_add(stall);
-        Self {
-            excused: excused.min(now.since(self.received_at)),
-            ..self
-        }
+        Self { excused: excused.min(now.since(self.received_at)), ..self }
     }
 
     /// The silence up to `now`.

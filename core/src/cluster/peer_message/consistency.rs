@@ -28,19 +28,16 @@ impl PeerMessage {
                 is_in_slot(message.data_info_id()) && is_request_valid(message)
             }
             PeerPayload::Resync(resync) => {
-                resync
-                    .claims
-                    .iter()
-                    .all(|(id, it)| is_in_slot(id) && fits(id, it))
+                resync.claims.iter().all(|(id, it)| is_in_slot(id) && fits(id, it))
                     && resync.removed.iter().all(|(id, ..)| is_in_slot(id))
                     && are_lists_valid(&resync.visible)
             }
             PeerPayload::RecoveryResponse(lists) => are_lists_valid(lists),
             PeerPayload::ToReplica(
                 ToReplica::SnapshotPart { entries, .. } | ToReplica::Entries { entries, .. },
-            ) => entries
-                .iter()
-                .all(|entry| is_in_slot(&entry.data_info_id) && is_entry_valid(entry)),
+            ) => {
+                entries.iter().all(|entry| is_in_slot(&entry.data_info_id) && is_entry_valid(entry))
+            }
             PeerPayload::CopyRequest(id) => is_in_slot(id),
             PeerPayload::Digests(_)
             | PeerPayload::Deadlines(_)
@@ -61,17 +58,8 @@ impl PeerMessage {
 
 fn is_request_valid(message: &ToData) -> bool {
     match message {
-        ToData::Put {
-            data_info_id,
-            publisher,
-            ..
-        } => fits(data_info_id, publisher),
-        ToData::Remove {
-            data_info_id,
-            register_id,
-            removal,
-            ..
-        } => {
+        ToData::Put { data_info_id, publisher, .. } => fits(data_info_id, publisher),
+        ToData::Remove { data_info_id, register_id, removal, .. } => {
             let successor = removal.successor.as_deref();
             successor.is_none_or(|it| is_claim_on(data_info_id, register_id, it))
         }
@@ -82,13 +70,7 @@ fn is_request_valid(message: &ToData) -> bool {
 fn is_entry_valid(entry: &ReplicationEntry) -> bool {
     entry.registration.as_ref().is_none_or(|registration| {
         let mut claims = registration.claims.iter();
-        claims.all(|it| {
-            is_claim_on(
-                &entry.data_info_id,
-                &registration.register_id,
-                &it.publisher,
-            )
-        })
+        claims.all(|it| is_claim_on(&entry.data_info_id, &registration.register_id, &it.publisher))
     })
 }
 

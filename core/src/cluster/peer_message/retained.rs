@@ -70,16 +70,10 @@ impl RetainedPuts {
         }
         let entry = &mut self.0[index];
         // A resend may carry another publisher under the same token.
-        if entry
-            .as_ref()
-            .is_some_and(|it| it.token == token || it.put.is_some())
-        {
+        if entry.as_ref().is_some_and(|it| it.token == token || it.put.is_some()) {
             return token;
         }
-        *entry = Some(Retained {
-            token,
-            put: Some((service.clone(), Arc::clone(publisher))),
-        });
+        *entry = Some(Retained { token, put: Some((service.clone(), Arc::clone(publisher))) });
         Token(token.0 | RETAINED)
     }
 

@@ -13,10 +13,7 @@ const SESSION: Incarnation = Incarnation(0x9e37_79b9_7f4a_7c15);
 pub(super) fn message(slot: u16, content: PeerPayload) -> PeerMessage {
     PeerMessage {
         incarnation: SESSION,
-        table_version: TableVersion {
-            generation: 0,
-            number: 300,
-        },
+        table_version: TableVersion { generation: 0, number: 300 },
         epoch: Epoch(3),
         slot: Slot(slot),
         content,
@@ -39,17 +36,9 @@ pub(super) fn publisher(number: u64, bytes: usize) -> Arc<Publisher> {
         holder: Holder {
             node: NodeId(0x1234_5678_9abc_def0),
             incarnation: SESSION.0,
-            connect_id: ConnectId {
-                core: CoreId(1),
-                slot: (random % 3_000) as u32,
-                generation: 1,
-            },
+            connect_id: ConnectId { core: CoreId(1), slot: (random % 3_000) as u32, generation: 1 },
         },
-        precedence: Precedence {
-            version: 1,
-            timestamp: at as i64 - 7,
-            stamp: at << 16,
-        },
+        precedence: Precedence { version: 1, timestamp: at as i64 - 7, stamp: at << 16 },
         address: SocketAddr::from(([10, 0, 0, 7], 40_000 + (random % 9_999) as u16)).into(),
         registered_ms: at,
         zone: "DEFAULT_ZONE".into(),

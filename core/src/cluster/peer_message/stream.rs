@@ -60,10 +60,7 @@ impl PeerEncoder {
     pub fn encode(&mut self, message: &PeerMessage, out: &mut Vec<u8>) {
         if message.content.protocol() > self.protocol {
             if let Some(content) = message.content.older_form() {
-                let older = PeerMessage {
-                    content,
-                    ..*message
-                };
+                let older = PeerMessage { content, ..*message };
                 self.encode(&older, out);
             }
             return;

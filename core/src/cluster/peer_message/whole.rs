@@ -75,10 +75,7 @@ impl WholeDecoder {
         frame: &[u8],
         on_message: impl FnMut(PeerMessage),
     ) -> Option<()> {
-        let items = StreamVisitor {
-            decoder: self,
-            on_message,
-        };
+        let items = StreamVisitor { decoder: self, on_message };
         options().deserialize_seed(items, frame).ok()
     }
 
@@ -142,10 +139,8 @@ mod tests {
     use crate::model::version::DatumVersion;
 
     fn interest(slot: u16) -> PeerMessage {
-        let interest = ToData::Interest {
-            data_info_id: service(slot.into()),
-            have: DatumVersion::UNKNOWN,
-        };
+        let interest =
+            ToData::Interest { data_info_id: service(slot.into()), have: DatumVersion::UNKNOWN };
         message(slot, PeerPayload::ToData(interest))
     }
 
@@ -158,19 +153,13 @@ mod tests {
             assert_eq!(decoded, Err(MalformedPeerFrame));
         }
         bytes.push(0);
-        assert_eq!(
-            decode_frame(&mut PeerDecoder::new(4), &bytes),
-            Err(MalformedPeerFrame)
-        );
+        assert_eq!(decode_frame(&mut PeerDecoder::new(4), &bytes), Err(MalformedPeerFrame));
     }
 
     #[test]
     fn an_invalid_slot_class_or_delta_is_an_error() {
         let no_slot = encode_frame(&mut PeerEncoder::new(4), &[interest(limits::SLOTS)]);
-        let edit = ByteDelta {
-            head: 3,
-            ..ByteDelta::default()
-        };
+        let edit = ByteDelta { head: 3, ..ByteDelta::default() };
         let made = |kind| {
             let mut bytes = Vec::new();
             write_bincode(&StreamItem::Delta(kind, edit), &mut bytes);
@@ -179,10 +168,7 @@ mod tests {
         };
 
         for bytes in [no_slot, made(KINDS as u8), made(0)] {
-            assert_eq!(
-                decode_frame(&mut PeerDecoder::new(4), &bytes),
-                Err(MalformedPeerFrame)
-            );
+            assert_eq!(decode_frame(&mut PeerDecoder::new(4), &bytes), Err(MalformedPeerFrame));
         }
     }
 
@@ -195,10 +181,7 @@ mod tests {
             through: None,
         };
         let mut message_bytes = Vec::new();
-        write_bincode(
-            &message(7, PeerPayload::ToReplica(part)),
-            &mut message_bytes,
-        );
+        write_bincode(&message(7, PeerPayload::ToReplica(part)), &mut message_bytes);
         // Replace the entry count and the absent position after it.
         message_bytes.truncate(message_bytes.len() - 2);
         message_bytes.push(253);
@@ -208,9 +191,6 @@ mod tests {
         write_bincode(&StreamItem::Full(&message_bytes), &mut bytes);
         write_bincode(&StreamItem::End, &mut bytes);
 
-        assert_eq!(
-            decode_frame(&mut PeerDecoder::new(4), &bytes),
-            Err(MalformedPeerFrame)
-        );
+        assert_eq!(decode_frame(&mut PeerDecoder::new(4), &bytes), Err(MalformedPeerFrame));
     }
 }

@@ -32,20 +32,13 @@ impl Size {
     }
 
     pub(super) fn as_obsolete(self) -> Self {
-        Self {
-            obsolete: self.bytes,
-            ..self
-        }
+        Self { obsolete: self.bytes, ..self }
     }
 
     pub(super) fn of_message(message: &PeerMessage) -> Self {
         let content = match &message.content {
             PeerPayload::ToData(ToData::Put { publisher, .. }) => Self::of_publisher(publisher),
-            PeerPayload::ToData(ToData::Remove {
-                register_id,
-                removal,
-                ..
-            }) => {
+            PeerPayload::ToData(ToData::Remove { register_id, removal, .. }) => {
                 let successor = removal.successor.iter().map(Self::of_publisher);
                 Self::of_removal(register_id) + successor.sum()
             }
@@ -112,10 +105,7 @@ impl Add for Size {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self {
-            bytes: self.bytes + other.bytes,
-            obsolete: self.obsolete + other.obsolete,
-        }
+        Self { bytes: self.bytes + other.bytes, obsolete: self.obsolete + other.obsolete }
     }
 }
 

@@ -26,16 +26,12 @@ impl Subject {
     pub(super) fn of(message: &PeerMessage) -> Option<Self> {
         let slot = message.slot;
         Some(match &message.content {
-            PeerPayload::ToData(ToData::Put {
-                data_info_id,
-                publisher,
-                ..
-            }) => Self::Registration(data_info_id.clone(), publisher.register_id.clone()),
-            PeerPayload::ToData(ToData::Remove {
-                data_info_id,
-                register_id,
-                ..
-            }) => Self::Registration(data_info_id.clone(), register_id.clone()),
+            PeerPayload::ToData(ToData::Put { data_info_id, publisher, .. }) => {
+                Self::Registration(data_info_id.clone(), publisher.register_id.clone())
+            }
+            PeerPayload::ToData(ToData::Remove { data_info_id, register_id, .. }) => {
+                Self::Registration(data_info_id.clone(), register_id.clone())
+            }
             PeerPayload::ToData(ToData::Version { .. })
             | PeerPayload::ToSession(ToSession::Deregistered { .. } | ToSession::Version { .. }) => {
                 return None;

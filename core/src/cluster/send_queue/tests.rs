@@ -26,11 +26,7 @@ fn publisher(id: &str, version: i64) -> Arc<Publisher> {
     Arc::new(Publisher {
         register_id: RegisterId::new(id),
         holder: Holder::RESTORED,
-        precedence: Precedence {
-            version,
-            timestamp: 1,
-            stamp: 1,
-        },
+        precedence: Precedence { version, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([10, 0, 0, 1], 12_200)).into(),
         registered_ms: 1,
         zone: "zone".into(),
@@ -115,9 +111,7 @@ fn queue_of(payloads: impl IntoIterator<Item = PeerPayload>) -> SendQueue {
 }
 
 fn drain(mut queue: SendQueue) -> Vec<PeerPayload> {
-    std::iter::from_fn(|| queue.pop())
-        .map(|it| it.content)
-        .collect()
+    std::iter::from_fn(|| queue.pop()).map(|it| it.content).collect()
 }
 
 /// What a link sends that has fallen behind these payloads.
@@ -126,25 +120,14 @@ fn merged(payloads: impl IntoIterator<Item = PeerPayload>) -> Vec<PeerPayload> {
     let backlog = queue.check(START + limits::PEER_OUTBOX_MERGE_AFTER, 0);
     let bytes = backlog.expect("it is within the limits").bytes;
     let sent = drain(queue);
-    let sizes = sent
-        .iter()
-        .map(|it| Size::of_message(&message(1, it.clone())).bytes);
-    assert_eq!(
-        bytes,
-        sizes.sum::<usize>(),
-        "the backlog is what the link then sends"
-    );
+    let sizes = sent.iter().map(|it| Size::of_message(&message(1, it.clone())).bytes);
+    assert_eq!(bytes, sizes.sum::<usize>(), "the backlog is what the link then sends");
     sent
 }
 
 #[test]
 fn a_link_that_keeps_up_merges_nothing() {
-    let payloads = [
-        put(1),
-        put(2),
-        notice("s", 7, 8, &[]),
-        notice("s", 8, 9, &[]),
-    ];
+    let payloads = [put(1), put(2), notice("s", 7, 8, &[]), notice("s", 8, 9, &[])];
 
     assert_eq!(drain(queue_of(payloads.clone())), payloads);
 }
@@ -178,28 +161,18 @@ fn a_snapshot_replaces_earlier_messages_and_absorbs_later_changes() {
 
 #[test]
 fn nothing_is_merged_across_a_gap_or_an_epoch() {
-    let with_gaps = [
-        notice("s", 7, 8, &[]),
-        notice("s", 9, 10, &[]),
-        entries(0, 1, &[]),
-        entries(2, 3, &[]),
-    ];
+    let with_gaps =
+        [notice("s", 7, 8, &[]), notice("s", 9, 10, &[]), entries(0, 1, &[]), entries(2, 3, &[])];
     assert_eq!(merged(with_gaps.clone()), with_gaps);
 
     let mut queue = queue_of([notice("s", 7, 8, &[])]);
-    queue.push(
-        START + Duration::from_secs(1),
-        message(2, notice("s", 8, 9, &[])),
-    );
+    queue.push(START + Duration::from_secs(1), message(2, notice("s", 8, 9, &[])));
     assert_eq!(drain(queue).len(), 2);
 }
 
 #[test]
 fn a_replica_gets_the_last_state_of_each_registration_and_an_owner_the_last_position() {
-    let ack = |position| PeerPayload::ReplicaAck {
-        attempt: 1,
-        position: Position(position),
-    };
+    let ack = |position| PeerPayload::ReplicaAck { attempt: 1, position: Position(position) };
     let [old, new, other] = [publisher("p", 1), publisher("p", 2), publisher("q", 1)];
 
     let sent = merged([
@@ -224,13 +197,8 @@ fn a_registration_replaces_its_predecessor_unless_a_resync_is_between_them() {
 #[test]
 fn a_repeated_request_waits_once_unless_it_was_cancelled() {
     let data_info_id = service("s");
-    let cancel = PeerPayload::ToData(ToData::NoInterest {
-        data_info_id: data_info_id.clone(),
-    });
-    let ask = PeerPayload::ToData(ToData::Interest {
-        data_info_id,
-        have: DatumVersion::UNKNOWN,
-    });
+    let cancel = PeerPayload::ToData(ToData::NoInterest { data_info_id: data_info_id.clone() });
+    let ask = PeerPayload::ToData(ToData::Interest { data_info_id, have: DatumVersion::UNKNOWN });
 
     let sent = merged([&ask, &ask, &cancel, &ask, &ask].map(Clone::clone));
 
@@ -239,10 +207,8 @@ fn a_repeated_request_waits_once_unless_it_was_cancelled() {
 
 #[test]
 fn a_message_that_the_link_has_taken_is_not_merged_into_and_counts_until_it_is_written() {
-    let (mut queue, now) = (
-        queue_of([put(1), notice("s", 7, 8, &[])]),
-        START + Duration::from_secs(1),
-    );
+    let (mut queue, now) =
+        (queue_of([put(1), notice("s", 7, 8, &[])]), START + Duration::from_secs(1));
     queue.push(now, message(1, put(2)));
 
     assert_eq!(queue.pop().map(|it| it.content), Some(put(2)));
@@ -267,10 +233,7 @@ fn a_large_state_on_a_slow_link_exceeds_no_limit() {
 
 #[test]
 fn obsolete_data_is_bounded() {
-    let (mut queue, now) = (
-        queue_of([notice("s", 6, 7, &[])]),
-        START + Duration::from_secs(1),
-    );
+    let (mut queue, now) = (queue_of([notice("s", 6, 7, &[])]), START + Duration::from_secs(1));
     let id_bytes = 64 << 10;
 
     let overload =

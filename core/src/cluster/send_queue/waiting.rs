@@ -39,12 +39,7 @@ enum Merge {
 
 impl WaitingMessage {
     pub(super) fn new(queued_at: Instant, message: Box<PeerMessage>) -> Self {
-        Self {
-            queued_at,
-            size: Size::default(),
-            message,
-            merged: None,
-        }
+        Self { queued_at, size: Size::default(), message, merged: None }
     }
 
     /// The message, without its merged content.
@@ -124,9 +119,11 @@ fn decide(waiting: &PeerMessage, later: &PeerMessage, may_move_registration: boo
         (waiting, later) if waiting == later => Merge::Repeats,
         (Payload::ToData(ToData::Put { publisher, .. }), later) => match later {
             // The session takes the confirmation of the later change for both.
-            Payload::ToData(ToData::Put {
-                publisher: newer, ..
-            }) if may_move_registration && newer.holder == publisher.holder => Merge::Replaces,
+            Payload::ToData(ToData::Put { publisher: newer, .. })
+                if may_move_registration && newer.holder == publisher.holder =>
+            {
+                Merge::Replaces
+            }
             _ => Merge::Outdates,
         },
         (Payload::ReplicaAck { attempt, .. }, Payload::ReplicaAck { attempt: later, .. })
@@ -165,11 +162,7 @@ fn decide_entries(waiting: &ToReplica, later: &ToReplica) -> Merge {
     match (waiting, later) {
         (
             ToReplica::Entries { attempt, to, .. },
-            ToReplica::Entries {
-                attempt: later,
-                after,
-                ..
-            },
+            ToReplica::Entries { attempt: later, after, .. },
         ) if attempt == later && to == after => Merge::Extends,
         (ToReplica::Entries { .. }, _) => Merge::Outdates,
         _ => Merge::Follows,

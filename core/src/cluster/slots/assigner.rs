@@ -59,10 +59,7 @@ pub fn assign_initial(
     replicas: usize,
 ) -> Vec<TargetAssignment> {
     let candidates = candidates(nodes, &NodeZones::default());
-    assert!(
-        !candidates.is_empty(),
-        "slot assignment needs at least one data node"
-    );
+    assert!(!candidates.is_empty(), "slot assignment needs at least one data node");
     let unassigned = vec![CurrentAssignment::default(); usize::from(count.get())];
     compute_targets(&candidates, &unassigned, replicas)
 }
@@ -72,10 +69,7 @@ pub fn assign_initial(
 pub fn assign(table: &SlotTable, zones: &NodeZones, replicas: usize) -> Vec<TargetAssignment> {
     let candidates = candidates(table.nodes(), zones);
     if candidates.is_empty() {
-        return table
-            .rows()
-            .map(|(_, row)| TargetAssignment::from_row(row))
-            .collect();
+        return table.rows().map(|(_, row)| TargetAssignment::from_row(row)).collect();
     }
     let index = |id: NodeId| candidates.binary_search_by_key(&id, |node| node.id).ok();
     let current = table.rows().map(|(_, row)| CurrentAssignment {
@@ -113,10 +107,7 @@ impl TargetAssignment {
     }
 
     fn from_row(row: &SlotRow) -> Self {
-        Self {
-            owner: row.owner,
-            replicas: row.holders().skip(1).collect(),
-        }
+        Self { owner: row.owner, replicas: row.holders().skip(1).collect() }
     }
 }
 
@@ -163,12 +154,8 @@ fn compute_targets(
     }
 
     let id = |index: &usize| nodes[*index].id;
-    let targets = owners
-        .iter()
-        .zip(&replicated.assigned)
-        .map(|(owner, replicas)| TargetAssignment {
-            owner: id(owner),
-            replicas: replicas.iter().map(id).collect(),
-        });
+    let targets = owners.iter().zip(&replicated.assigned).map(|(owner, replicas)| {
+        TargetAssignment { owner: id(owner), replicas: replicas.iter().map(id).collect() }
+    });
     targets.collect()
 }

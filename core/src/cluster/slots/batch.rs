@@ -50,10 +50,7 @@ pub struct BatchLimits {
 impl Default for BatchLimits {
     /// The limits for full slots.
     fn default() -> Self {
-        Self {
-            transfers: limits::SLOT_TRANSFERS_MAX,
-            handoffs: limits::SLOT_HANDOFFS_MAX,
-        }
+        Self { transfers: limits::SLOT_TRANSFERS_MAX, handoffs: limits::SLOT_HANDOFFS_MAX }
     }
 }
 
@@ -108,10 +105,7 @@ mod tests {
 
     /// The handoff limit while the second node has not reported.
     fn handoffs(stored: Option<(u64, u64)>) -> usize {
-        let stored = stored.map(|(services, publishers)| StoredAmount {
-            services,
-            publishers,
-        });
+        let stored = stored.map(|(services, publishers)| StoredAmount { services, publishers });
         BatchLimits::of(&table(), |node| stored.filter(|_| node == NodeId(1))).handoffs
     }
 

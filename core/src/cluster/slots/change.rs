@@ -105,15 +105,10 @@ impl SlotTable {
     /// Creates the first table. The first data node owns all slots, since it has any data from
     /// before other nodes joined.
     pub fn first(version: TableVersion, count: SlotCount, node: SlotTableNode) -> Self {
-        let row = SlotRow {
-            epoch: Epoch::first_of(version.generation),
-            ..SlotRow::owned_by(node.id)
-        };
+        let row =
+            SlotRow { epoch: Epoch::first_of(version.generation), ..SlotRow::owned_by(node.id) };
         let rows = vec![row; usize::from(count.get())];
-        let node = SlotTableNode {
-            state: NodeState::Working,
-            ..node
-        };
+        let node = SlotTableNode { state: NodeState::Working, ..node };
         let sessions = session_of(&node).into_iter().collect();
         Self::new(version, vec![node], sessions, rows)
     }
@@ -172,8 +167,7 @@ impl SlotTable {
     }
 
     fn may_replicate(&self, node: NodeId) -> bool {
-        self.node(node)
-            .is_some_and(|node| node.roles.data && node.state != NodeState::Leaving)
+        self.node(node).is_some_and(|node| node.roles.data && node.state != NodeState::Leaving)
     }
 
     fn change_rows(
@@ -212,20 +206,12 @@ impl SlotTable {
         let rows = self.rows_mut();
         if node.roles.data && node.has_previous_data {
             // The current owner of such a slot has not served it yet.
-            rows.filter(|row| row.had_more(node.id))
-                .for_each(|row| row.set_owner(node.id, false));
+            rows.filter(|row| row.had_more(node.id)).for_each(|row| row.set_owner(node.id, false));
         } else {
-            rows.for_each(|row| {
-                row.previous_replicas
-                    .retain(|previous| previous.node != node.id)
-            });
+            rows.for_each(|row| row.previous_replicas.retain(|previous| previous.node != node.id));
         }
         let index = self.nodes.partition_point(|other| other.id < node.id);
-        let state = if is_alone {
-            NodeState::Working
-        } else {
-            node.state
-        };
+        let state = if is_alone { NodeState::Working } else { node.state };
         self.nodes.insert(index, SlotTableNode { state, ..node });
         self.set_version_if(since, true)
     }
@@ -238,11 +224,7 @@ impl SlotTable {
             row.set_owner(row.owner, false);
             row.epoch = Epoch::first_of(since.generation);
             let replicas: Vec<_> = row.holders().skip(1).collect();
-            let follow = |(index, node)| SlotFollower {
-                node,
-                since,
-                is_learner: index == 0,
-            };
+            let follow = |(index, node)| SlotFollower { node, since, is_learner: index == 0 };
             row.first_replica = None;
             row.followers = replicas.into_iter().enumerate().map(follow).collect();
         }
@@ -295,10 +277,7 @@ impl Successors {
         let may = |node: &&SlotTableNode| !has_working || node.state == NodeState::Working;
         Self {
             all: data().filter(may).map(|node| node.id).collect(),
-            with_data: data()
-                .filter(|node| node.has_previous_data)
-                .map(|node| node.id)
-                .collect(),
+            with_data: data().filter(|node| node.has_previous_data).map(|node| node.id).collect(),
         }
     }
 
@@ -361,11 +340,7 @@ impl SlotRow {
             Completeness::All
         } else if self.first_replica == Some(node) {
             // A complete owner continues without this replica, which then falls behind.
-            if self.is_complete {
-                Completeness::Most
-            } else {
-                Completeness::All
-            }
+            if self.is_complete { Completeness::Most } else { Completeness::All }
         } else if self.has_replica_on(node) {
             Completeness::Some
         } else {
@@ -374,21 +349,17 @@ impl SlotRow {
         self.add_previous_replica(node, has);
         if self.owner == node && self.is_complete {
             // The owner's journal certainly has the last visible state, so it ranks first.
-            self.previous_replicas
-                .sort_by_key(|previous| previous.node != node);
+            self.previous_replicas.sort_by_key(|previous| previous.node != node);
         }
     }
 
     fn add_previous_replica(&mut self, node: NodeId, completeness: Completeness) {
-        self.previous_replicas
-            .retain(|previous| previous.node != node);
+        self.previous_replicas.retain(|previous| previous.node != node);
         let index = self
             .previous_replicas
             .partition_point(|previous| previous.completeness <= completeness);
-        self.previous_replicas
-            .insert(index, PreviousReplica { node, completeness });
-        self.previous_replicas
-            .truncate(limits::PREVIOUS_REPLICAS_MAX);
+        self.previous_replicas.insert(index, PreviousReplica { node, completeness });
+        self.previous_replicas.truncate(limits::PREVIOUS_REPLICAS_MAX);
     }
 
     /// Chooses the new owner when there is no first replica. In order of preference: a returned
@@ -414,11 +385,10 @@ impl SlotRow {
     /// Removes and returns the most up-to-date follower: the learner, or else the longest-standing
     /// one.
     fn take_best_follower(&mut self) -> Option<NodeId> {
-        let best = self
-            .followers
-            .iter()
-            .enumerate()
-            .min_by_key(|(_, follower)| (!follower.is_learner, follower.since, follower.node))?;
+        let best =
+            self.followers.iter().enumerate().min_by_key(|(_, follower)| {
+                (!follower.is_learner, follower.since, follower.node)
+            })?;
         let (index, _) = best;
         Some(self.followers.remove(index).node)
     }
@@ -426,11 +396,7 @@ impl SlotRow {
     fn follow(&mut self, node: NodeId, since: TableVersion) -> bool {
         let is_new = self.owner != node && !self.has_replica_on(node);
         if is_new {
-            self.followers.push(SlotFollower {
-                node,
-                since,
-                is_learner: false,
-            });
+            self.followers.push(SlotFollower { node, since, is_learner: false });
         }
         is_new
     }
@@ -441,11 +407,7 @@ impl SlotRow {
             return false;
         }
         self.followers.retain(|follower| follower.node != node);
-        self.followers.push(SlotFollower {
-            node,
-            since,
-            is_learner: true,
-        });
+        self.followers.push(SlotFollower { node, since, is_learner: true });
         true
     }
 
@@ -512,10 +474,7 @@ impl SlotRow {
 }
 
 fn session_of(node: &SlotTableNode) -> Option<SessionNode> {
-    node.roles.session.then_some(SessionNode {
-        node: node.id,
-        incarnation: node.incarnation,
-    })
+    node.roles.session.then_some(SessionNode { node: node.id, incarnation: node.incarnation })
 }
 
 #[cfg(test)]

@@ -66,10 +66,7 @@ pub fn next_within(
     replicas: usize,
     refill: Refill,
 ) -> Vec<TableChange> {
-    let mut builder = PlanBuilder {
-        limits,
-        ..PlanBuilder::default()
-    };
+    let mut builder = PlanBuilder { limits, ..PlanBuilder::default() };
     if refill == Refill::LastDuringStop {
         let nodes = table.nodes().iter();
         let leaving = nodes.filter(|node| node.state == NodeState::Leaving);
@@ -116,12 +113,7 @@ fn activations(table: &SlotTable) -> Vec<TableChange> {
         rows.any(|(_, row)| row.owner == node || row.has_replica_on(node))
     };
     let started = joining.filter(|node| has_slots(node.id));
-    started
-        .map(|node| TableChange::State {
-            node: node.id,
-            state: NodeState::Working,
-        })
-        .collect()
+    started.map(|node| TableChange::State { node: node.id, state: NodeState::Working }).collect()
 }
 
 impl PlanBuilder {
@@ -202,9 +194,8 @@ impl PlanBuilder {
         if !row.is_complete || row.learner().is_some() {
             return;
         }
-        let is_first_in_target = row
-            .first_replica
-            .is_some_and(|it| target.accepts_as_first(it, zones));
+        let is_first_in_target =
+            row.first_replica.is_some_and(|it| target.accepts_as_first(it, zones));
         match target.replicas.first() {
             Some(&first) if !is_first_in_target => self.add_learner(first, slot),
             _ => self.release_all_but(&target.replicas, slot, row),
@@ -250,13 +241,7 @@ impl PlanBuilder {
     }
 
     fn changes(self) -> impl Iterator<Item = TableChange> {
-        let Self {
-            learn,
-            follow,
-            release,
-            hand_over,
-            ..
-        } = self;
+        let Self { learn, follow, release, hand_over, .. } = self;
         let learn = learn.into_iter();
         let follow = follow.into_iter();
         let release = release.into_iter();

@@ -186,10 +186,7 @@ const CHUNK_ROWS: usize = 64;
 impl TableVersion {
     /// Returns the version of the next table.
     pub fn next(self) -> Self {
-        Self {
-            number: self.number.saturating_add(1),
-            ..self
-        }
+        Self { number: self.number.saturating_add(1), ..self }
     }
 }
 
@@ -233,10 +230,7 @@ impl SlotRow {
     }
 
     fn completeness_of(&self, node: NodeId) -> Option<Completeness> {
-        let previous = self
-            .previous_replicas
-            .iter()
-            .find(|previous| previous.node == node);
+        let previous = self.previous_replicas.iter().find(|previous| previous.node == node);
         previous.map(|previous| previous.completeness)
     }
 
@@ -270,9 +264,7 @@ impl SlotRow {
         };
         let has_all = self.is_complete || self.is_clean_takeover;
         let sources = self.previous_replicas.iter().filter(is_source);
-        sources
-            .filter(move |_| !has_all)
-            .map(|previous| previous.node)
+        sources.filter(move |_| !has_all).map(|previous| previous.node)
     }
 
     /// Returns this node's entry if it is an asynchronous follower or the learner.
@@ -294,10 +286,7 @@ impl SlotRow {
     /// followers.
     pub fn holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         let followers = self.followers.iter().map(|follower| follower.node);
-        [self.owner]
-            .into_iter()
-            .chain(self.first_replica)
-            .chain(followers)
+        [self.owner].into_iter().chain(self.first_replica).chain(followers)
     }
 }
 
@@ -330,21 +319,15 @@ impl SlotTable {
         targets: &[TargetAssignment],
     ) -> Self {
         let version = TableVersion::default();
-        let rows = targets
-            .iter()
-            .map(|TargetAssignment { owner, replicas }| SlotRow {
-                first_replica: replicas.first().copied(),
-                followers: replicas
-                    .iter()
-                    .skip(1)
-                    .map(|&node| SlotFollower {
-                        node,
-                        since: version,
-                        is_learner: false,
-                    })
-                    .collect(),
-                ..SlotRow::owned_by(*owner)
-            });
+        let rows = targets.iter().map(|TargetAssignment { owner, replicas }| SlotRow {
+            first_replica: replicas.first().copied(),
+            followers: replicas
+                .iter()
+                .skip(1)
+                .map(|&node| SlotFollower { node, since: version, is_learner: false })
+                .collect(),
+            ..SlotRow::owned_by(*owner)
+        });
         Self::new(version, nodes, sessions, rows.collect())
     }
 
@@ -371,9 +354,7 @@ impl SlotTable {
 
     /// Returns the incarnation of a node's session, if it is up.
     pub fn session(&self, node: NodeId) -> Option<Incarnation> {
-        let found = self
-            .sessions
-            .binary_search_by_key(&node, |session| session.node);
+        let found = self.sessions.binary_search_by_key(&node, |session| session.node);
         Some(self.sessions[found.ok()?].incarnation)
     }
 
@@ -389,9 +370,7 @@ impl SlotTable {
 
     /// The row of a slot, or `None` if the table has fewer slots. Use this for slot numbers from outside.
     pub fn find_row(&self, slot: Slot) -> Option<&SlotRow> {
-        self.rows
-            .get(slot.index() / CHUNK_ROWS)?
-            .get(slot.index() % CHUNK_ROWS)
+        self.rows.get(slot.index() / CHUNK_ROWS)?.get(slot.index() % CHUNK_ROWS)
     }
 
     /// The row of a slot that is known to be in the table.
@@ -401,9 +380,7 @@ impl SlotTable {
 
     /// Iterates over the slots and their rows, in order.
     pub fn rows(&self) -> impl Iterator<Item = (Slot, &SlotRow)> {
-        self.count
-            .slots()
-            .zip(self.rows.iter().flat_map(|chunk| &**chunk))
+        self.count.slots().zip(self.rows.iter().flat_map(|chunk| &**chunk))
     }
 
     /// Iterates over the slots whose rows differ from `former`, a table with the same slot count.
@@ -414,8 +391,7 @@ impl SlotTable {
         chunks.flat_map(|(index, (chunk, before))| {
             let slots = (index * CHUNK_ROWS..).map(|slot| Slot(slot as u16));
             let rows = slots.zip(chunk.iter().zip(&**before));
-            rows.filter(|(_, (row, before))| row != before)
-                .map(|(slot, _)| slot)
+            rows.filter(|(_, (row, before))| row != before).map(|(slot, _)| slot)
         })
     }
 
@@ -440,10 +416,7 @@ impl SlotTable {
         if let Some(pair) = nodes.windows(2).find(|pair| pair[0].id == pair[1].id) {
             return Err(InvalidSlotTable::DuplicateNode(pair[0].id.0));
         }
-        if let Some(pair) = sessions
-            .windows(2)
-            .find(|pair| pair[0].node == pair[1].node)
-        {
+        if let Some(pair) = sessions.windows(2).find(|pair| pair[0].node == pair[1].node) {
             return Err(InvalidSlotTable::DuplicateSession(pair[0].node.0));
         }
         Ok(Self {
@@ -464,11 +437,7 @@ mod tests {
         SlotTableNode {
             id: NodeId(id),
             incarnation: Incarnation(id * 100),
-            roles: Roles {
-                session: true,
-                data: true,
-                meta: false,
-            },
+            roles: Roles { session: true, data: true, meta: false },
             weight: 2,
             state: NodeState::Working,
             has_previous_data: true,
@@ -476,25 +445,16 @@ mod tests {
     }
 
     pub(super) fn table() -> SlotTable {
-        let mut rows: Vec<_> = (0..8)
-            .map(|slot| SlotRow::owned_by(NodeId(slot % 3)))
-            .collect();
+        let mut rows: Vec<_> = (0..8).map(|slot| SlotRow::owned_by(NodeId(slot % 3))).collect();
         rows[5].first_replica = Some(NodeId(0));
         rows[5].followers.push(SlotFollower {
             node: NodeId(1),
             since: TableVersion::default(),
             is_learner: true,
         });
-        let sessions = [2, 0].map(|node| SessionNode {
-            node: NodeId(node),
-            incarnation: Incarnation(node + 7),
-        });
-        SlotTable::new(
-            TableVersion::default(),
-            [2, 0, 1].map(node).into(),
-            sessions.into(),
-            rows,
-        )
+        let sessions = [2, 0]
+            .map(|node| SessionNode { node: NodeId(node), incarnation: Incarnation(node + 7) });
+        SlotTable::new(TableVersion::default(), [2, 0, 1].map(node).into(), sessions.into(), rows)
     }
 
     #[test]
@@ -515,10 +475,7 @@ mod tests {
         let table = table();
         let row = table.row(Slot(5));
 
-        assert_eq!(
-            row.holders().map(|node| node.0).collect::<Vec<_>>(),
-            [2, 0, 1]
-        );
+        assert_eq!(row.holders().map(|node| node.0).collect::<Vec<_>>(), [2, 0, 1]);
         assert_eq!(row.learner().map(|learner| learner.node), Some(NodeId(1)));
         assert!(row.has_replica_on(NodeId(0)) && row.has_replica_on(NodeId(1)));
         assert!(!row.has_replica_on(NodeId(2)), "it owns it");

@@ -69,20 +69,14 @@ impl Journal {
             let segment = active.segment();
             let end = active.written();
             self.task = Some(JournalTask::Sync { segment, end });
-            DiskOperation::Sync {
-                file: JournalFile::Segment(segment),
-            }
+            DiskOperation::Sync { file: JournalFile::Segment(segment) }
         } else if let Some(segment) = self.segments.take_unsynced() {
             self.task = Some(JournalTask::SyncInherited);
-            DiskOperation::Sync {
-                file: JournalFile::Segment(segment),
-            }
+            DiskOperation::Sync { file: JournalFile::Segment(segment) }
         } else if self.may_remove() {
             self.task = Some(JournalTask::Remove);
             let orphans = self.segments.take_orphans().into_iter();
-            DiskOperation::Remove {
-                files: orphans.map(JournalFile::Segment).collect(),
-            }
+            DiskOperation::Remove { files: orphans.map(JournalFile::Segment).collect() }
         } else {
             let Some(operation) = self.next_snapshot_operation(datums) else {
                 return;
@@ -150,13 +144,9 @@ impl Journal {
             return None;
         }
         let is_urgent = is_sealing || (snapshot.is_some() && self.version_limit.is_pending());
-        active.is_unsynced().then(|| {
-            if is_urgent {
-                Instant::default()
-            } else {
-                self.synced_at + interval
-            }
-        })
+        active
+            .is_unsynced()
+            .then(|| if is_urgent { Instant::default() } else { self.synced_at + interval })
     }
 
     /// Whether there are orphaned segments, and none of them has a write in flight.

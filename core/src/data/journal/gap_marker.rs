@@ -51,17 +51,13 @@ impl GapMarker {
         }
         let remove = |file| DiskOperation::Remove { files: vec![file] };
         match self {
-            Self::Due {
-                method: MarkMethod::CreateFile,
-                ..
-            } => {
+            Self::Due { method: MarkMethod::CreateFile, .. } => {
                 let (file, bytes) = (JournalFile::Gap, Vec::new());
                 Some((true, DiskOperation::Replace { file, bytes }))
             }
-            Self::Due {
-                method: MarkMethod::RemoveManifest,
-                ..
-            } => Some((true, remove(JournalFile::Manifest))),
+            Self::Due { method: MarkMethod::RemoveManifest, .. } => {
+                Some((true, remove(JournalFile::Manifest)))
+            }
             Self::Outdated { .. } => Some((false, remove(JournalFile::Gap))),
             Self::None | Self::Set => None,
         }
@@ -78,10 +74,7 @@ impl GapMarker {
 
     pub(super) fn on_failed(&mut self, now: Instant) {
         match self {
-            Self::Due {
-                method: MarkMethod::CreateFile,
-                ..
-            } => {
+            Self::Due { method: MarkMethod::CreateFile, .. } => {
                 let (at, method) = (now, MarkMethod::RemoveManifest);
                 *self = Self::Due { at, method };
             }
@@ -130,15 +123,7 @@ mod tests {
 
         marker.request(NOW);
         let (sets, note) = marker.next(NOW).expect("due at once");
-        assert!(
-            sets && matches!(
-                note,
-                DiskOperation::Replace {
-                    file: JournalFile::Gap,
-                    ..
-                }
-            )
-        );
+        assert!(sets && matches!(note, DiskOperation::Replace { file: JournalFile::Gap, .. }));
 
         marker.on_failed(NOW);
         let (sets, loss) = marker.next(NOW).expect("due at once");

@@ -185,13 +185,7 @@ mod tests {
     }
 
     fn write_started_at(started_at: Instant) -> InFlightWrite {
-        InFlightWrite {
-            started_at,
-            segment: 0,
-            end: 100,
-            through: CHANGED,
-            is_syncing: false,
-        }
+        InFlightWrite { started_at, segment: 0, end: 100, through: CHANGED, is_syncing: false }
     }
 
     #[test]
@@ -244,22 +238,13 @@ mod tests {
     fn a_large_backlog_is_a_stall_only_behind_a_slow_write() {
         let mut gate = gate();
         let much = limits::JOURNAL_STALLED_BYTES_MAX.max(limits::JOURNAL_PENDING_BYTES_MAX) + 1;
-        assert_eq!(
-            gate.check_stall(at(limits::JOURNAL_RECOVERY_PERIOD), much),
-            None
-        );
+        assert_eq!(gate.check_stall(at(limits::JOURNAL_RECOVERY_PERIOD), much), None);
 
         gate.begin(write_started_at(Instant::default()));
 
         assert_eq!(gate.check_stall(Instant::default(), much), None);
-        assert!(
-            gate.check_stall(at(limits::JOURNAL_WRITE_MAX), much)
-                .is_some()
-        );
-        assert!(
-            gate.check_stall(at(limits::JOURNAL_STALL_MAX), much)
-                .is_some()
-        );
+        assert!(gate.check_stall(at(limits::JOURNAL_WRITE_MAX), much).is_some());
+        assert!(gate.check_stall(at(limits::JOURNAL_STALL_MAX), much).is_some());
         assert_eq!(gate.check_stall(at(limits::JOURNAL_STALL_MAX), 0), None);
     }
 }

@@ -50,11 +50,7 @@ impl JournalHealth {
             Self::Failed { backoff, .. } => (*backoff * 2).min(limits::JOURNAL_RETRY_MAX),
             _ => limits::JOURNAL_RETRY_MIN,
         };
-        *self = Self::Failed {
-            retry_at: now + backoff,
-            backoff,
-            error,
-        };
+        *self = Self::Failed { retry_at: now + backoff, backoff, error };
     }
 }
 

@@ -91,12 +91,7 @@ impl Manifest {
             out.extend(self.key.to_le_bytes());
             out.extend(self.next_segment.to_le_bytes());
             let mark = self.is_last_pending.then_some(&LAST_NOT_CREATED);
-            out.extend(
-                self.segments
-                    .iter()
-                    .chain(mark)
-                    .flat_map(|id| id.to_le_bytes()),
-            );
+            out.extend(self.segments.iter().chain(mark).flat_map(|id| id.to_le_bytes()));
         })
     }
 
@@ -112,12 +107,7 @@ impl Manifest {
         }
         let mut segments: Vec<u64> = numbers.collect();
         let is_last_pending = segments.pop_if(|last| *last == LAST_NOT_CREATED).is_some();
-        Ok(Self {
-            key,
-            segments,
-            is_last_pending,
-            next_segment,
-        })
+        Ok(Self { key, segments, is_last_pending, next_segment })
     }
 }
 
@@ -140,10 +130,7 @@ impl CurrentGeneration {
         if generation > NUMBER_MAX {
             return Err(ManifestError::Damaged);
         }
-        Ok(Self {
-            generation,
-            cores: u16::from_le_bytes(cores),
-        })
+        Ok(Self { generation, cores: u16::from_le_bytes(cores) })
     }
 }
 
@@ -159,9 +146,7 @@ fn encode_framed(magic: [u8; 8], write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 /// those two fields in the same positions.
 fn decode_framed(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
     let after_magic = bytes.strip_prefix(&magic).ok_or(ManifestError::BadMagic)?;
-    let (checksummed, crc) = bytes
-        .split_last_chunk::<CRC_BYTES>()
-        .ok_or(ManifestError::Damaged)?;
+    let (checksummed, crc) = bytes.split_last_chunk::<CRC_BYTES>().ok_or(ManifestError::Damaged)?;
     if crc32fast::hash(checksummed) != u32::from_le_bytes(*crc) {
         return Err(ManifestError::Damaged);
     }
@@ -186,10 +171,7 @@ mod tests {
         }
     }
 
-    const CURRENT: CurrentGeneration = CurrentGeneration {
-        generation: 3,
-        cores: 64,
-    };
+    const CURRENT: CurrentGeneration = CurrentGeneration { generation: 3, cores: 64 };
 
     #[test]
     fn round_trip() {
@@ -199,19 +181,12 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let manifest = Manifest {
-            segments: vec![7],
-            is_last_pending: false,
-            ..manifest()
-        };
+        let manifest = Manifest { segments: vec![7], is_last_pending: false, ..manifest() };
         assert_eq!(
             manifest.encode(),
             b"RLCLMAN\x97\x01\0\xef\xcd\xab\x89\x67\x45\x23\x01\x08\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x78\x5c\xf2\x92"
         );
-        assert_eq!(
-            CURRENT.encode(),
-            b"RLCLCUR\x97\x01\0\x03\0\0\0\0\0\0\0\x40\0\xa7\x90\x89\xb0"
-        );
+        assert_eq!(CURRENT.encode(), b"RLCLCUR\x97\x01\0\x03\0\0\0\0\0\0\0\x40\0\xa7\x90\x89\xb0");
     }
 
     #[test]
@@ -264,10 +239,7 @@ mod tests {
 
     #[test]
     fn no_two_segments_have_one_salt() {
-        let other = Manifest {
-            key: 1,
-            ..manifest()
-        };
+        let other = Manifest { key: 1, ..manifest() };
         let mut salts: Vec<_> = (0..1_000)
             .flat_map(|segment| [manifest().salt(segment), other.salt(segment)])
             .collect();
@@ -279,35 +251,17 @@ mod tests {
 
     #[test]
     fn numbers_that_would_overflow_are_damage() {
-        let manifest = Manifest {
-            next_segment: u64::MAX,
-            ..manifest()
-        };
-        let current = CurrentGeneration {
-            generation: u64::MAX,
-            ..CURRENT
-        };
+        let manifest = Manifest { next_segment: u64::MAX, ..manifest() };
+        let current = CurrentGeneration { generation: u64::MAX, ..CURRENT };
 
-        assert_eq!(
-            Manifest::decode(&manifest.encode()),
-            Err(ManifestError::Damaged)
-        );
-        assert_eq!(
-            CurrentGeneration::decode(&current.encode()),
-            Err(ManifestError::Damaged)
-        );
-        assert_eq!(
-            Manifest::reconstruct(vec![3, u64::MAX], None, 5).next_segment,
-            4
-        );
+        assert_eq!(Manifest::decode(&manifest.encode()), Err(ManifestError::Damaged));
+        assert_eq!(CurrentGeneration::decode(&current.encode()), Err(ManifestError::Damaged));
+        assert_eq!(Manifest::reconstruct(vec![3, u64::MAX], None, 5).next_segment, 4);
     }
 
     #[test]
     fn the_salt_of_a_segment_is_as_specified() {
-        let manifest = Manifest {
-            key: 7,
-            ..Manifest::default()
-        };
+        let manifest = Manifest { key: 7, ..Manifest::default() };
 
         assert_eq!(manifest.salt(3), 0x91a0_7e38_daef_5cb8);
     }

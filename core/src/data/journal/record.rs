@@ -162,11 +162,7 @@ impl<'a> JournalEntry<'a> {
         publisher: &'a Publisher,
         version: DatumVersion,
     ) -> Self {
-        Self::Put {
-            version,
-            data_info_id,
-            publisher,
-        }
+        Self::Put { version, data_info_id, publisher }
     }
 
     /// The record of a removed publisher.
@@ -175,19 +171,12 @@ impl<'a> JournalEntry<'a> {
         register_id: &'a RegisterId,
         version: DatumVersion,
     ) -> Self {
-        Self::Removed {
-            version,
-            data_info_id,
-            register_id,
-        }
+        Self::Removed { version, data_info_id, register_id }
     }
 
     /// The record of a version alone.
     pub fn empty(data_info_id: &'a DataInfoId, version: DatumVersion) -> Self {
-        Self::Empty {
-            version,
-            data_info_id,
-        }
+        Self::Empty { version, data_info_id }
     }
 
     /// Estimates the size of a publisher's record without delta encoding. Default names are counted
@@ -209,31 +198,19 @@ impl<'a> JournalEntry<'a> {
     /// The record that a reader decodes from this entry.
     pub fn to_record(self) -> Record<'a> {
         match self {
-            Self::Put {
-                version,
-                data_info_id,
-                publisher,
-            } => Record::Put {
+            Self::Put { version, data_info_id, publisher } => Record::Put {
                 version,
                 service: ServiceParts::of(data_info_id),
                 publisher: PublisherRecord::of(publisher),
             },
-            Self::Removed {
-                version,
-                data_info_id,
-                register_id,
-            } => Record::Removed {
+            Self::Removed { version, data_info_id, register_id } => Record::Removed {
                 version,
                 service: ServiceParts::of(data_info_id),
                 register_id: RegisterIdRef::of(register_id),
             },
-            Self::Empty {
-                version,
-                data_info_id,
-            } => Record::Empty {
-                version,
-                service: ServiceParts::of(data_info_id),
-            },
+            Self::Empty { version, data_info_id } => {
+                Record::Empty { version, service: ServiceParts::of(data_info_id) }
+            }
             Self::VersionLimit { version } => Record::VersionLimit { version },
             Self::Sealed => Record::Sealed,
         }
@@ -294,11 +271,7 @@ impl<'a> RegisterIdRef<'a> {
 
 impl<'a> PublisherOrigin<'a> {
     fn of(publisher: &'a Publisher) -> Self {
-        Self {
-            zone: &publisher.zone,
-            app: &publisher.app,
-            address: publisher.address,
-        }
+        Self { zone: &publisher.zone, app: &publisher.app, address: publisher.address }
     }
 }
 
@@ -410,11 +383,7 @@ mod tests {
                 let read = read(&bytes, |read| {
                     found += 1;
                     assert_eq!(read, entry.to_record());
-                    let Record::Put {
-                        service: read_service,
-                        publisher: read_publisher,
-                        ..
-                    } = read
+                    let Record::Put { service: read_service, publisher: read_publisher, .. } = read
                     else {
                         return;
                     };
@@ -433,11 +402,7 @@ mod tests {
         let publisher = Publisher {
             register_id: RegisterId::new("6ed653d2-e57c-4947-a14d-f8d1319bf4d4"),
             holder: Holder::RESTORED,
-            precedence: Precedence {
-                version: 2,
-                stamp: 0,
-                timestamp: 0x0192_0000_0000,
-            },
+            precedence: Precedence { version: 2, stamp: 0, timestamp: 0x0192_0000_0000 },
             zone: "z".into(),
             app: "app".into(),
             address: SocketAddr::from(([127, 0, 0, 1], 12_200)).into(),
@@ -516,14 +481,8 @@ mod tests {
             app: Name::clone(&publisher.app),
             ..samples::publisher(&mut Random(6), 1, 10)
         };
-        let by_text = Publisher {
-            register_id: RegisterId::new("not a UUID"),
-            ..like_it()
-        };
-        let crowded = Publisher {
-            boxes: std::iter::repeat_n("", 256).collect(),
-            ..like_it()
-        };
+        let by_text = Publisher { register_id: RegisterId::new("not a UUID"), ..like_it() };
+        let crowded = Publisher { boxes: std::iter::repeat_n("", 256).collect(), ..like_it() };
         let long = [247, 248, 249].map(|len| Publisher {
             boxes: ["x".repeat(len)].iter().map(String::as_str).collect(),
             ..like_it()
@@ -580,21 +539,12 @@ mod tests {
         let service = DataInfoId::new("com.example.Service:1.0@DEFAULT", "", "SOFA");
         let text = "x".repeat(200);
         let publisher = Publisher {
-            precedence: Precedence {
-                version: 1,
-                stamp: 0,
-                timestamp: 1_795_322_736_982,
-            },
+            precedence: Precedence { version: 1, stamp: 0, timestamp: 1_795_322_736_982 },
             registered_ms: 1_795_322_736_990,
             boxes: [&text[..]].into_iter().collect(),
             ..samples::publisher(&mut Random(4), 2, 10)
         };
-        let names = [
-            service.data_id(),
-            service.group(),
-            &publisher.zone,
-            &publisher.app,
-        ];
+        let names = [service.data_id(), service.group(), &publisher.zone, &publisher.app];
         let id_and_address = 16 + 4 + 2;
         let own = names.iter().map(|name| name.len()).sum::<usize>()
             + id_and_address

@@ -117,11 +117,7 @@ impl Replay {
             self.highest = self.highest.max(version);
         }
         match record {
-            Record::Put {
-                version,
-                service,
-                publisher,
-            } => {
+            Record::Put { version, service, publisher } => {
                 if let Some(service) = self.index_of(*service, *version, names, is_mine) {
                     self.buckets[service / ReplayBucket::SERVICES].add(PublisherState {
                         service,
@@ -132,11 +128,7 @@ impl Replay {
                     });
                 }
             }
-            Record::Removed {
-                version,
-                service,
-                register_id,
-            } => {
+            Record::Removed { version, service, register_id } => {
                 if let Some(service) = self.index_of(*service, *version, names, is_mine) {
                     self.buckets[service / ReplayBucket::SERVICES].add(PublisherState {
                         service,
@@ -177,24 +169,17 @@ impl Replay {
         let mut removed = Vec::new();
         for mut bucket in self.buckets {
             bucket.compact();
-            removed.extend(
-                bucket
-                    .states
-                    .iter()
-                    .filter(|it| it.publisher.is_none())
-                    .filter_map(|it| {
-                        Some(RemovedPublisher {
-                            precedence: **it.earlier.as_ref()?,
-                            data_info_id: services[it.service].data_info_id.clone(),
-                            register_id: it.register_id.clone(),
-                            version: it.version,
-                        })
-                    }),
-            );
-            for run in bucket
-                .states
-                .chunk_by_mut(|one, other| one.service == other.service)
-            {
+            removed.extend(bucket.states.iter().filter(|it| it.publisher.is_none()).filter_map(
+                |it| {
+                    Some(RemovedPublisher {
+                        precedence: **it.earlier.as_ref()?,
+                        data_info_id: services[it.service].data_info_id.clone(),
+                        register_id: it.register_id.clone(),
+                        version: it.version,
+                    })
+                },
+            ));
+            for run in bucket.states.chunk_by_mut(|one, other| one.service == other.service) {
                 let publishers = run.iter_mut().filter_map(|state| state.publisher.take());
                 services[run[0].service].publishers = publishers.collect();
             }
@@ -242,8 +227,7 @@ impl Replay {
     ) -> Option<usize> {
         let index = is_mine(data_info_id.ring_hash()).then_some(self.services.len());
         if index.is_some() {
-            self.services
-                .push((data_info_id.clone(), DatumVersion::UNKNOWN));
+            self.services.push((data_info_id.clone(), DatumVersion::UNKNOWN));
             let buckets = self.services.len().div_ceil(ReplayBucket::SERVICES);
             self.buckets.resize_with(buckets, ReplayBucket::default);
         }
@@ -285,11 +269,7 @@ impl PublisherState {
     }
 
     fn succeed(&mut self, older: &Self) {
-        let own = older
-            .publisher
-            .as_ref()
-            .map(|it| it.precedence)
-            .filter(|it| it.version > 1);
+        let own = older.publisher.as_ref().map(|it| it.precedence).filter(|it| it.version > 1);
         if let Some(highest) = own.max(older.earlier.as_deref().copied()) {
             let earlier = self.earlier.get_or_insert_with(|| Box::new(highest));
             **earlier = highest.max(**earlier);
@@ -367,9 +347,7 @@ mod tests {
                     0 => shard.snapshot(),
                     1 => {
                         let version = DatumVersion::new(shard.version + 1);
-                        shard
-                            .lines
-                            .push(line(&JournalEntry::VersionLimit { version }));
+                        shard.lines.push(line(&JournalEntry::VersionLimit { version }));
                     }
                     _ => shard.change(),
                 }
@@ -384,9 +362,8 @@ mod tests {
             let number = self.random.below(8);
             let publisher = samples::publisher(&mut self.random, number, 60);
             let known = self.services.get_mut(&data_info_id);
-            let held = known
-                .as_ref()
-                .is_some_and(|(_, held)| held.contains_key(&publisher.register_id));
+            let held =
+                known.as_ref().is_some_and(|(_, held)| held.contains_key(&publisher.register_id));
             if held && self.random.below(2) == 0 {
                 let (datum, held) = known.expect("it is held");
                 *datum = version;
@@ -395,12 +372,9 @@ mod tests {
                 self.lines.push(line(&entry));
                 return;
             }
-            self.lines
-                .push(line(&JournalEntry::put(&data_info_id, &publisher, version)));
-            let (datum, held) = self
-                .services
-                .entry(data_info_id)
-                .or_insert((version, BTreeMap::new()));
+            self.lines.push(line(&JournalEntry::put(&data_info_id, &publisher, version)));
+            let (datum, held) =
+                self.services.entry(data_info_id).or_insert((version, BTreeMap::new()));
             *datum = version;
             held.insert(publisher.register_id.clone(), Arc::new(publisher));
         }
@@ -408,8 +382,7 @@ mod tests {
         fn snapshot(&mut self) {
             for (data_info_id, (version, held)) in &self.services {
                 if held.is_empty() {
-                    self.lines
-                        .push(line(&JournalEntry::empty(data_info_id, *version)));
+                    self.lines.push(line(&JournalEntry::empty(data_info_id, *version)));
                 }
                 for publisher in held.values() {
                     let entry = JournalEntry::put(data_info_id, publisher, *version);
@@ -480,14 +453,8 @@ mod tests {
         ];
         let lines = entries.map(|entry| line(&entry));
 
-        assert_eq!(
-            replayed(&lines[..4]).services,
-            replayed(&lines[..1]).services
-        );
-        assert_eq!(
-            replayed(&lines[1..]).services,
-            replayed(&lines[4..]).services
-        );
+        assert_eq!(replayed(&lines[..4]).services, replayed(&lines[..1]).services);
+        assert_eq!(replayed(&lines[1..]).services, replayed(&lines[4..]).services);
         assert_eq!(replayed(&lines[1..]).highest, high);
     }
 
@@ -507,9 +474,7 @@ mod tests {
 
     #[test]
     fn the_highest_version_includes_version_limits() {
-        let limit = JournalEntry::VersionLimit {
-            version: DatumVersion::new(900),
-        };
+        let limit = JournalEntry::VersionLimit { version: DatumVersion::new(900) };
 
         assert_eq!(replayed(&[line(&limit)]).highest, DatumVersion::new(900));
         assert_eq!(replayed(&[]).highest, DatumVersion::UNKNOWN);

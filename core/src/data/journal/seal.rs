@@ -28,11 +28,7 @@ impl Journal {
             self.gate.health.retry_now(Instant::default());
             self.gap_marker.retry_now();
         }
-        self.seal = if is_failed || self.active.is_some() {
-            Seal::Requested
-        } else {
-            Seal::Done
-        };
+        self.seal = if is_failed || self.active.is_some() { Seal::Requested } else { Seal::Done };
     }
 
     /// Whether the seal is fsynced, or cannot be.

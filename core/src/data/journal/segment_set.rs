@@ -49,10 +49,7 @@ impl SegmentSet {
 
     /// Updates the size of a segment. Returns false if it is not listed.
     pub(super) fn set_size(&mut self, segment: u64, bytes: u64) -> bool {
-        let entry = self
-            .listed
-            .iter_mut()
-            .find(|(listed, _)| *listed == segment);
+        let entry = self.listed.iter_mut().find(|(listed, _)| *listed == segment);
         entry.map(|(_, entry)| *entry = bytes).is_some()
     }
 
@@ -65,8 +62,7 @@ impl SegmentSet {
     pub(super) fn keep_only(&mut self, retained: Vec<(u64, u64)>) {
         let is_retained = |segment| retained.iter().any(|&(number, _)| number == segment);
         let listed = self.listed.iter().map(|&(segment, _)| segment);
-        self.orphans
-            .extend(listed.filter(|&segment| !is_retained(segment)));
+        self.orphans.extend(listed.filter(|&segment| !is_retained(segment)));
         self.listed = retained;
     }
 
@@ -148,10 +144,7 @@ mod tests {
         segment_set.list(active, 0);
         segment_set.list(active, 7);
 
-        assert_eq!(
-            (active, segment_set.len(), segment_set.bytes()),
-            (6, 3, 127)
-        );
+        assert_eq!((active, segment_set.len(), segment_set.bytes()), (6, 3, 127));
         assert_eq!(segment_set.manifest().segments, [3, 5, 6]);
         assert_eq!(segment_set.manifest().next_segment, 7);
         assert!(!segment_set.set_size(99, 1), "no manifest names it");

@@ -68,10 +68,7 @@ struct SnapshotCursor {
 impl JournalSnapshot {
     /// The first job of a new journal: create a segment, and take a snapshot if requested.
     pub(super) fn of_first_segment(with_snapshot: bool) -> Self {
-        Self {
-            is_first_segment_only: !with_snapshot,
-            ..Self::new()
-        }
+        Self { is_first_segment_only: !with_snapshot, ..Self::new() }
     }
 
     fn new() -> Self {
@@ -159,10 +156,8 @@ impl Journal {
         if is_due && (self.seal == Seal::Open || is_recovery && self.seal == Seal::Requested) {
             self.usage.check(datums);
             self.wants_snapshot = false;
-            self.snapshot = Some(JournalSnapshot {
-                follows_gap: is_recovery,
-                ..JournalSnapshot::new()
-            });
+            self.snapshot =
+                Some(JournalSnapshot { follows_gap: is_recovery, ..JournalSnapshot::new() });
         }
     }
 
@@ -173,10 +168,7 @@ impl Journal {
 
     /// Whether a snapshot would be much smaller than the part of the log that is not fsynced.
     pub(super) fn is_snapshot_cheaper(&self) -> bool {
-        let unsynced = self
-            .active
-            .as_ref()
-            .map_or(0, ActiveSegment::unsynced_bytes);
+        let unsynced = self.active.as_ref().map_or(0, ActiveSegment::unsynced_bytes);
         self.usage.is_rewrite_cheaper(unsynced)
     }
 
@@ -252,10 +244,7 @@ impl Journal {
         else {
             return;
         };
-        let old = self
-            .active
-            .as_ref()
-            .map(|active| (active.segment(), active.len()));
+        let old = self.active.as_ref().map(|active| (active.segment(), active.len()));
         snapshot.stage = match old {
             Some((old, _)) if !replaces_sync => SnapshotStage::SyncOld(old),
             None if snapshot.is_first_segment_only => SnapshotStage::AwaitVersionLimit,
@@ -293,10 +282,7 @@ impl Journal {
             Some(writer) => writer,
             None => {
                 let segment = self.segments.take_number();
-                (
-                    segment,
-                    SegmentWriter::new(&self.header(segment), &mut bytes),
-                )
+                (segment, SegmentWriter::new(&self.header(segment), &mut bytes))
             }
         };
         snapshot.is_complete = append_slice(&mut snapshot.cursor, datums, &mut writer, &mut bytes);
@@ -305,18 +291,13 @@ impl Journal {
         let at = snapshot.written;
         snapshot.written += bytes.len() as u64;
         self.written_bytes += bytes.len() as u64;
-        DiskOperation::Write {
-            file: JournalFile::Segment(segment),
-            at,
-            bytes,
-        }
+        DiskOperation::Write { file: JournalFile::Segment(segment), at, bytes }
     }
 
     fn finish_snapshot(&mut self, snapshot: JournalSnapshot) {
         let written = snapshot.segment().map(|it| (it, snapshot.written));
         let active = snapshot.active.map(|it| (it, 0));
-        self.segments
-            .keep_only(written.into_iter().chain(active).collect());
+        self.segments.keep_only(written.into_iter().chain(active).collect());
         if self.gate.health.is_failed() {
             self.gate.health = JournalHealth::Healthy;
             self.reports.push(DataReport::JournalRecovered);
@@ -328,16 +309,11 @@ impl Journal {
 }
 
 fn replace(manifest: &Manifest) -> DiskOperation {
-    DiskOperation::Replace {
-        file: JournalFile::Manifest,
-        bytes: manifest.encode(),
-    }
+    DiskOperation::Replace { file: JournalFile::Manifest, bytes: manifest.encode() }
 }
 
 fn sync(segment: u64) -> DiskOperation {
-    DiskOperation::Sync {
-        file: JournalFile::Segment(segment),
-    }
+    DiskOperation::Sync { file: JournalFile::Segment(segment) }
 }
 
 /// Appends datums until the slice is full. Returns true if none is left.

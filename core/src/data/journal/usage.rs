@@ -21,10 +21,7 @@ pub(super) struct JournalUsage {
 impl JournalUsage {
     /// Starts with no live publisher and a log of `records` records.
     pub(super) fn new(records: u64) -> Self {
-        Self {
-            records,
-            ..Self::default()
-        }
+        Self { records, ..Self::default() }
     }
 
     /// Counts an appended record.
@@ -94,11 +91,7 @@ impl JournalUsage {
 
     /// Asserts that the totals match a recount. Does nothing in release builds.
     pub(super) fn check(self, datums: &DatumStore) {
-        debug_assert_eq!(
-            self,
-            self.recounted(datums),
-            "the tracked usage differs from a recount"
-        );
+        debug_assert_eq!(self, self.recounted(datums), "the tracked usage differs from a recount");
     }
 
     /// The totals from a recount of all publishers, with the same record count.
@@ -126,11 +119,7 @@ mod tests {
 
     /// Live publishers of 100 bytes each, in a log without dead records.
     fn usage_of(publishers: u64) -> JournalUsage {
-        JournalUsage {
-            bytes: publishers * 100,
-            publishers,
-            records: publishers,
-        }
+        JournalUsage { bytes: publishers * 100, publishers, records: publishers }
     }
 
     #[test]

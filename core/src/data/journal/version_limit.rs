@@ -18,13 +18,7 @@ pub(super) struct VersionLimit {
 impl VersionLimit {
     /// Starts with nothing reserved above `floor`.
     pub(super) fn new(floor: DatumVersion) -> Self {
-        Self {
-            reserved: Reservation {
-                version_limit: floor,
-                renew_at: floor,
-            },
-            pending: None,
-        }
+        Self { reserved: Reservation { version_limit: floor, renew_at: floor }, pending: None }
     }
 
     /// The highest version that may be issued.
@@ -68,19 +62,11 @@ mod tests {
     use crate::data::journal::segment::SegmentHeader;
 
     const FLOOR: DatumVersion = DatumVersion::new(10);
-    const FURTHER: Reservation = Reservation {
-        version_limit: DatumVersion::new(30),
-        renew_at: DatumVersion::new(20),
-    };
+    const FURTHER: Reservation =
+        Reservation { version_limit: DatumVersion::new(30), renew_at: DatumVersion::new(20) };
 
     fn active_segment() -> ActiveSegment {
-        let header = SegmentHeader {
-            cluster: 0,
-            shard: 0,
-            segment: 0,
-            salt: 0,
-            boot_id: [0; 16],
-        };
+        let header = SegmentHeader { cluster: 0, shard: 0, segment: 0, salt: 0, boot_id: [0; 16] };
         ActiveSegment::new(&header, FLOOR)
     }
 

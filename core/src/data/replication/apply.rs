@@ -88,9 +88,7 @@ impl<'a> ReplicaWriter<'a> {
             let new = self.state.datums.get_or_insert(&data_info_id);
             let listed = old.publishers().iter().map(|it| &it.register_id);
             for removed in listed.filter(|id| new.find(id).is_none()) {
-                self.state
-                    .journal
-                    .append_removal(&data_info_id, removed, new.version());
+                self.state.journal.append_removal(&data_info_id, removed, new.version());
             }
         }
     }

@@ -66,11 +66,7 @@ impl SnapshotBacklog {
             }
             let urgent = queue.urgent.pop_first();
             let next = urgent.or_else(|| {
-                if queue.next_paced_at <= now {
-                    queue.paced.pop_first()
-                } else {
-                    None
-                }
+                if queue.next_paced_at <= now { queue.paced.pop_first() } else { None }
             });
             Some((node, next?))
         })
@@ -87,11 +83,7 @@ impl SnapshotBacklog {
     ) {
         let queue = self.0.entry(node).or_default();
         let deadline = now + limits::SLOT_SNAPSHOT_TIMEOUT;
-        let snapshot = InFlightSnapshot {
-            attempt,
-            bytes,
-            deadline,
-        };
+        let snapshot = InFlightSnapshot { attempt, bytes, deadline };
         let data_bytes = bytes.saturating_sub(limits::SLOT_SNAPSHOT_BYTES_MIN);
         let pause = data_bytes as u64 * 1_000_000 / limits::SLOT_SNAPSHOT_BYTES_PER_SECOND;
         queue.next_paced_at = queue.next_paced_at.max(now) + Duration::from_micros(pause);
@@ -105,10 +97,7 @@ impl SnapshotBacklog {
     /// Records that a snapshot was acknowledged.
     pub(super) fn on_ack(&mut self, node: NodeId, slot: Slot, attempt: u64) {
         if let Some(queue) = self.0.get_mut(&node)
-            && queue
-                .in_flight
-                .get(&slot)
-                .is_some_and(|it| it.attempt == attempt)
+            && queue.in_flight.get(&slot).is_some_and(|it| it.attempt == attempt)
         {
             queue.remove(slot);
         }
@@ -194,11 +183,7 @@ mod tests {
         assert_eq!(send(&mut backlog, now, HALF), Some(2));
         assert_eq!(send(&mut backlog, now, HALF), None);
         backlog.on_ack(NODE, Slot(2), 0);
-        assert_eq!(
-            send(&mut backlog, now, HALF),
-            None,
-            "an earlier copy arrived"
-        );
+        assert_eq!(send(&mut backlog, now, HALF), None, "an earlier copy arrived");
 
         backlog.on_ack(NODE, Slot(2), 1);
         assert_eq!(backlog.next_timeout(), Some(now));
@@ -226,10 +211,7 @@ mod tests {
 
         let before_last = (sent - HALF / 2) as u64;
         let pace = before_last * 1_000_000 / u64::try_from(at.since(now).as_micros()).unwrap();
-        assert!(
-            pace.abs_diff(limits::SLOT_SNAPSHOT_BYTES_PER_SECOND) < 40_000,
-            "{pace}"
-        );
+        assert!(pace.abs_diff(limits::SLOT_SNAPSHOT_BYTES_PER_SECOND) < 40_000, "{pace}");
     }
 
     #[test]

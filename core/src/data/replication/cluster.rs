@@ -175,9 +175,7 @@ impl ShardCluster {
 
     /// The slots of this core that it has not wholly received, and does not own.
     pub(in crate::data) fn lacking_slots(&self) -> Vec<Slot> {
-        self.local_slots()
-            .filter(|&slot| !self.roles(slot).is_whole())
-            .collect()
+        self.local_slots().filter(|&slot| !self.roles(slot).is_whole()).collect()
     }
 
     /// The number of slots that the table makes this shard a replica of, and that have not arrived.
@@ -208,10 +206,7 @@ impl ShardCluster {
             OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
-        let waits = self
-            .interrupted_waits
-            .values()
-            .filter_map(|it| it.reports_at);
+        let waits = self.interrupted_waits.values().filter_map(|it| it.reports_at);
         let timeouts = retries.chain(waits).chain(graces).chain(snapshots);
         let timeouts = timeouts.chain(self.losses.next_timeout());
         timeouts.chain(self.memory.next_timeout()).min()
@@ -293,9 +288,7 @@ impl ShardCluster {
 
     /// Queues a snapshot of the slot for each node. It is urgent if a message waits for a replica.
     pub(super) fn queue_snapshots(&mut self, slot: Slot, nodes: impl IntoIterator<Item = NodeId>) {
-        let is_urgent = self
-            .owned(slot)
-            .is_some_and(|owned| owned.unreplicated_count() > 0);
+        let is_urgent = self.owned(slot).is_some_and(|owned| owned.unreplicated_count() > 0);
         for node in nodes {
             self.backlog.add(node, slot, is_urgent);
         }
@@ -357,14 +350,8 @@ impl ShardCluster {
     /// Whether a change has reached the lists of the cluster, or was lost when this node was removed. `None`
     /// while that is open.
     pub(in crate::data) fn has_taken_effect(&self, change: ChangePoint) -> Option<bool> {
-        if let Some(owned) = self
-            .owned(change.slot)
-            .filter(|it| it.epoch == change.point.epoch)
-        {
-            return owned
-                .streams
-                .is_replicated(change.point.position)
-                .then_some(true);
+        if let Some(owned) = self.owned(change.slot).filter(|it| it.epoch == change.point.epoch) {
+            return owned.streams.is_replicated(change.point.position).then_some(true);
         }
         let me = self.table.node(self.identity.me.node);
         Some(me.is_some_and(|it| it.incarnation == change.incarnation))
@@ -444,10 +431,7 @@ impl Topology for ShardCluster {
     fn unreplicated_point(&self, data_info_id: &DataInfoId) -> Option<ChangePoint> {
         let slot = self.table.slot_of(data_info_id);
         let owned = self.owned(slot)?;
-        let point = StreamPoint {
-            epoch: owned.epoch,
-            position: owned.latest_position(),
-        };
+        let point = StreamPoint { epoch: owned.epoch, position: owned.latest_position() };
         (!owned.streams.is_replicated(point.position)).then_some(ChangePoint {
             slot,
             point,
@@ -469,9 +453,7 @@ impl Topology for ShardCluster {
 
     fn cancel_interest(&mut self, session: NodeCore, data_info_id: &DataInfoId) {
         if let Some(owned) = self.owned_mut(self.table.slot_of(data_info_id)) {
-            owned
-                .pending_interests
-                .retain(|it| !it.matches(session, data_info_id));
+            owned.pending_interests.retain(|it| !it.matches(session, data_info_id));
         }
     }
 
@@ -504,8 +486,7 @@ impl Topology for ShardCluster {
             Some(message) => out.extend(self.to_session(slot, session, message)),
             None => {
                 if owned.unreplicated_count() >= limits::UNREPLICATED_PER_SLOT_MAX {
-                    self.losses
-                        .on_dropped(slot, session.node, DroppedInput::default());
+                    self.losses.on_dropped(slot, session.node, DroppedInput::default());
                 }
                 self.backlog.prioritize(slot);
             }

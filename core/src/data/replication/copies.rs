@@ -51,11 +51,7 @@ pub(super) fn usable_copy(
     Some(VisibleList {
         data_info_id: service,
         version,
-        publishers: datum
-            .into_iter()
-            .flat_map(|it| it.publishers().iter())
-            .cloned()
-            .collect(),
+        publishers: datum.into_iter().flat_map(|it| it.publishers().iter()).cloned().collect(),
     })
 }
 

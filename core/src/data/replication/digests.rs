@@ -22,11 +22,7 @@ pub(super) struct DigestChecker<'a> {
 
 impl<'a> DigestChecker<'a> {
     pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
-        Self {
-            cluster,
-            datums: &state.datums,
-            stats: &mut state.stats,
-        }
+        Self { cluster, datums: &state.datums, stats: &mut state.stats }
     }
 
     /// Checks a session's periodic digests of several slots.
@@ -55,10 +51,7 @@ impl<'a> DigestChecker<'a> {
             }
             // The session counts a refused claim until the refusal arrives, maybe after an outage.
             // A resync would store the claim regardless of the limit.
-            if cluster
-                .owned(slot)
-                .is_some_and(|it| it.owes_refusal_to(node))
-            {
+            if cluster.owned(slot).is_some_and(|it| it.owes_refusal_to(node)) {
                 continue;
             }
             if !mismatched.contains(&(node, slot)) {
@@ -99,14 +92,12 @@ fn has_digest(
     expected: ClaimDigest,
 ) -> bool {
     let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
-    [DigestForm::Specified, DigestForm::Legacy]
-        .into_iter()
-        .any(|form| {
-            let mut digest = ClaimDigest::default();
-            for datum in datums.in_slot(slot) {
-                let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
-                claims.for_each(|claim| digest.add(claim, form));
-            }
-            digest == expected
-        })
+    [DigestForm::Specified, DigestForm::Legacy].into_iter().any(|form| {
+        let mut digest = ClaimDigest::default();
+        for datum in datums.in_slot(slot) {
+            let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
+            claims.for_each(|claim| digest.add(claim, form));
+        }
+        digest == expected
+    })
 }

@@ -94,25 +94,17 @@ impl DirtyEntry {
 impl RetainedPut {
     /// Returns the request of a session if that session retains it.
     pub(super) fn of(sender: NodeId, request: &ToData) -> Option<Self> {
-        let ToData::Put {
-            token, publisher, ..
-        } = request
-        else {
+        let ToData::Put { token, publisher, .. } = request else {
             return None;
         };
         let holder = publisher.holder.node;
-        (token.is_retained() && holder == sender).then(|| Self {
-            token: *token,
-            publisher: Arc::clone(publisher),
-        })
+        (token.is_retained() && holder == sender)
+            .then(|| Self { token: *token, publisher: Arc::clone(publisher) })
     }
 
     /// Whether the entry consists of nothing but this request's publisher.
     fn is_all_of(&self, entry: &ReplicationEntry) -> bool {
-        let publisher = entry
-            .registration
-            .as_ref()
-            .and_then(|it| it.sole_publisher());
+        let publisher = entry.registration.as_ref().and_then(|it| it.sole_publisher());
         publisher.is_some_and(|it| Arc::ptr_eq(it, &self.publisher))
     }
 }
@@ -124,10 +116,7 @@ impl RetainedEntries {
         let session = (holder.node, Incarnation(holder.incarnation));
         if put.is_all_of(entry) && (self.entries.is_empty() || self.session == session) {
             self.session = session;
-            self.entries.push(RetainedEntry {
-                token: put.token,
-                version: entry.version,
-            });
+            self.entries.push(RetainedEntry { token: put.token, version: entry.version });
         }
     }
 

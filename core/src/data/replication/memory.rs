@@ -80,13 +80,9 @@ impl ClusterMemory {
             self.stored_slots += usize::from(is_stored(table.row(slot), identity));
             self.stored_slots -= usize::from(is_stored(previous.row(slot), identity));
         }
-        let is_up = |node, incarnation| {
-            table
-                .node(node)
-                .is_some_and(|it| it.incarnation == incarnation)
-        };
-        self.full_peers
-            .retain(|&node, peer| is_up(node, peer.incarnation));
+        let is_up =
+            |node, incarnation| table.node(node).is_some_and(|it| it.incarnation == incarnation);
+        self.full_peers.retain(|&node, peer| is_up(node, peer.incarnation));
     }
 
     /// Charges the memory of the shard and of the session.

@@ -219,10 +219,7 @@ impl Ownership {
 
     /// The current position, with the epoch.
     pub(super) fn point(&self) -> StreamPoint {
-        StreamPoint {
-            epoch: self.epoch,
-            position: self.position,
-        }
+        StreamPoint { epoch: self.epoch, position: self.position }
     }
 
     /// Advances the position. Returns the previous position, and what changed since then.
@@ -242,11 +239,7 @@ impl Ownership {
 
     /// The position that includes all changes so far.
     pub(super) fn latest_position(&self) -> Position {
-        if self.dirty.is_empty() {
-            self.position
-        } else {
-            self.position.next()
-        }
+        if self.dirty.is_empty() { self.position } else { self.position.next() }
     }
 
     /// Returns the message if it may be sent at once. Otherwise queues it until the replicas have
@@ -412,10 +405,7 @@ impl ReplicaStreams {
     /// The request that started the stream to a node, if it may have been lost.
     pub(super) fn unacknowledged_resume(&self, node: NodeId) -> Option<StreamResume> {
         let attempt = self.find(node)?.attempt;
-        self.resumes
-            .iter()
-            .copied()
-            .find(|it| it.attempt == attempt)
+        self.resumes.iter().copied().find(|it| it.attempt == attempt)
     }
 
     /// The streams that get every change.
@@ -458,16 +448,10 @@ mod tests {
     const FIRST: NodeId = NodeId(2);
     const LEARNER: NodeId = NodeId(3);
     const SLOT: Slot = Slot(0);
-    const SESSION: NodeCore = NodeCore {
-        node: NodeId(1),
-        core: CoreId(0),
-    };
+    const SESSION: NodeCore = NodeCore { node: NodeId(1), core: CoreId(0) };
 
     fn table_version(number: u64) -> TableVersion {
-        TableVersion {
-            generation: 0,
-            number,
-        }
+        TableVersion { generation: 0, number }
     }
 
     fn table(row: &SlotRow, number: u64) -> SlotTable {
@@ -484,10 +468,7 @@ mod tests {
     }
 
     fn row() -> SlotRow {
-        SlotRow {
-            first_replica: Some(FIRST),
-            ..SlotRow::owned_by(NodeId(1))
-        }
+        SlotRow { first_replica: Some(FIRST), ..SlotRow::owned_by(NodeId(1)) }
     }
 
     fn learning(since: u64) -> SlotRow {
@@ -502,18 +483,13 @@ mod tests {
 
     fn complete(row: &SlotRow) -> Ownership {
         let mut owned = Ownership::new(Instant::default(), row, false);
-        owned
-            .streams
-            .apply_row(row, &table(row, 0), table_version(0));
+        owned.streams.apply_row(row, &table(row, 0), table_version(0));
         owned.complete();
         owned
     }
 
     fn done() -> ToSession {
-        ToSession::Done {
-            token: Token(1),
-            refused: None,
-        }
+        ToSession::Done { token: Token(1), refused: None }
     }
 
     fn change(owned: &mut Ownership) {
@@ -567,15 +543,8 @@ mod tests {
         assert_eq!(owned.poll_learner_in_sync(SLOT), None);
         ack(&mut owned, LEARNER);
         let in_sync = owned.poll_learner_in_sync(SLOT).expect("it is level");
-        assert_eq!(
-            (in_sync.learner, in_sync.incarnation),
-            (LEARNER, Incarnation(3))
-        );
-        assert_eq!(
-            owned.poll_learner_in_sync(SLOT),
-            None,
-            "it is reported once"
-        );
+        assert_eq!((in_sync.learner, in_sync.incarnation), (LEARNER, Incarnation(3)));
+        assert_eq!(owned.poll_learner_in_sync(SLOT), None, "it is reported once");
 
         change(&mut owned);
         owned.advance();
@@ -590,14 +559,9 @@ mod tests {
     fn a_learner_that_becomes_the_first_replica_keeps_its_stream() {
         let mut owned = complete(&learning(1));
         ack(&mut owned, LEARNER);
-        let promoted = SlotRow {
-            first_replica: Some(LEARNER),
-            ..SlotRow::owned_by(NodeId(1))
-        };
+        let promoted = SlotRow { first_replica: Some(LEARNER), ..SlotRow::owned_by(NodeId(1)) };
 
-        let started = owned
-            .streams
-            .apply_row(&promoted, &table(&promoted, 1), table_version(0));
+        let started = owned.streams.apply_row(&promoted, &table(&promoted, 1), table_version(0));
 
         assert!(started.is_empty());
         assert_eq!(owned.send_or_queue(SESSION, done()), Some(done()));
@@ -610,9 +574,7 @@ mod tests {
         owned.poll_learner_in_sync(SLOT).expect("it is level");
 
         let again = learning(2);
-        owned
-            .streams
-            .apply_row(&again, &table(&again, 2), table_version(1));
+        owned.streams.apply_row(&again, &table(&again, 2), table_version(1));
 
         let in_sync = owned.poll_learner_in_sync(SLOT).expect("it is level again");
         assert_eq!(in_sync.since.number, 2);
@@ -624,9 +586,7 @@ mod tests {
         ack(&mut owned, LEARNER);
         let again = learning(3);
 
-        let started = owned
-            .streams
-            .apply_row(&again, &table(&again, 3), table_version(1));
+        let started = owned.streams.apply_row(&again, &table(&again, 3), table_version(1));
 
         assert_eq!(started, [LEARNER]);
         assert_eq!(owned.poll_learner_in_sync(SLOT), None);

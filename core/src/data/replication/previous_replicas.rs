@@ -57,11 +57,7 @@ impl PreviousReplicaQuery {
     /// An owner that was following the previous one waits for no node.
     pub(super) fn new(now: Instant, has_replica: bool) -> Self {
         Self {
-            deadline: if has_replica {
-                now
-            } else {
-                now + limits::PREVIOUS_REPLICA_TIMEOUT
-            },
+            deadline: if has_replica { now } else { now + limits::PREVIOUS_REPLICA_TIMEOUT },
             absent_deadline: now + limits::PREVIOUS_REPLICA_TIMEOUT,
             awaited: Vec::new(),
             queried: Vec::new(),

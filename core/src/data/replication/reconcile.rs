@@ -61,9 +61,7 @@ impl<'a> Reconciler<'a> {
                 it.awaits_client() && it.precedence.is_later_version_of(publisher.precedence)
             }) && let Some(reports) = writer.topology.reports_mut(slot)
             {
-                reports
-                    .displaced
-                    .push((data_info_id.clone(), Arc::new(restored.clone())));
+                reports.displaced.push((data_info_id.clone(), Arc::new(restored.clone())));
             }
             let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), false);
             if let Some(Denial::Removed(tombstone)) = refused
@@ -268,11 +266,7 @@ impl<'a> Reconciler<'a> {
         let datum = self.writer.state.datums.get_or_insert(data_info_id);
         let mut claims = datum.export_claims(&register_id);
         edit(&mut claims);
-        let registration = ReplicatedRegistration {
-            register_id,
-            tombstone: None,
-            claims,
-        };
+        let registration = ReplicatedRegistration { register_id, tombstone: None, claims };
         let step = ReplicationEntry {
             data_info_id: data_info_id.clone(),
             // In the journal, this must rank above what sessions have resynced meanwhile.
@@ -298,10 +292,6 @@ fn add_unless_superseded(claims: &mut Vec<ReplicatedClaim>, publisher: Arc<Publi
     };
     if !claims.iter().any(supersedes) {
         claims.retain(|it| !it.publisher.awaits_client() && !is_same_session(it));
-        claims.push(ReplicatedClaim {
-            publisher,
-            is_superseded: false,
-            is_held: false,
-        });
+        claims.push(ReplicatedClaim { publisher, is_superseded: false, is_held: false });
     }
 }

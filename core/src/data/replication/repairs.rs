@@ -88,10 +88,8 @@ impl<'a> RepairHandler<'a> {
             PeerPayload::ToData(_) | PeerPayload::Resync(_) | PeerPayload::Digests(_)
                 if is_full =>
             {
-                let dropped = DroppedInput {
-                    table_version: message.table_version,
-                    has_resync: true,
-                };
+                let dropped =
+                    DroppedInput { table_version: message.table_version, has_resync: true };
                 cluster.losses.on_dropped(message.slot, node, dropped);
             }
             PeerPayload::ToReplica(

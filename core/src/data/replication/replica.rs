@@ -69,9 +69,7 @@ impl ReplicaProgress {
     /// The point that this node's data is at, if it is known.
     pub(super) fn point(&self) -> Option<StreamPoint> {
         let epoch = self.epoch;
-        let point = self
-            .position
-            .map(|position| StreamPoint { epoch, position });
+        let point = self.position.map(|position| StreamPoint { epoch, position });
         point.or(self.earlier)
     }
 
@@ -96,12 +94,7 @@ impl ReplicaProgress {
     /// Handles a message from the owner, and returns what to apply.
     pub(super) fn receive(&mut self, message: ToReplica) -> ReplicaUpdate {
         match message {
-            ToReplica::SnapshotPart {
-                attempt,
-                number,
-                entries,
-                through,
-            } => {
+            ToReplica::SnapshotPart { attempt, number, entries, through } => {
                 if attempt < self.attempt {
                     return ReplicaUpdate::Nothing;
                 }
@@ -122,12 +115,7 @@ impl ReplicaProgress {
                     None => ReplicaUpdate::Nothing,
                 }
             }
-            ToReplica::Entries {
-                attempt,
-                after,
-                to,
-                entries,
-            } => match self.position {
+            ToReplica::Entries { attempt, after, to, entries } => match self.position {
                 _ if attempt < self.attempt => ReplicaUpdate::Nothing,
                 Some(position) if attempt == self.attempt && to <= position => {
                     ReplicaUpdate::Duplicate
@@ -174,30 +162,18 @@ mod tests {
 
         assert_eq!(replica.receive(part(1, 0, None)), ReplicaUpdate::Nothing);
         assert_eq!(replica.progress(), None);
-        assert_eq!(
-            replica.receive(part(1, 1, Some(5))),
-            ReplicaUpdate::Snapshot(Vec::new())
-        );
+        assert_eq!(replica.receive(part(1, 1, Some(5))), ReplicaUpdate::Snapshot(Vec::new()));
 
         assert_eq!(replica.progress(), Some((1, Position(5))));
-        assert_eq!(
-            replica.receive(steps(1, 5, 6)),
-            ReplicaUpdate::Changes(Vec::new())
-        );
+        assert_eq!(replica.receive(steps(1, 5, 6)), ReplicaUpdate::Changes(Vec::new()));
         assert!(replica.has_reached(Position(6)) && !replica.has_reached(Position(7)));
     }
 
     #[test]
     fn a_stream_resumes_only_from_the_exact_point_of_the_replica() {
-        let point = |epoch, position| StreamPoint {
-            epoch: Epoch(epoch),
-            position: Position(position),
-        };
-        let resume = |attempt, from| StreamResume {
-            attempt,
-            from,
-            position: Position(0),
-        };
+        let point =
+            |epoch, position| StreamPoint { epoch: Epoch(epoch), position: Position(position) };
+        let resume = |attempt, from| StreamResume { attempt, from, position: Position(0) };
         let gap = |attempt| ReplicaUpdate::Gap(ReplicationGap { attempt });
         let mut replica = ReplicaProgress::new(NodeId(1), Epoch(3), Some(point(2, 5)));
 

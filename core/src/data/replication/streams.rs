@@ -53,11 +53,7 @@ impl<'a> StreamSender<'a> {
     /// Sends this turn's changes to the replicas, then the snapshots that are due.
     pub(super) fn flush(&mut self, now: Instant, out: &mut Vec<Effect>) {
         for slot in std::mem::take(&mut self.cluster.unsent_deadlines) {
-            let streams = self
-                .cluster
-                .owned(slot)
-                .into_iter()
-                .flat_map(|it| it.streams.active());
+            let streams = self.cluster.owned(slot).into_iter().flat_map(|it| it.streams.active());
             self.send_deadlines(now, slot, streams.map(|it| it.node), out);
         }
         for slot in std::mem::take(&mut self.cluster.dirty) {
@@ -72,9 +68,7 @@ impl<'a> StreamSender<'a> {
             if let Some(stream) = owned.streams.mark_snapshot_sent(node) {
                 self.send_deadlines(now, slot, [node], out);
                 let bytes = self.send_snapshot(slot, epoch, through, stream, out);
-                self.cluster
-                    .backlog
-                    .on_sent(now, node, slot, stream.attempt, bytes);
+                self.cluster.backlog.on_sent(now, node, slot, stream.attempt, bytes);
             }
         }
     }
@@ -88,9 +82,7 @@ impl<'a> StreamSender<'a> {
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned(slot).filter(|it| it.is_complete())
-            && let Some(deadlines) = self
-                .graces
-                .export(now, slot, &self.cluster.table, self.datums)
+            && let Some(deadlines) = self.graces.export(now, slot, &self.cluster.table, self.datums)
         {
             for node in nodes {
                 let content = PeerPayload::Deadlines(Box::new(deadlines.clone()));
@@ -102,11 +94,7 @@ impl<'a> StreamSender<'a> {
     /// Advances the slot's position, and sends its changes to each replica that has been sent a
     /// snapshot.
     pub(super) fn send_changes(&mut self, slot: Slot, out: &mut Vec<Effect>) {
-        let Some(owned) = self
-            .cluster
-            .owned_mut(slot)
-            .filter(|it| !it.dirty.is_empty())
-        else {
+        let Some(owned) = self.cluster.owned_mut(slot).filter(|it| !it.dirty.is_empty()) else {
             return;
         };
         let (after, dirty) = owned.advance();
@@ -135,12 +123,8 @@ impl<'a> StreamSender<'a> {
                 in_full.push(stream);
                 continue;
             };
-            let content = PeerPayload::RetainedEntries {
-                attempt: stream.attempt,
-                after,
-                to,
-                entries,
-            };
+            let content =
+                PeerPayload::RetainedEntries { attempt: stream.attempt, after, to, entries };
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
         for (stream, entries) in in_full.iter().zip(iter::repeat_n(entries, in_full.len())) {
@@ -168,8 +152,7 @@ impl<'a> StreamSender<'a> {
         };
         if !owned.has_notice_waiting() {
             // Bounded by the datums: each is either queued or deferred.
-            self.changed
-                .extend(std::mem::take(&mut owned.deferred_notices));
+            self.changed.extend(std::mem::take(&mut owned.deferred_notices));
         }
         if let Some(in_sync) = owned.poll_learner_in_sync(slot) {
             out.push(Effect::ToMeta(OwnerReport::InSync(in_sync)));
@@ -249,11 +232,7 @@ impl<'a> StreamSender<'a> {
             && let Some(stream) = owned.streams.mark_snapshot_sent(node)
         {
             let StreamPoint { epoch, position } = owned.point();
-            let resume = StreamResume {
-                attempt: stream.attempt,
-                from,
-                position,
-            };
+            let resume = StreamResume { attempt: stream.attempt, from, position };
             owned.streams.on_resume_sent(resume);
             let content = PeerPayload::Resume(resume);
             cluster.unsent_deadlines.insert(slot);

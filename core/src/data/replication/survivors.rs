@@ -54,10 +54,7 @@ impl SurvivorReports {
                 reported.merge(list);
             } else {
                 let data_info_id = list.data_info_id.clone();
-                let reported = ReportedList {
-                    newest: list,
-                    older: BTreeMap::new(),
-                };
+                let reported = ReportedList { newest: list, older: BTreeMap::new() };
                 self.lists.insert(data_info_id, reported);
             }
         }
@@ -68,8 +65,7 @@ impl SurvivorReports {
         let mut own_removals = BTreeMap::new();
         for (service, id, removal) in &resync.removed {
             if resync::is_departure(*removal) {
-                self.departed
-                    .insert((service.clone(), id.clone(), *removal));
+                self.departed.insert((service.clone(), id.clone(), *removal));
             } else {
                 own_removals.insert((service, id), *removal);
             }
@@ -79,8 +75,7 @@ impl SurvivorReports {
             let removal = own_removals.get(&(service, id));
             if removal.is_some_and(|&it| it >= claim && !it.supersedes_late(claim)) {
                 let departure = resync::departure_of(claim);
-                self.repeated
-                    .insert((service.clone(), id.clone(), departure));
+                self.repeated.insert((service.clone(), id.clone(), departure));
             }
         }
     }
@@ -107,11 +102,7 @@ impl SurvivorReports {
             let listed = listed.get(&(service, id)).copied();
             !self.repeated.contains(departure) && listed.map(resync::departure_of) != Some(*removal)
         });
-        Conclusions {
-            admitted: late,
-            departed,
-            lists: lists.into_values().collect(),
-        }
+        Conclusions { admitted: late, departed, lists: lists.into_values().collect() }
     }
 }
 

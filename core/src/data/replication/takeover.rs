@@ -100,9 +100,7 @@ impl<'a> TakeoverHandler<'a> {
     ) {
         let (identity, table) = (self.cluster.identity, Arc::clone(&self.cluster.table));
         let (me, row) = (identity.me.node, table.row(slot));
-        let is_up = table
-            .node(me)
-            .is_some_and(|node| node.incarnation == identity.incarnation);
+        let is_up = table.node(me).is_some_and(|node| node.incarnation == identity.incarnation);
         let is_owner = is_up && row.owner == me;
         let owned_epoch = self.cluster.owned(slot).map(|owned| owned.epoch);
         if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
@@ -110,9 +108,7 @@ impl<'a> TakeoverHandler<'a> {
         }
         let wait = self.take_interrupted_wait(now, slot, is_owner || !row.awaits_sessions());
         let roles = self.cluster.roles_mut(slot);
-        roles
-            .handover
-            .take_if(|it| row.handoff_from != Some(me) || row.epoch != it.epoch.next());
+        roles.handover.take_if(|it| row.handoff_from != Some(me) || row.epoch != it.epoch.next());
         if !is_owner {
             return self.cluster.release_unless_needed(slot, row, is_up);
         }
@@ -131,9 +127,7 @@ impl<'a> TakeoverHandler<'a> {
         });
         owned.previous_replicas.apply_row(row, owned.own_copy);
         if let Some(InterruptedWait { deadline, .. }) = wait {
-            owned
-                .previous_replicas
-                .stop_waiting_for_absent_nodes(deadline);
+            owned.previous_replicas.stop_waiting_for_absent_nodes(deadline);
         }
         let mut queued = VecDeque::new();
         if owned.is_following() && row.handoff_from.is_none() {
@@ -167,10 +161,7 @@ impl<'a> TakeoverHandler<'a> {
         has_ended: bool,
     ) -> Option<InterruptedWait> {
         let waits = &mut self.cluster.interrupted_waits;
-        waits
-            .get_mut(&slot)?
-            .reports_at
-            .get_or_insert(now.monotonic + limits::LINK_SUSPECT_AFTER);
+        waits.get_mut(&slot)?.reports_at.get_or_insert(now.monotonic + limits::LINK_SUSPECT_AFTER);
         has_ended.then(|| waits.remove(&slot))?
     }
 
@@ -219,10 +210,7 @@ impl<'a> TakeoverHandler<'a> {
         };
         let deadline = owned.previous_replicas.pending_deadline(now.monotonic);
         let deadline = deadline.filter(|_| owned.is_resyncing());
-        let has_snapshot = owned
-            .streams
-            .active()
-            .any(|stream| stream.node == next_owner);
+        let has_snapshot = owned.streams.active().any(|stream| stream.node == next_owner);
         if is_handover {
             roles.replica = Some(ReplicaProgress::new(me, owned.epoch, Some(owned.point())));
         }
@@ -237,10 +225,7 @@ impl<'a> TakeoverHandler<'a> {
         if let Some(deadline) = deadline {
             // The link to a node that has just returned may not be up yet.
             let reports_at = Some(deadline.max(now.monotonic + limits::LINK_SUSPECT_AFTER));
-            let wait = InterruptedWait {
-                deadline,
-                reports_at,
-            };
+            let wait = InterruptedWait { deadline, reports_at };
             self.cluster.interrupted_waits.insert(slot, wait);
         }
         self.state.outbox.discard_slot(slot, &self.cluster.table);
@@ -272,9 +257,7 @@ impl<'a> TakeoverHandler<'a> {
             *sealed = Some(position);
             self.complete_if_handed_over(now, slot, out);
         } else {
-            owned
-                .previous_replicas
-                .stop_waiting_for_absent_nodes(now.monotonic);
+            owned.previous_replicas.stop_waiting_for_absent_nodes(now.monotonic);
             self.complete_if_resynced(now, slot, out);
         }
     }
@@ -324,9 +307,7 @@ impl<'a> TakeoverHandler<'a> {
         if let Some(reports) = self.cluster.reports_mut(slot) {
             reports.add_departures(&resync);
         }
-        let lists = self
-            .reconciler()
-            .apply_resync(now, slot, node, incarnation, resync);
+        let lists = self.reconciler().apply_resync(now, slot, node, incarnation, resync);
         if let Some(owned) = self.cluster.owned_mut(slot)
             && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
         {
@@ -350,10 +331,7 @@ impl<'a> TakeoverHandler<'a> {
         for node in owned.previous_replicas.take_unqueried(&table) {
             if let Some(incarnation) = table.node(node).map(|node| node.incarnation) {
                 let content = PeerPayload::RecoveryRequest { above };
-                out.push(
-                    self.cluster
-                        .to_node(node, incarnation, slot, epoch, content),
-                );
+                out.push(self.cluster.to_node(node, incarnation, slot, epoch, content));
             }
         }
     }
@@ -390,28 +368,20 @@ impl<'a> TakeoverHandler<'a> {
             let reports = std::mem::take(&mut owned.reports);
             let inherited = std::mem::take(&mut owned.inherited);
             let own_copy = owned.own_copy;
-            self.reconciler()
-                .apply_reports(now, reports, &inherited, own_copy);
+            self.reconciler().apply_reports(now, reports, &inherited, own_copy);
         }
         VersionKeeper::new(self.state, self.cluster).on_takeover(now, slot);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id)
                 && datum.has_held()
             {
-                let inherited = self
-                    .state
-                    .retention
-                    .cluster_graces
-                    .inherited_hold(slot, &data_info_id);
-                self.state
-                    .protection
-                    .continue_hold(now.monotonic, inherited, &data_info_id, datum);
+                let inherited =
+                    self.state.retention.cluster_graces.inherited_hold(slot, &data_info_id);
+                self.state.protection.continue_hold(now.monotonic, inherited, &data_info_id, datum);
             }
         }
         let (state, cluster) = (&mut *self.state, &mut *self.cluster);
-        state
-            .retention
-            .on_takeover(now.monotonic, slot, &cluster.table, &state.datums);
+        state.retention.on_takeover(now.monotonic, slot, &cluster.table, &state.datums);
         cluster.resyncing.remove(&slot);
         let Some(owned) = cluster.owned_mut(slot) else {
             return;
@@ -419,10 +389,7 @@ impl<'a> TakeoverHandler<'a> {
         let queued = owned.complete();
         let interests = std::mem::take(&mut owned.pending_interests);
         let (base, restarted) = (owned.base, owned.streams.restart_all());
-        let report = TakeoverReport {
-            slot,
-            epoch: owned.epoch,
-        };
+        let report = TakeoverReport { slot, epoch: owned.epoch };
         out.push(Effect::ToMeta(OwnerReport::Complete(report)));
         if !owned.dirty.is_empty() {
             cluster.dirty.insert(slot);
@@ -446,9 +413,7 @@ impl<'a> TakeoverHandler<'a> {
     fn end_interrupted_waits(&mut self, now: Now, out: &mut Vec<Effect>) {
         let waits = self.cluster.interrupted_waits.iter_mut();
         let due = waits.filter_map(|(&slot, it)| {
-            it.reports_at
-                .take_if(|at| *at <= now.monotonic)
-                .and(Some(slot))
+            it.reports_at.take_if(|at| *at <= now.monotonic).and(Some(slot))
         });
         for slot in Vec::from_iter(due) {
             let (row, position) = (self.cluster.table.row(slot), Position::default());

@@ -109,10 +109,7 @@ mod tests {
     }
 
     fn done(token: usize) -> ToSession {
-        ToSession::Done {
-            token: Token(token as u64),
-            refused: None,
-        }
+        ToSession::Done { token: Token(token as u64), refused: None }
     }
 
     #[test]

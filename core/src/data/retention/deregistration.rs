@@ -74,9 +74,7 @@ impl Deregistration {
 
     /// The highest timestamp that an earlier claim can have.
     fn latest_timestamp(&self) -> i64 {
-        self.precedence
-            .timestamp
-            .saturating_add(limits::DEREGISTRATION_SKEW_MS)
+        self.precedence.timestamp.saturating_add(limits::DEREGISTRATION_SKEW_MS)
     }
 
     fn is_gone<T: Topology>(&self, writer: &ShardWriter<'_, T>) -> bool {
@@ -122,11 +120,7 @@ impl Deregistration {
             };
             if let Some(session) = writer.topology.session_of(holder, sender) {
                 if session.node != sender.node {
-                    writer
-                        .state
-                        .retention
-                        .deregistered
-                        .push(now.monotonic, claim);
+                    writer.state.retention.deregistered.push(now.monotonic, claim);
                 }
                 let seems_newer = !is_unclaimed && precedence > self.precedence;
                 // A session that has just rejoined allows for the clock skew itself.
@@ -136,15 +130,9 @@ impl Deregistration {
                 let message = ToSession::Deregistered {
                     data_info_id,
                     register_id,
-                    precedence: if seems_newer {
-                        self.precedence
-                    } else {
-                        precedence
-                    },
+                    precedence: if seems_newer { self.precedence } else { precedence },
                 };
-                writer
-                    .topology
-                    .route(Effect::ToSession { session, message }, out);
+                writer.topology.route(Effect::ToSession { session, message }, out);
             } else {
                 claim.end(writer, now);
             }
@@ -159,13 +147,7 @@ impl Deregistration {
                 register_id: self.id,
                 precedence: self.precedence,
             };
-            writer.topology.route(
-                Effect::ToSession {
-                    session: sender,
-                    message,
-                },
-                out,
-            );
+            writer.topology.route(Effect::ToSession { session: sender, message }, out);
         }
     }
 }
@@ -192,17 +174,10 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
             replaced_by: Some(hidden.holder),
         })
         .collect();
-    let sender = NodeCore {
-        node: hidden.holder.node,
-        core: hidden.holder.connect_id.core,
-    };
+    let sender = NodeCore { node: hidden.holder.node, core: hidden.holder.connect_id.core };
     for claim in outdated {
         if writer.topology.session_of(claim.holder, sender).is_some() {
-            writer
-                .state
-                .retention
-                .deregistered
-                .push(now.monotonic, claim);
+            writer.state.retention.deregistered.push(now.monotonic, claim);
         } else {
             claim.end(writer, now);
         }
@@ -229,9 +204,7 @@ pub(in crate::data) fn report_superseded<T: Topology>(
                 register_id: id.clone(),
                 precedence: resync::departure_of(claim.precedence),
             };
-            writer
-                .topology
-                .route(Effect::ToSession { session, message }, out);
+            writer.topology.route(Effect::ToSession { session, message }, out);
         }
     }
 }
@@ -253,9 +226,7 @@ impl DeregisteredClaim {
         let is_unchanged = writer.state.datums.get(&self.service).is_some_and(|datum| {
             let claims = || datum.claims_to(&self.id);
             claims().any(|it| (it.holder, it.precedence) == (self.holder, self.precedence))
-                && self
-                    .replaced_by
-                    .is_none_or(|holder| claims().any(|it| it.holder == holder))
+                && self.replaced_by.is_none_or(|holder| claims().any(|it| it.holder == holder))
         });
         if !is_unchanged {
             return;
@@ -284,8 +255,7 @@ impl DeregisteredClaims {
     fn push(&mut self, now: Instant, claim: DeregisteredClaim) {
         self.expire(now);
         if self.0.len() < limits::DEREGISTERED_CLAIMS_MAX {
-            self.0
-                .push_back((now + limits::DEREGISTERED_CLAIM_TIME, claim));
+            self.0.push_back((now + limits::DEREGISTERED_CLAIM_TIME, claim));
         }
     }
 

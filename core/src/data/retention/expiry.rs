@@ -18,10 +18,7 @@ pub(in crate::data) fn expire_sessions(
 ) {
     let state = &mut *writer.state;
     let ended_through = state.retention.ended_through(now);
-    let expired = state
-        .retention
-        .cluster_graces
-        .expired_in(ended_through, slot);
+    let expired = state.retention.cluster_graces.expired_in(ended_through, slot);
     if expired.is_empty() {
         return;
     }
@@ -41,10 +38,7 @@ pub(in crate::data) fn expire_replayed(
     slots: &[Slot],
 ) -> DataReport {
     let state = &mut *writer.state;
-    let mut counts = ReplayedCounts {
-        listed: 0,
-        missing: 0,
-    };
+    let mut counts = ReplayedCounts { listed: 0, missing: 0 };
     let mut missing = Vec::new();
     for service in slots.iter().flat_map(|&it| state.datums.ids_in_slot(it)) {
         let Some(datum) = state.datums.get(&service) else {
@@ -64,12 +58,7 @@ pub(in crate::data) fn expire_replayed(
     }
     let awaited = graces.end_replayed();
     for (service, register_ids) in missing {
-        writer
-            .restart()
-            .remove_all(now, &service, register_ids, Cause::GraceExpired);
+        writer.restart().remove_all(now, &service, register_ids, Cause::GraceExpired);
     }
-    DataReport::RestartGraceEnded {
-        removed: counts.missing,
-        awaited,
-    }
+    DataReport::RestartGraceEnded { removed: counts.missing, awaited }
 }

@@ -104,11 +104,7 @@ impl GracePeriods {
         self.return_expected_until = now + limits::MISSING_NODE_TTL;
         self.silent.on_lost(now, session);
         for class in ClientClass::ALL {
-            let group = GraceGroup {
-                node: session.node,
-                incarnation: session.incarnation,
-                class,
-            };
+            let group = GraceGroup { node: session.node, incarnation: session.incarnation, class };
             let deadline = *self.lost.entry(group).or_insert(now + group.length(grace));
             self.checks.insert((deadline, None));
         }
@@ -126,8 +122,7 @@ impl GracePeriods {
         // While grace periods are paused, the deadlines that pass are still needed.
         let checked_until = self.checks.first().map_or(now, |&(at, _)| at.min(now));
         let is_recent = |deadline| checked_until.since(deadline) < limits::PASSED_DEADLINE_TTL;
-        self.lost
-            .retain(|group, deadline| group.is_down(table) && is_recent(*deadline));
+        self.lost.retain(|group, deadline| group.is_down(table) && is_recent(*deadline));
         self.slots.retain(|_, slot| {
             let not_before = slot.not_before;
             slot.sessions.retain(|&(group, deadline)| {
@@ -151,9 +146,7 @@ impl GracePeriods {
         let mut deadlines = SlotDeadlines::default();
         if !self.checks.is_empty() {
             for group in groups_down(slot, table, datums) {
-                deadlines
-                    .sessions
-                    .extend(self.deadline(slot, group).map(|it| (group, left(it))));
+                deadlines.sessions.extend(self.deadline(slot, group).map(|it| (group, left(it))));
             }
         }
         if let Some(replayed) = self.replayed
@@ -174,11 +167,7 @@ impl GracePeriods {
 
     /// Stores the deadlines that the owner of a slot has sent.
     pub(in crate::data) fn import(&mut self, now: Instant, slot: Slot, deadlines: SlotDeadlines) {
-        let SlotDeadlines {
-            sessions,
-            replayed,
-            holds,
-        } = deadlines;
+        let SlotDeadlines { sessions, replayed, holds } = deadlines;
         let graces = SlotGraces {
             sessions: sessions
                 .into_iter()
@@ -190,10 +179,7 @@ impl GracePeriods {
                 awaited: 0,
                 is_inherited: true,
             }),
-            holds: holds
-                .into_iter()
-                .map(|(service, left)| (service, left.deadline(now)))
-                .collect(),
+            holds: holds.into_iter().map(|(service, left)| (service, left.deadline(now))).collect(),
             not_before: now,
         };
         self.slots.insert(slot, graces);
@@ -206,10 +192,7 @@ impl GracePeriods {
         service: &DataInfoId,
     ) -> Option<Instant> {
         let holds = &self.slots.get(&slot)?.holds;
-        holds
-            .iter()
-            .find(|(held, _)| held == service)
-            .map(|&(_, deadline)| deadline)
+        holds.iter().find(|(held, _)| held == service).map(|&(_, deadline)| deadline)
     }
 
     /// Continues the grace periods in a slot that this node has taken over, and starts the unknown ones.
@@ -235,14 +218,9 @@ impl GracePeriods {
                 .filter(|&deadline| is_exact || deadline > now && !is_adopted)
                 .unwrap_or(now + group.length(lengths.session));
             graces.sessions.push((group, deadline));
-            self.checks
-                .insert((deadline.max(graces.not_before), Some(slot)));
+            self.checks.insert((deadline.max(graces.not_before), Some(slot)));
         }
-        let inherited = self
-            .slots
-            .remove(&slot)
-            .filter(|_| is_exact)
-            .and_then(|it| it.replayed);
+        let inherited = self.slots.remove(&slot).filter(|_| is_exact).and_then(|it| it.replayed);
         if !graces.sessions.is_empty() {
             self.slots.insert(slot, graces);
         }
@@ -280,10 +258,7 @@ impl GracePeriods {
             .slots
             .get(&slot)
             .and_then(|it| it.sessions.iter().find(|(other, _)| *other == group));
-        of_slot
-            .map(|(_, deadline)| deadline)
-            .or_else(|| self.lost.get(&group))
-            .copied()
+        of_slot.map(|(_, deadline)| deadline).or_else(|| self.lost.get(&group)).copied()
     }
 
     /// Whether the session of `holder` has a grace period in this slot.
@@ -293,10 +268,7 @@ impl GracePeriods {
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let check = self.checks.first().map(|&(at, _)| at);
-        check
-            .into_iter()
-            .chain(self.replayed.map(|it| it.deadline))
-            .min()
+        check.into_iter().chain(self.replayed.map(|it| it.deadline)).min()
     }
 
     /// Takes the slots in which claims may have expired. `None` stands for all.
@@ -340,11 +312,7 @@ impl GracePeriods {
         let ReplayedCounts { listed, missing } = counts;
         let replayed = self.replayed.as_mut()?;
         // The slots may not be those that the period began with.
-        let awaited = if replayed.is_inherited {
-            listed
-        } else {
-            replayed.awaited.min(listed)
-        };
+        let awaited = if replayed.is_inherited { listed } else { replayed.awaited.min(listed) };
         let is_most_missing =
             awaited >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > awaited;
         if !is_most_missing || now >= replayed.deadline_max {
@@ -372,8 +340,5 @@ fn groups_down(slot: Slot, table: &SlotTable, datums: &DatumStore) -> BTreeSet<G
 }
 
 fn awaited_count(slot: Slot, datums: &DatumStore) -> usize {
-    datums
-        .in_slot(slot)
-        .map(|it| it.awaited_count as usize)
-        .sum()
+    datums.in_slot(slot).map(|it| it.awaited_count as usize).sum()
 }

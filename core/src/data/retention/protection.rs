@@ -123,9 +123,7 @@ pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, no
             writer.commit(now, &data_info_id, change, cause);
         }
         for register_id in contested {
-            writer
-                .topology
-                .mark_dirty(&data_info_id, Some(&register_id));
+            writer.topology.mark_dirty(&data_info_id, Some(&register_id));
         }
         writer.state.release_if_unused(now.monotonic, &data_info_id);
     }

@@ -201,19 +201,13 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
             match grace.poll_end(ended_through, missing) {
                 None => return,
                 Some(GraceStep::Extended) => {
-                    out.push(Effect::Report(DataReport::RestartGraceExtended {
-                        missing,
-                        awaited,
-                    }));
+                    out.push(Effect::Report(DataReport::RestartGraceExtended { missing, awaited }));
                 }
                 Some(GraceStep::Expired(data_info_id)) => self.expire(now, &data_info_id),
                 Some(GraceStep::Finished) => {
                     retention.restart_grace = None;
                     let removed = retention.expired_count;
-                    out.push(Effect::Report(DataReport::RestartGraceEnded {
-                        removed,
-                        awaited,
-                    }));
+                    out.push(Effect::Report(DataReport::RestartGraceEnded { removed, awaited }));
                 }
             }
         }

@@ -86,11 +86,7 @@ impl RestartGrace {
             return Some(GraceStep::Extended);
         }
         self.is_over = true;
-        Some(
-            self.services
-                .pop()
-                .map_or(GraceStep::Finished, GraceStep::Expired),
-        )
+        Some(self.services.pop().map_or(GraceStep::Finished, GraceStep::Expired))
     }
 
     fn is_most_missing(&self, missing: usize) -> bool {

@@ -32,9 +32,7 @@ pub(in crate::data) fn revoke<T: Topology>(
     for (service, claim) in ended {
         let id = claim.register_id.clone();
         if claim.awaits_client() {
-            writer
-                .restart()
-                .remove_all(now, &service, vec![id], Cause::Revoked);
+            writer.restart().remove_all(now, &service, vec![id], Cause::Revoked);
         } else {
             let removal = Removal {
                 holder: claim.holder,

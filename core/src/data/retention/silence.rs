@@ -26,10 +26,8 @@ pub(super) struct SilentSessions {
 impl SilentSessions {
     /// Records the loss of a session. The leader reports only later whether it fell silent.
     pub(super) fn on_lost(&mut self, now: Instant, session: &SessionNode) {
-        self.lost_at
-            .retain(|_, at| now.since(*at) < limits::SILENT_NODE_GRACE);
-        self.lost_at
-            .insert((session.node, session.incarnation.0), now);
+        self.lost_at.retain(|_, at| now.since(*at) < limits::SILENT_NODE_GRACE);
+        self.lost_at.insert((session.node, session.incarnation.0), now);
     }
 
     /// Takes the current list of silent session nodes.
@@ -50,9 +48,7 @@ impl SilentSessions {
                 None => Duration::from_millis(now.wall_ms.saturating_sub(node.since_ms)),
             };
             let left = limits::SILENT_NODE_GRACE.saturating_sub(age);
-            self.deadlines
-                .entry(key(node))
-                .or_insert(now.monotonic + left);
+            self.deadlines.entry(key(node)).or_insert(now.monotonic + left);
         }
     }
 

@@ -13,20 +13,12 @@ use crate::model::version::DatumVersion;
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
     let mut publisher = publisher("a", version, 1, text);
     publisher.holder.node = NodeId(node);
-    publisher.precedence = Precedence {
-        version,
-        timestamp,
-        stamp,
-    };
+    publisher.precedence = Precedence { version, timestamp, stamp };
     publisher
 }
 
 fn ended(publisher: &Publisher) -> Removal {
-    Removal {
-        holder: publisher.holder,
-        precedence: publisher.precedence,
-        ..closed(1, 1)
-    }
+    Removal { holder: publisher.holder, precedence: publisher.precedence, ..closed(1, 1) }
 }
 
 fn unregistration_of(publisher: &Publisher) -> Removal {
@@ -47,10 +39,7 @@ fn listed_node(shard: &TestShard) -> Option<u64> {
 fn refused(shard: &mut TestShard) -> Vec<Precedence> {
     let sent = shard.turn();
     let done = sent.into_iter().filter_map(|(_, message)| match message {
-        ToSession::Done {
-            refused: Some(Denial::Removed(by)),
-            ..
-        } => Some(by),
+        ToSession::Done { refused: Some(Denial::Removed(by)), .. } => Some(by),
         _ => None,
     });
     done.collect()
@@ -147,11 +136,7 @@ fn a_late_claim_that_is_older_by_both_clocks_is_refused() {
     {
         let late = claim(2, 1, timestamp, stamp, "x");
         shard.put(claim(2, 1, timestamp, stamp, "x"));
-        assert_eq!(
-            listed_node(&shard).is_some(),
-            is_listed,
-            "{timestamp} {stamp}"
-        );
+        assert_eq!(listed_node(&shard).is_some(), is_listed, "{timestamp} {stamp}");
         shard.remove("a", ended(&late));
     }
     assert_eq!(refused(&mut shard), [new.precedence]);
@@ -189,10 +174,7 @@ fn a_successor_is_there_in_the_same_change() {
     shard.put(publisher("a", 1, 9, "x"));
     shard.turn();
     let version = shard.version();
-    let removal = Removal {
-        successor: Some(Arc::new(publisher("a", 1, 2, "x"))),
-        ..closed(1, 9)
-    };
+    let removal = Removal { successor: Some(Arc::new(publisher("a", 1, 2, "x"))), ..closed(1, 9) };
 
     shard.remove("a", removal);
 
@@ -206,10 +188,7 @@ fn a_publisher_that_is_both_resynced_and_a_successor_has_one_claim() {
     let mut successor = publisher("a", 1, 2, "x");
     successor.holder.incarnation += 1;
     shard.put(successor.clone());
-    let removal = Removal {
-        successor: Some(Arc::new(successor.clone())),
-        ..closed(1, 9)
-    };
+    let removal = Removal { successor: Some(Arc::new(successor.clone())), ..closed(1, 9) };
     shard.remove("a", removal);
 
     shard.remove("a", ended(&successor));
@@ -256,13 +235,7 @@ fn a_held_instance_does_not_return_after_its_client_has_reconnected_and_deregist
     assert_eq!(listed_node(&shard), Some(1), "it is held");
 
     shard.put(new.clone());
-    shard.remove(
-        "a",
-        Removal {
-            may_return: false,
-            ..ended(&new)
-        },
-    );
+    shard.remove("a", Removal { may_return: false, ..ended(&new) });
 
     assert_eq!(listed_node(&shard), None);
 }

@@ -65,15 +65,9 @@ impl TestDataNodes {
     fn new() -> Self {
         let mut nodes = Self {
             shards: Vec::new(),
-            now: Now {
-                monotonic: Instant(1),
-                wall_ms: 1_800_000_000_000,
-            },
+            now: Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 },
             table_version: 0,
-            row: SlotRow {
-                first_replica: Some(B),
-                ..SlotRow::owned_by(A)
-            },
+            row: SlotRow { first_replica: Some(B), ..SlotRow::owned_by(A) },
             incarnations: ALL.map(|node| (node, INCARNATION)).into(),
             net: VecDeque::new(),
             to_sessions: Vec::new(),
@@ -94,14 +88,8 @@ impl TestDataNodes {
     }
 
     fn join(&mut self, node: NodeId, incarnation: Incarnation) {
-        let identity = ShardIdentity {
-            me: NodeCore {
-                node,
-                core: CoreId(0),
-            },
-            incarnation,
-            cores: 1,
-        };
+        let identity =
+            ShardIdentity { me: NodeCore { node, core: CoreId(0) }, incarnation, cores: 1 };
         let (now, table) = (self.now, self.table());
         let mut out = Vec::new();
         self.data_mut(node).join(now, identity, table, &mut out);
@@ -109,32 +97,19 @@ impl TestDataNodes {
     }
 
     fn table(&self) -> Arc<SlotTable> {
-        let nodes = self
-            .incarnations
-            .iter()
-            .map(|&(id, incarnation)| SlotTableNode {
-                id,
-                incarnation,
-                roles: Roles::ALL,
-                weight: 1,
-                state: NodeState::Working,
-                has_previous_data: true,
-            });
-        let sessions = self
-            .incarnations
-            .iter()
-            .map(|&(node, incarnation)| SessionNode { node, incarnation });
-        let epoch = TableVersion {
-            generation: 0,
-            number: self.table_version,
-        };
+        let nodes = self.incarnations.iter().map(|&(id, incarnation)| SlotTableNode {
+            id,
+            incarnation,
+            roles: Roles::ALL,
+            weight: 1,
+            state: NodeState::Working,
+            has_previous_data: true,
+        });
+        let sessions =
+            self.incarnations.iter().map(|&(node, incarnation)| SessionNode { node, incarnation });
+        let epoch = TableVersion { generation: 0, number: self.table_version };
         let rows = vec![self.row.clone(); 2];
-        Arc::new(SlotTable::new(
-            epoch,
-            nodes.collect(),
-            sessions.collect(),
-            rows,
-        ))
+        Arc::new(SlotTable::new(epoch, nodes.collect(), sessions.collect(), rows))
     }
 
     /// Commits a table, and delivers it to the given nodes.
@@ -167,10 +142,7 @@ impl TestDataNodes {
                 Effect::ToSession { session, message } => {
                     self.to_sessions.push((node, session.node, message));
                 }
-                Effect::ToNode {
-                    node: to,
-                    message: peer_message,
-                } => match &peer_message.content {
+                Effect::ToNode { node: to, message: peer_message } => match &peer_message.content {
                     PeerPayload::ToSession(message) => {
                         self.to_sessions.push((node, to, message.clone()));
                     }
@@ -180,11 +152,7 @@ impl TestDataNodes {
                 Effect::ToMeta(report) => self.reports.push(report),
                 Effect::Disk { queue, operation } if node == B => {
                     let (result, buffer) = self.disk_of_b.perform(operation);
-                    let done = Event::Disk {
-                        queue,
-                        result,
-                        buffer,
-                    };
+                    let done = Event::Disk { queue, result, buffer };
                     self.handle(node, done);
                 }
                 Effect::Report(
@@ -205,13 +173,7 @@ impl TestDataNodes {
     fn deliver(&mut self) {
         ALL.into_iter().for_each(|node| self.turn(node));
         while let Some((from, to, peer_message)) = self.net.pop_front() {
-            self.handle(
-                to,
-                Event::FromNode {
-                    node: from,
-                    message: peer_message,
-                },
-            );
+            self.handle(to, Event::FromNode { node: from, message: peer_message });
             self.turn(to);
         }
     }
@@ -222,23 +184,14 @@ impl TestDataNodes {
 
     /// Sends a message from a node's session to an owner.
     fn send(&mut self, session: NodeId, owner: NodeId, content: PeerPayload) {
-        let (slot, member) = (
-            self.slot(),
-            NodeCore {
-                node: session,
-                core: CoreId(0),
-            },
-        );
+        let (slot, member) = (self.slot(), NodeCore { node: session, core: CoreId(0) });
         let event = match content {
-            PeerPayload::ToData(message) if session == owner => Event::FromSession {
-                session: member,
-                message,
-            },
-            PeerPayload::Resync(resync) if session == owner => Event::Resync {
-                session: member,
-                slot,
-                resync: Box::new(resync),
-            },
+            PeerPayload::ToData(message) if session == owner => {
+                Event::FromSession { session: member, message }
+            }
+            PeerPayload::Resync(resync) if session == owner => {
+                Event::Resync { session: member, slot, resync: Box::new(resync) }
+            }
             content => {
                 let incarnations = self.incarnations.iter().find(|(node, _)| *node == session);
                 let peer_message = PeerMessage {
@@ -248,10 +201,7 @@ impl TestDataNodes {
                     table_version: self.table().version(),
                     content,
                 };
-                Event::FromNode {
-                    node: session,
-                    message: Box::new(peer_message),
-                }
+                Event::FromNode { node: session, message: Box::new(peer_message) }
             }
         };
         self.handle(owner, event);
@@ -259,10 +209,7 @@ impl TestDataNodes {
 
     fn resync(&mut self, session: NodeId, claims: Vec<Publisher>) {
         let claims = claims.into_iter().map(|it| (id("s"), Arc::new(it)));
-        let resync = Resync {
-            claims: claims.collect(),
-            ..Resync::default()
-        };
+        let resync = Resync { claims: claims.collect(), ..Resync::default() };
         self.send(session, self.row.owner, PeerPayload::Resync(resync));
     }
 
@@ -306,18 +253,13 @@ impl TestDataNodes {
     }
 
     fn interest(&mut self, session: NodeId) {
-        let interest = ToData::Interest {
-            data_info_id: id("s"),
-            have: DatumVersion::UNKNOWN,
-        };
+        let interest = ToData::Interest { data_info_id: id("s"), have: DatumVersion::UNKNOWN };
         self.send(session, self.row.owner, PeerPayload::ToData(interest));
     }
 
     fn stored(&self, node: NodeId) -> Vec<String> {
         let datum = self.data(node).datum(&id("s"));
-        let publishers = datum
-            .into_iter()
-            .flat_map(|datum| datum.publishers().iter());
+        let publishers = datum.into_iter().flat_map(|datum| datum.publishers().iter());
         publishers.map(|it| it.register_id.to_string()).collect()
     }
 
@@ -345,10 +287,7 @@ impl TestDataNodes {
 /// A shard recovered from the journal of a killed process.
 fn replayed(version: i64) -> Data {
     let mut data = Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off());
-    let publisher = Publisher {
-        holder: Holder::RESTORED,
-        ..published(C, "p", version)
-    };
+    let publisher = Publisher { holder: Holder::RESTORED, ..published(C, "p", version) };
     let service = ReplayedService {
         data_info_id: id("s"),
         version: DatumVersion::new(8 * version.unsigned_abs()),
@@ -361,11 +300,7 @@ fn replayed(version: i64) -> Data {
 fn published(session: NodeId, register_id: &str, version: i64) -> Publisher {
     let publisher = publisher(register_id, version, 1, &format!("{register_id} {version}"));
     Publisher {
-        holder: Holder {
-            node: session,
-            incarnation: INCARNATION.0,
-            ..publisher.holder
-        },
+        holder: Holder { node: session, incarnation: INCARNATION.0, ..publisher.holder },
         precedence: order(version, 1),
         ..publisher
     }
@@ -456,9 +391,7 @@ fn killed() -> TestDataNodes {
     nodes.row = SlotRow {
         is_clean_takeover: false,
         is_complete: false,
-        previous_replicas: [A, B]
-            .map(|node| PreviousReplica { node, completeness })
-            .into(),
+        previous_replicas: [A, B].map(|node| PreviousReplica { node, completeness }).into(),
         ..SlotRow::owned_by(B)
     };
     nodes.incarnations.retain(|(node, _)| *node != A);
@@ -669,10 +602,7 @@ fn a_snapshot_that_arrives_before_its_table_survives_the_tables_in_between() {
     nodes.put(C, A, "p", 1);
     let learns = |since| SlotFollower {
         node: C,
-        since: TableVersion {
-            generation: 0,
-            number: since,
-        },
+        since: TableVersion { generation: 0, number: since },
         is_learner: true,
     };
     nodes.commit(&ALL, |row| row.followers = vec![learns(1)]);
@@ -698,10 +628,7 @@ fn a_learner_that_dropped_its_data_in_a_table_that_the_owner_missed_gets_a_snaps
     nodes.put(C, A, "p", 1);
     let learner = |number| SlotFollower {
         node: C,
-        since: TableVersion {
-            generation: 0,
-            number,
-        },
+        since: TableVersion { generation: 0, number },
         is_learner: true,
     };
     nodes.commit(&ALL, |row| row.followers = vec![learner(1)]);
@@ -726,19 +653,13 @@ fn a_publisher_adopted_from_a_list_outranks_a_resynced_removal_in_the_journal() 
     let mut nodes = TestDataNodes::new();
     (nodes.now, nodes.disk_of_b) = (shard.now, shard.disk);
     *nodes.data_mut(B) = shard.data;
-    nodes.row = SlotRow {
-        is_clean_takeover: false,
-        is_complete: false,
-        ..SlotRow::owned_by(B)
-    };
+    nodes.row = SlotRow { is_clean_takeover: false, is_complete: false, ..SlotRow::owned_by(B) };
     nodes.incarnations.retain(|(node, _)| *node != A);
     nodes.join(B, INCARNATION);
 
     // `B` has missed that the publisher was removed, and then registered again through `A`.
-    let removal = Resync {
-        removed: vec![(id("s"), RegisterId::new("p"), order(2, 1))],
-        ..Resync::default()
-    };
+    let removal =
+        Resync { removed: vec![(id("s"), RegisterId::new("p"), order(2, 1))], ..Resync::default() };
     nodes.send(C, B, PeerPayload::Resync(removal));
     assert!(nodes.stored(B).is_empty());
     let list = Resync {

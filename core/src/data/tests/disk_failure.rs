@@ -9,12 +9,7 @@ use crate::data::journal::{Durability, JournalFile};
 
 /// The largest publisher that fits in a frame.
 fn large(register_id: &str) -> Publisher {
-    publisher(
-        register_id,
-        1,
-        1,
-        &"x".repeat(limits::FRAME_BYTES_MAX - 1_000),
-    )
+    publisher(register_id, 1, 1, &"x".repeat(limits::FRAME_BYTES_MAX - 1_000))
 }
 
 #[test]
@@ -45,11 +40,7 @@ fn a_write_in_flight_counts_as_not_written_yet() {
     node.settle();
     node.put("s", large("p"));
     node.turn();
-    assert_eq!(
-        node.data.journal().pending_bytes(),
-        0,
-        "a write has taken them"
-    );
+    assert_eq!(node.data.journal().pending_bytes(), 0, "a write has taken them");
     assert!(node.data.refresh_stats().journal_pending_bytes > 0);
 
     node.settle();
@@ -92,12 +83,7 @@ fn records_pending_behind_a_stalled_write_are_dropped() {
     node.turn();
 
     let failure = node.data.journal().failure().map(str::to_owned);
-    assert!(
-        failure
-            .as_deref()
-            .is_some_and(|text| text.contains("disk stalled")),
-        "{failure:?}"
-    );
+    assert!(failure.as_deref().is_some_and(|text| text.contains("disk stalled")), "{failure:?}");
     assert_eq!(node.data.journal().pending_bytes(), 0);
     node.advance(limits::JOURNAL_RETRY_MIN);
     assert_eq!(node.data.journal().failure(), None);
@@ -106,10 +92,8 @@ fn records_pending_behind_a_stalled_write_are_dropped() {
 
 #[test]
 fn what_is_live_is_counted_where_only_the_application_changes() {
-    let of = |app: &str, version| Publisher {
-        app: app.into(),
-        ..publisher("a", version, 1, "text")
-    };
+    let of =
+        |app: &str, version| Publisher { app: app.into(), ..publisher("a", version, 1, "text") };
     let mut node = JournaledShard::new();
     node.put("s", of("a", 1));
     node.settle();
@@ -162,10 +146,7 @@ fn a_kill_during_a_disk_failure_is_recovered_like_a_power_loss() {
         let Some(&(version, 1)) = pushed.first() else {
             panic!("its publisher is back: {pushed:?}")
         };
-        assert!(
-            version > pushed_version,
-            "{version:?} after {pushed_version:?}"
-        );
+        assert!(version > pushed_version, "{version:?} after {pushed_version:?}");
     }
 }
 

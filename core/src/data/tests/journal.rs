@@ -140,13 +140,7 @@ impl JournaledShard {
         durability: Durability,
     ) -> Self {
         let (existing, replayed) = replay(&disk);
-        let options = JournalOptions {
-            durability,
-            cluster: 0,
-            shard: 0,
-            shards: SHARDS,
-            boot_id,
-        };
+        let options = JournalOptions { durability, cluster: 0, shard: 0, shards: SHARDS, boot_id };
         let floor = replayed.highest;
         let mut data = Data::new(Seed(1), floor, Journal::new(options, existing, floor));
         data.recover(now.monotonic, limits::RESTART_GRACE, replayed.services);
@@ -161,11 +155,7 @@ impl JournaledShard {
         while !node.data.journal().is_ready() {
             node.turn();
             let is_waiting = !node.pending.is_empty() || node.data.journal().is_ready();
-            assert!(
-                is_waiting,
-                "it waits for nothing: {:?}",
-                node.data.journal()
-            );
+            assert!(is_waiting, "it waits for nothing: {:?}", node.data.journal());
             node.work();
         }
         node.settle();
@@ -179,26 +169,13 @@ impl JournaledShard {
     }
 
     pub(super) fn kill_at_once(self) -> Self {
-        Self::start(
-            self.disk,
-            self.now,
-            BOOT,
-            Durability::Interval(Duration::from_secs(1)),
-        )
+        Self::start(self.disk, self.now, BOOT, Durability::Interval(Duration::from_secs(1)))
     }
 
     /// Cuts the power and restarts. Only fsynced data survives.
     pub(super) fn cut_power(self) -> Self {
-        let disk = ShardTestDisk {
-            page_cache: self.disk.stable.clone(),
-            ..self.disk
-        };
-        Self::start(
-            disk,
-            self.now,
-            [2; 16],
-            Durability::Interval(Duration::from_secs(1)),
-        )
+        let disk = ShardTestDisk { page_cache: self.disk.stable.clone(), ..self.disk };
+        Self::start(disk, self.now, [2; 16], Durability::Interval(Duration::from_secs(1)))
     }
 
     pub(super) fn handle(&mut self, event: Event) {
@@ -246,11 +223,7 @@ impl JournaledShard {
     fn work_once(&mut self) {
         if let Some((queue, operation)) = self.pending.pop_front() {
             let (result, buffer) = self.disk.perform(operation);
-            self.handle(Event::Disk {
-                queue,
-                result,
-                buffer,
-            });
+            self.handle(Event::Disk { queue, result, buffer });
         }
     }
 
@@ -313,11 +286,7 @@ impl JournaledShard {
     pub(super) fn take_pushed(&mut self) -> Vec<(DatumVersion, usize)> {
         let pushed = self.sent.drain(..).filter_map(|message| match message {
             ToSession::Notice { to, changes, .. } => Some((to, changes.len())),
-            ToSession::Snapshot {
-                version,
-                publishers,
-                ..
-            } => Some((version, publishers.len())),
+            ToSession::Snapshot { version, publishers, .. } => Some((version, publishers.len())),
             ToSession::Done { .. }
             | ToSession::Unchanged { .. }
             | ToSession::Deregistered { .. }
@@ -337,10 +306,7 @@ impl JournaledShard {
 }
 
 pub(super) fn now() -> Now {
-    Now {
-        monotonic: Instant(1),
-        wall_ms: 1_800_000_000_000,
-    }
+    Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 }
 }
 
 pub(super) fn replay(disk: &ShardTestDisk) -> (ExistingLog, Replayed) {
@@ -420,22 +386,10 @@ fn changes_during_a_write_go_with_the_next() {
         node.turn();
     }
     node.work();
-    assert_eq!(
-        node.take_pushed()
-            .iter()
-            .map(|pushed| pushed.1)
-            .collect::<Vec<_>>(),
-        [1]
-    );
+    assert_eq!(node.take_pushed().iter().map(|pushed| pushed.1).collect::<Vec<_>>(), [1]);
     node.settle();
 
-    assert_eq!(
-        node.take_pushed()
-            .iter()
-            .map(|pushed| pushed.1)
-            .collect::<Vec<_>>(),
-        [3]
-    );
+    assert_eq!(node.take_pushed().iter().map(|pushed| pushed.1).collect::<Vec<_>>(), [3]);
 }
 
 #[test]
@@ -460,10 +414,7 @@ fn a_disk_that_is_slow_is_not_waited_for() {
     node.take_pushed();
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
-    assert_eq!(
-        node.data.next_timeout(),
-        Some(node.now.monotonic + limits::JOURNAL_WRITE_MAX)
-    );
+    assert_eq!(node.data.next_timeout(), Some(node.now.monotonic + limits::JOURNAL_WRITE_MAX));
 
     node.now.monotonic = node.now.monotonic + limits::JOURNAL_WRITE_MAX;
     node.turn();
@@ -492,24 +443,12 @@ fn a_disk_that_is_full_stops_nothing_and_when_it_has_room_all_is_there_again() {
         node.put("s", publisher(&format!("p{number}"), 1, 1, "here"));
         node.settle();
     }
-    assert_eq!(
-        node.take_pushed()
-            .iter()
-            .map(|pushed| pushed.1)
-            .sum::<usize>(),
-        10
-    );
-    assert_eq!(
-        node.data.journal().degraded_reason().as_deref(),
-        Some("no space left")
-    );
+    assert_eq!(node.take_pushed().iter().map(|pushed| pushed.1).sum::<usize>(), 10);
+    assert_eq!(node.data.journal().degraded_reason().as_deref(), Some("no space left"));
     node.advance(Duration::from_secs(100));
     // If killed at this point, the node keeps at least what it had before the failure.
     let early = JournaledShard::start(
-        ShardTestDisk {
-            is_full: false,
-            ..node.disk.clone()
-        },
+        ShardTestDisk { is_full: false, ..node.disk.clone() },
         node.now,
         BOOT,
         Durability::Always,
@@ -538,17 +477,10 @@ fn a_long_log_is_replaced_by_a_snapshot() {
         }
         node.settle();
         let bound = 3 * node.data.journal().live_bytes() + (64 << 20) / u64::from(SHARDS);
-        assert!(
-            (node.disk.bytes() as u64) < bound,
-            "round {round}: {}",
-            node.disk.bytes()
-        );
+        assert!((node.disk.bytes() as u64) < bound, "round {round}: {}", node.disk.bytes());
     }
     let written = node.data.journal().written_bytes();
-    assert!(
-        (node.disk.bytes() as u64) < written / 2,
-        "it was never replaced"
-    );
+    assert!((node.disk.bytes() as u64) < written / 2, "it was never replaced");
 
     let node = node.kill();
 
@@ -590,9 +522,7 @@ const LAST_ROUND: u32 = 27;
 fn of_round(node: &JournaledShard, round: u32) -> usize {
     let text = format!("{round:02}");
     let listed = listed(node).into_iter();
-    listed
-        .filter(|(_, boxes)| boxes.bytes().ends_with(text.as_bytes()))
-        .count()
+    listed.filter(|(_, boxes)| boxes.bytes().ends_with(text.as_bytes())).count()
 }
 
 #[test]
@@ -619,26 +549,14 @@ fn a_snapshot_in_place_of_a_sync_loses_nothing_wherever_it_ends() {
             (node, is_over)
         };
         let (node, is_over) = after(steps);
-        assert_eq!(
-            of_round(&node.kill_at_once(), LAST_ROUND),
-            10,
-            "killed after {steps}"
-        );
-        assert_eq!(
-            after(steps).0.cut_power().stored("s"),
-            10,
-            "without power after {steps}"
-        );
+        assert_eq!(of_round(&node.kill_at_once(), LAST_ROUND), 10, "killed after {steps}");
+        assert_eq!(after(steps).0.cut_power().stored("s"), 10, "without power after {steps}");
         let (mut node, _) = after(steps);
         node.handle(Event::Seal);
         while !node.data.journal().is_sealed() {
             assert!(node.step(), "it is never sealed after {steps}");
         }
-        assert_eq!(
-            of_round(&node.cut_power(), LAST_ROUND),
-            10,
-            "sealed after {steps}"
-        );
+        assert_eq!(of_round(&node.cut_power(), LAST_ROUND), 10, "sealed after {steps}");
         if is_over {
             break;
         }
@@ -656,10 +574,7 @@ fn changes_during_a_snapshot_win_over_it() {
     }
     // Half of the log becomes dead.
     for number in 0..1_100 {
-        node.put(
-            "s",
-            publisher(&format!("p{number:04}"), 1, 2, &format!("{text}2")),
-        );
+        node.put("s", publisher(&format!("p{number:04}"), 1, 2, &format!("{text}2")));
         if number % 50 == 0 {
             node.turn();
             node.work();
@@ -700,9 +615,7 @@ fn what_is_live_is_counted_exactly_whatever_comes_and_goes() {
 fn listed(node: &JournaledShard) -> Vec<(RegisterId, Boxes)> {
     let datum = node.data.datum(&id("s")).expect("a datum");
     let publishers = datum.publishers().iter();
-    publishers
-        .map(|publisher| (publisher.register_id.clone(), publisher.boxes.clone()))
-        .collect()
+    publishers.map(|publisher| (publisher.register_id.clone(), publisher.boxes.clone())).collect()
 }
 
 #[test]

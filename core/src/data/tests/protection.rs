@@ -104,11 +104,7 @@ fn a_held_publisher_that_returns_and_leaves_again_gets_a_new_hold() {
     shard.remove(&name(0), closed(1, 7));
     shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.turn();
-    assert_eq!(
-        shard.stored(),
-        [name(0)],
-        "the first interval counts no more"
-    );
+    assert_eq!(shard.stored(), [name(0)], "the first interval counts no more");
 
     shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.turn();

@@ -70,18 +70,9 @@ fn missing_publishers_are_removed_after_the_grace_in_one_notice() {
     assert!(node.take_pushed().is_empty());
     node.advance(Duration::from_millis(1));
 
-    assert_eq!(
-        node.take_pushed()
-            .iter()
-            .map(|pushed| pushed.1)
-            .collect::<Vec<_>>(),
-        [9]
-    );
+    assert_eq!(node.take_pushed().iter().map(|pushed| pushed.1).collect::<Vec<_>>(), [9]);
     assert_eq!(node.stored("s"), 1);
-    let over = DataReport::RestartGraceEnded {
-        removed: 9,
-        awaited: 10,
-    };
+    let over = DataReport::RestartGraceEnded { removed: 9, awaited: 10 };
     assert_eq!(node.reports, [over]);
 }
 
@@ -145,10 +136,7 @@ fn the_grace_is_extended_while_most_of_many_are_missing_and_ends_at_last() {
 
     node.advance(limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 20);
-    let extended = DataReport::RestartGraceExtended {
-        missing: 20,
-        awaited: 20,
-    };
+    let extended = DataReport::RestartGraceExtended { missing: 20, awaited: 20 };
     assert_eq!(node.reports, [extended]);
     node.advance(limits::RESTART_GRACE_MAX - 2 * limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 20);
@@ -314,13 +302,7 @@ fn a_client_that_returns_under_another_id_replaces_its_predecessor() {
     node.put("s", restarted);
     node.settle();
 
-    assert_eq!(
-        node.take_pushed()
-            .iter()
-            .map(|pushed| pushed.1)
-            .collect::<Vec<_>>(),
-        [2]
-    );
+    assert_eq!(node.take_pushed().iter().map(|pushed| pushed.1).collect::<Vec<_>>(), [2]);
     assert_eq!((node.stored("s"), node.data.awaited_count()), (2, 1));
 }
 
@@ -395,10 +377,7 @@ fn an_application_taken_offline_is_not_awaited() {
     let mut node = node.kill();
     let address = publisher("a", 1, 1, "one").address.ip();
 
-    node.expel(ClientSelector::by_apps([(
-        [10, 0, 0, 99].into(),
-        "other".into(),
-    )]));
+    node.expel(ClientSelector::by_apps([([10, 0, 0, 99].into(), "other".into())]));
     assert_eq!(node.data.awaited_count(), 3);
     node.expel(ClientSelector::by_apps([(address, "other".into())]));
 

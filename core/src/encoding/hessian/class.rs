@@ -32,11 +32,7 @@ impl Definition {
             bytes.len() == definition_len(name, fields),
             "the definition's length does not match the class"
         );
-        Self {
-            bytes,
-            name,
-            fields,
-        }
+        Self { bytes, name, fields }
     }
 
     /// Returns the encoded definition.
@@ -102,10 +98,7 @@ pub const fn definition<const N: usize>(name: &str, fields: &[&str]) -> [u8; N] 
     at = put_int(&mut out, at, fields.len());
     let mut field = 0;
     while field < fields.len() {
-        assert!(
-            fields[field].len() < 32,
-            "a field name must be a short string"
-        );
+        assert!(fields[field].len() < 32, "a field name must be a short string");
         out[at] = fields[field].len() as u8;
         at = put_bytes(&mut out, at + 1, fields[field].as_bytes());
         field += 1;
@@ -130,10 +123,7 @@ const fn int_len(value: usize) -> usize {
 }
 
 const fn put_int<const N: usize>(out: &mut [u8; N], at: usize, value: usize) -> usize {
-    assert!(
-        value < 2048,
-        "class and field names must be shorter than 2048 bytes"
-    );
+    assert!(value < 2048, "class and field names must be shorter than 2048 bytes");
     if value < 48 {
         out[at] = 0x90 + value as u8;
         return at + 1;
@@ -173,19 +163,15 @@ mod tests {
         let class = Reader::new(&object).object().unwrap().unwrap();
 
         assert_eq!(class.name(), NAME.as_bytes());
-        let fields: Vec<_> = class
-            .fields()
-            .map(|field| field.to_str().unwrap().into_owned())
-            .collect();
+        let fields: Vec<_> =
+            class.fields().map(|field| field.to_str().unwrap().into_owned()).collect();
         assert_eq!(fields, FIELDS);
     }
 
     #[test]
     fn an_expected_definition_reads_as_any_other() {
-        static EXPECTED: [Definition; 2] = [
-            Definition::new(&TRAIN, "demo.Train", &[]),
-            Definition::new(&CAR, NAME, FIELDS),
-        ];
+        static EXPECTED: [Definition; 2] =
+            [Definition::new(&TRAIN, "demo.Train", &[]), Definition::new(&CAR, NAME, FIELDS)];
         const TRAIN: [u8; definition_len("demo.Train", &[])] = definition("demo.Train", &[]);
         let object = [&CAR[..], &TRAIN[..], b"o\x90\x03red\x01x"].concat();
         let mut plain = Reader::new(&object);
@@ -196,16 +182,11 @@ mod tests {
 
         assert_eq!(expecting.offset(), plain.offset());
         assert_eq!((known.index, known.name), (read.index, read.name));
-        assert_eq!(
-            (known.fields, known.field_count),
-            (read.fields, read.field_count)
-        );
+        assert_eq!((known.fields, known.field_count), (read.fields, read.field_count));
         assert!(known.is_expected() && !read.is_expected());
         for len in 0..object.len() {
-            let (mut plain, mut expecting) = (
-                Reader::new(&object[..len]),
-                Reader::expecting(&object[..len], &EXPECTED),
-            );
+            let (mut plain, mut expecting) =
+                (Reader::new(&object[..len]), Reader::expecting(&object[..len], &EXPECTED));
             assert_eq!(expecting.skip(), plain.skip(), "{len} bytes");
         }
     }

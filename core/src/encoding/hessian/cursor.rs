@@ -40,20 +40,12 @@ impl<'a> HessianCursor<'a> {
     }
 
     pub(super) fn peek(&self) -> Result<u8> {
-        self.bytes.get(self.at).copied().ok_or(HessianError::End {
-            at: self.at,
-            need: 1,
-            have: 0,
-        })
+        self.bytes.get(self.at).copied().ok_or(HessianError::End { at: self.at, need: 1, have: 0 })
     }
 
     pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
         let Some((taken, _)) = self.bytes[self.at..].split_first_chunk() else {
-            return Err(HessianError::End {
-                at: self.at,
-                need: N,
-                have: self.left(),
-            });
+            return Err(HessianError::End { at: self.at, need: N, have: self.left() });
         };
         self.at += N;
         Ok(*taken)
@@ -61,11 +53,7 @@ impl<'a> HessianCursor<'a> {
 
     pub(super) fn take_bytes(&mut self, len: usize) -> Result<&'a [u8]> {
         let Some(taken) = self.bytes[self.at..].get(..len) else {
-            return Err(HessianError::End {
-                at: self.at,
-                need: len,
-                have: self.left(),
-            });
+            return Err(HessianError::End { at: self.at, need: len, have: self.left() });
         };
         self.at += len;
         Ok(taken)
@@ -97,18 +85,10 @@ impl<'a> HessianCursor<'a> {
         usize::try_from(length)
             .ok()
             .filter(|&length| length <= limit)
-            .ok_or(HessianError::BadLength {
-                at,
-                what,
-                length: length.into(),
-                limit,
-            })
+            .ok_or(HessianError::BadLength { at, what, length: length.into(), limit })
     }
 
-    #[expect(
-        clippy::cast_lossless,
-        reason = "these encodings rely on sign extension"
-    )]
+    #[expect(clippy::cast_lossless, reason = "these encodings rely on sign extension")]
     pub(super) fn int_after(&mut self, tag: u8) -> Result<i32> {
         match tag {
             0x80..=0xbf => Ok(i32::from(tag) - 0x90),
@@ -123,10 +103,7 @@ impl<'a> HessianCursor<'a> {
         }
     }
 
-    #[expect(
-        clippy::cast_lossless,
-        reason = "these encodings rely on sign extension"
-    )]
+    #[expect(clippy::cast_lossless, reason = "these encodings rely on sign extension")]
     pub(super) fn scalar_after(&mut self, tag: u8) -> Result<Option<Scalar>> {
         let scalar = match tag {
             b'N' => Scalar::Null,
@@ -169,12 +146,7 @@ impl<'a> HessianCursor<'a> {
             units += chunk_units;
             chunks += 1;
             if tag != b's' {
-                return Ok(Text {
-                    raw: self.since(begin),
-                    units,
-                    head,
-                    chunks,
-                });
+                return Ok(Text { raw: self.since(begin), units, head, chunks });
             }
             [tag] = self.take()?;
         }
@@ -184,11 +156,7 @@ impl<'a> HessianCursor<'a> {
     pub(super) fn units(&mut self, count: usize) -> Result<()> {
         let have = self.bytes.len() - self.at;
         let Some(plain) = self.bytes[self.at..].get(..count) else {
-            return Err(HessianError::End {
-                at: self.at,
-                need: count,
-                have,
-            });
+            return Err(HessianError::End { at: self.at, need: count, have });
         };
         if plain.is_ascii() {
             self.at += count;
@@ -202,11 +170,7 @@ impl<'a> HessianCursor<'a> {
                     return Err(HessianError::BadText { at: self.at, byte });
                 }
                 _ => {
-                    return Err(HessianError::End {
-                        at: self.at,
-                        need: 3,
-                        have: rest.len(),
-                    });
+                    return Err(HessianError::End { at: self.at, need: 3, have: rest.len() });
                 }
             }
         }
@@ -235,10 +199,6 @@ impl<'a> HessianCursor<'a> {
     }
 
     pub(super) fn unexpected(&self, tag: u8, wanted: &'static str) -> HessianError {
-        HessianError::Unexpected {
-            at: self.at - 1,
-            tag,
-            wanted,
-        }
+        HessianError::Unexpected { at: self.at - 1, tag, wanted }
     }
 }

@@ -51,10 +51,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         if self.classes.len() == HESSIAN_CLASSES_MAX {
-            return Err(HessianError::TooManyClasses {
-                at: name_at,
-                limit: HESSIAN_CLASSES_MAX,
-            });
+            return Err(HessianError::TooManyClasses { at: name_at, limit: HESSIAN_CLASSES_MAX });
         }
         self.classes.push(Class {
             index: self.classes.len(),
@@ -75,8 +72,7 @@ impl<'a> Reader<'a> {
         };
         let length = i32::try_from(name.units()).unwrap_or(i32::MAX);
         let limit = HESSIAN_FIELD_NAME_MAX;
-        self.cursor
-            .bounded(at, "field name length", length, limit)?;
+        self.cursor.bounded(at, "field name length", length, limit)?;
         Ok(())
     }
 
@@ -97,11 +93,7 @@ impl<'a> Reader<'a> {
         if tag == b'v' {
             let type_name = Some(self.known_type()?);
             let left = Some(self.cursor.length("list length", self.cursor.left())?);
-            return Ok(List {
-                type_name,
-                left,
-                has_end: false,
-            });
+            return Ok(List { type_name, left, has_end: false });
         }
         let type_name = self.type_name()?;
         let left = match self.cursor.peek()? {
@@ -109,27 +101,17 @@ impl<'a> Reader<'a> {
                 self.cursor.at += 1;
                 let at = self.cursor.at;
                 let [len] = self.cursor.take()?;
-                Some(
-                    self.cursor
-                        .bounded(at, "list length", len.into(), self.cursor.left())?,
-                )
+                Some(self.cursor.bounded(at, "list length", len.into(), self.cursor.left())?)
             }
             b'l' => {
                 self.cursor.at += 1;
                 let at = self.cursor.at;
                 let len = i32::from_be_bytes(self.cursor.take()?);
-                Some(
-                    self.cursor
-                        .bounded(at, "list length", len, self.cursor.left())?,
-                )
+                Some(self.cursor.bounded(at, "list length", len, self.cursor.left())?)
             }
             _ => None,
         };
-        Ok(List {
-            type_name,
-            left,
-            has_end: true,
-        })
+        Ok(List { type_name, left, has_end: true })
     }
 
     /// Reads the header of a map whose tag has been read, and returns its type.
@@ -192,11 +174,6 @@ impl<'a> Reader<'a> {
     }
 
     fn bad_index(&self, at: usize, table: &'static str, index: i64, len: usize) -> HessianError {
-        HessianError::BadIndex {
-            at,
-            table,
-            index,
-            len,
-        }
+        HessianError::BadIndex { at, table, index, len }
     }
 }

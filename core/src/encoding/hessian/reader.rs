@@ -77,10 +77,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an integer, or `None` for null. Accepts what Java accepts for a `long` field.
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "Java truncates the same way"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "Java truncates the same way")]
     pub fn long(&mut self) -> Result<Option<i64>> {
         let tag = self.tag()?;
         match self.cursor.scalar_after(tag)? {
@@ -231,20 +228,14 @@ impl<'a> Reader<'a> {
             }
             tag => match self.cursor.scalar_after(tag)? {
                 Some(_) => Ok(()),
-                None => Err(HessianError::UnknownTag {
-                    at: self.cursor.at - 1,
-                    tag,
-                }),
+                None => Err(HessianError::UnknownTag { at: self.cursor.at - 1, tag }),
             },
         }
     }
 
     pub(super) fn check_depth(&self, depth: usize) -> Result<()> {
         if depth > HESSIAN_DEPTH_MAX {
-            return Err(HessianError::TooDeep {
-                at: self.cursor.at,
-                limit: HESSIAN_DEPTH_MAX,
-            });
+            return Err(HessianError::TooDeep { at: self.cursor.at, limit: HESSIAN_DEPTH_MAX });
         }
         Ok(())
     }
@@ -265,10 +256,8 @@ impl<'a> Reader<'a> {
 
     fn count_repeated(&mut self, bytes: usize) -> Result<()> {
         let left = self.repeated_bytes_left.checked_sub(bytes);
-        let too_much = HessianError::TooMuchRepeated {
-            at: self.cursor.at,
-            limit: HESSIAN_REPEATED_BYTES_MAX,
-        };
+        let too_much =
+            HessianError::TooMuchRepeated { at: self.cursor.at, limit: HESSIAN_REPEATED_BYTES_MAX };
         self.repeated_bytes_left = left.ok_or(too_much)?;
         Ok(())
     }

@@ -11,11 +11,7 @@ pub(super) struct Spill<T, const N: usize> {
 
 impl<T: Copy, const N: usize> Spill<T, N> {
     pub(super) fn new() -> Self {
-        Self {
-            first: [None; N],
-            len: 0,
-            rest: Vec::new(),
-        }
+        Self { first: [None; N], len: 0, rest: Vec::new() }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -45,27 +45,14 @@ impl<'a> Text<'a> {
         }
         let head = if bytes[0] <= 0x1f { 1 } else { 3 };
         let (raw, remainder) = bytes.split_at(bytes.len() - rest.len());
-        Some((
-            Self {
-                raw,
-                units,
-                head,
-                chunks,
-            },
-            remainder,
-        ))
+        Some((Self { raw, units, head, chunks }, remainder))
     }
 
     /// The fast path for nearly all names: up to 31 ASCII characters.
     fn split_first_short(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let units = usize::from(*bytes.first().filter(|&&head| head <= 0x1f)?);
         let (raw, remainder) = bytes.split_at_checked(1 + units)?;
-        let text = Self {
-            raw,
-            units,
-            head: 1,
-            chunks: 1,
-        };
+        let text = Self { raw, units, head: 1, chunks: 1 };
         raw.is_ascii().then_some((text, remainder))
     }
 
@@ -88,11 +75,7 @@ impl<'a> Text<'a> {
     /// Returns the encoded units of a single-chunk string. Empty for a multi-chunk string, which is
     /// too long to be a name.
     pub fn payload(&self) -> &'a [u8] {
-        if self.chunks == 1 {
-            &self.raw[self.head..]
-        } else {
-            &[]
-        }
+        if self.chunks == 1 { &self.raw[self.head..] } else { &[] }
     }
 
     /// Decodes the string, joining surrogate pairs. It is borrowed if it is already valid UTF-8.
@@ -101,9 +84,7 @@ impl<'a> Text<'a> {
             return Ok(Cow::Borrowed(text));
         }
         let decoded: Result<String, _> = char::decode_utf16(self.utf16()).collect();
-        decoded.map(Cow::Owned).map_err(|lone| LoneSurrogate {
-            unit: lone.unpaired_surrogate(),
-        })
+        decoded.map(Cow::Owned).map_err(|lone| LoneSurrogate { unit: lone.unpaired_surrogate() })
     }
 
     /// Decodes the string with U+FFFD for lone surrogates. For display only; never send the result
@@ -113,19 +94,12 @@ impl<'a> Text<'a> {
             return Cow::Borrowed(text);
         }
         let chars = char::decode_utf16(self.utf16());
-        Cow::Owned(
-            chars
-                .map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER))
-                .collect(),
-        )
+        Cow::Owned(chars.map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER)).collect())
     }
 
     /// Iterates over the UTF-16 units.
     pub fn utf16(&self) -> impl Iterator<Item = u16> + use<'a> {
-        Units {
-            rest: self.raw,
-            left_in_chunk: 0,
-        }
+        Units { rest: self.raw, left_in_chunk: 0 }
     }
 
     fn as_utf8(&self) -> Option<&'a str> {
@@ -190,10 +164,7 @@ pub(super) fn unit_at(bytes: &[u8]) -> Option<(u16, usize)> {
             Some((u16::from(one & 0x1f) << 6 | low_bits(two), 2))
         }
         [one @ 0xe0..=0xef, two, three, ..] if is_continuation(two) && is_continuation(three) => {
-            Some((
-                u16::from(one & 0x0f) << 12 | low_bits(two) << 6 | low_bits(three),
-                3,
-            ))
+            Some((u16::from(one & 0x0f) << 12 | low_bits(two) << 6 | low_bits(three), 3))
         }
         _ => None,
     }
@@ -236,9 +207,6 @@ mod tests {
 
     #[test]
     fn plain_text_is_borrowed() {
-        assert!(matches!(
-            text("\x02äö".as_bytes()).to_str(),
-            Ok(Cow::Borrowed("äö"))
-        ));
+        assert!(matches!(text("\x02äö".as_bytes()).to_str(), Ok(Cow::Borrowed("äö"))));
     }
 }

@@ -58,10 +58,7 @@ impl<'a> Value<'a> {
 
     /// Appends the value as the Java library would write it.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let tables = Tables {
-            classes: Vec::new(),
-            types: Vec::new(),
-        };
+        let tables = Tables { classes: Vec::new(), types: Vec::new() };
         Encoder { tables, out }.value(self);
     }
 }
@@ -74,8 +71,7 @@ impl<'a> Reader<'a> {
             0..=0x1f | b'S' | b's' => self.cursor.text_after(tag).map(Value::Text),
             0x20..=0x2f | b'B' | b'b' => {
                 let mut bytes = Vec::new();
-                self.cursor
-                    .binary_after(tag, |chunk| bytes.extend_from_slice(chunk))?;
+                self.cursor.binary_after(tag, |chunk| bytes.extend_from_slice(chunk))?;
                 Ok(Value::Binary(bytes))
             }
             b'J' | b'K' | b'R' => self.reference_after(tag).map(Value::Reference),
@@ -84,17 +80,11 @@ impl<'a> Reader<'a> {
             b'o' => {
                 let class = self.object_after()?;
                 let fields = (0..class.field_count()).map(|_| self.value(depth + 1));
-                Ok(Value::Object {
-                    class,
-                    fields: fields.collect::<Result<_, _>>()?,
-                })
+                Ok(Value::Object { class, fields: fields.collect::<Result<_, _>>()? })
             }
             tag => match self.cursor.scalar_after(tag)? {
                 Some(scalar) => Ok(scalar.into()),
-                None => Err(HessianError::UnknownTag {
-                    at: self.offset() - 1,
-                    tag,
-                }),
+                None => Err(HessianError::UnknownTag { at: self.offset() - 1, tag }),
             },
         }
     }
@@ -105,10 +95,7 @@ impl<'a> Reader<'a> {
         while self.has_item(&mut list)? {
             items.push(self.value(depth + 1)?);
         }
-        Ok(Value::List {
-            type_name: list.type_name,
-            items,
-        })
+        Ok(Value::List { type_name: list.type_name, items })
     }
 
     fn map_value(&mut self, depth: usize) -> Result<Value<'a>, HessianError> {
@@ -211,16 +198,9 @@ impl<'v> Encoder<'v, '_> {
     }
 
     fn object(&mut self, class: Class<'v>, fields: &'v [Value<'_>]) {
-        let known = self
-            .tables
-            .classes
-            .iter()
-            .position(|known| *known == class.name());
+        let known = self.tables.classes.iter().position(|known| *known == class.name());
         let index = known.unwrap_or_else(|| {
-            let names: Vec<_> = class
-                .fields()
-                .map(|field| field.to_string_lossy())
-                .collect();
+            let names: Vec<_> = class.fields().map(|field| field.to_string_lossy()).collect();
             let name = decode_name(class.name());
             self.writer().class(&name, names.iter().map(AsRef::as_ref));
             self.tables.classes.push(class.name());

@@ -276,17 +276,14 @@ impl<'o> Writer<'o> {
         }
     }
 
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "every part is masked to its bits"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "every part is masked to its bits")]
     fn units(&mut self, units: &[u16]) {
         for &unit in units {
             match unit {
                 0..=0x7f => self.out.push(unit as u8),
-                0x80..=0x7ff => self
-                    .out
-                    .extend([0xc0 | (unit >> 6) as u8, 0x80 | (unit & 0x3f) as u8]),
+                0x80..=0x7ff => {
+                    self.out.extend([0xc0 | (unit >> 6) as u8, 0x80 | (unit & 0x3f) as u8])
+                }
                 _ => self.out.extend([
                     0xe0 | (unit >> 12) as u8,
                     0x80 | (unit >> 6 & 0x3f) as u8,
@@ -347,14 +344,8 @@ mod tests {
         let long = |value| written(|writer| writer.long(value));
 
         assert_eq!([int(-16), int(47)], [[0x80], [0xbf]]);
-        assert_eq!(
-            [int(-17), int(48), int(2047)],
-            [[0xc7, 0xef], [0xc8, 0x30], [0xcf, 0xff]]
-        );
-        assert_eq!(
-            [int(2048), int(262_143)],
-            [[0xd4, 8, 0], [0xd7, 0xff, 0xff]]
-        );
+        assert_eq!([int(-17), int(48), int(2047)], [[0xc7, 0xef], [0xc8, 0x30], [0xcf, 0xff]]);
+        assert_eq!([int(2048), int(262_143)], [[0xd4, 8, 0], [0xd7, 0xff, 0xff]]);
         assert_eq!(int(262_144), [0x49, 0, 4, 0, 0]);
         assert_eq!([long(0), long(15)], [[0xe0], [0xef]]);
         assert_eq!(long(16), [0xf8, 0x10]);
@@ -376,14 +367,7 @@ mod tests {
 
     #[test]
     fn the_length_of_a_text_is_known_before_it_is_written() {
-        for part in [
-            "",
-            "a",
-            "\u{e9}",
-            "\u{4e2d}",
-            "\u{1f600}",
-            "a\u{1f600}\u{e9}",
-        ] {
+        for part in ["", "a", "\u{e9}", "\u{4e2d}", "\u{1f600}", "a\u{1f600}\u{e9}"] {
             for count in [1, 15, 31, 32, 10_923, 16_384, 32_767, 32_768, 65_537] {
                 let text = part.repeat(count);
                 let units: Vec<u16> = text.encode_utf16().collect();
@@ -399,9 +383,6 @@ mod tests {
     #[test]
     fn the_short_string_ends_at_31_units() {
         assert_eq!(written(|writer| writer.text(&"a".repeat(31)))[0], 31);
-        assert_eq!(
-            written(|writer| writer.text(&"a".repeat(32)))[..3],
-            [b'S', 0, 32]
-        );
+        assert_eq!(written(|writer| writer.text(&"a".repeat(32)))[..3], [b'S', 0, 32]);
     }
 }

@@ -47,11 +47,7 @@ fn row(owner: usize) -> SlotRow {
 }
 
 fn service(number: u64) -> DataInfoId {
-    DataInfoId::new(
-        &format!("com.example.Service{number}:1.0@DEFAULT"),
-        "",
-        "SOFA",
-    )
+    DataInfoId::new(&format!("com.example.Service{number}:1.0@DEFAULT"), "", "SOFA")
 }
 
 fn register_id(number: u64) -> RegisterId {
@@ -105,10 +101,7 @@ impl TestCluster {
             state: NodeState::Working,
             has_previous_data: false,
         });
-        let sessions = NODES.map(|node| SessionNode {
-            node,
-            incarnation: INCARNATION,
-        });
+        let sessions = NODES.map(|node| SessionNode { node, incarnation: INCARNATION });
         let table = SlotTable::new(self.table_version, nodes.into(), sessions.into(), rows);
         let table = Arc::new(table);
         for engine in self.engines.values_mut() {
@@ -118,10 +111,7 @@ impl TestCluster {
 
     /// Registers 200 random letters. The number selects the service, the id and the connection.
     fn register(&mut self, node: NodeId, number: u64, version: i64) {
-        let connect_id = ConnectId {
-            slot: number as u32,
-            ..CONNECTION
-        };
+        let connect_id = ConnectId { slot: number as u32, ..CONNECTION };
         let engine = self.engines.get_mut(&node).expect("a node");
         if version == 1 {
             let peer = ([10, 0, number as u8, 1], mix(number) as u16).into();
@@ -143,17 +133,12 @@ impl TestCluster {
             ..registration(0)
         };
         let boxes = Some([&*text].into_iter().collect());
-        let Event::Request {
-            reply_to, request, ..
-        } = request_event(ClientRequest::Publisher { info, boxes })
+        let Event::Request { reply_to, request, .. } =
+            request_event(ClientRequest::Publisher { info, boxes })
         else {
             unreachable!("a request");
         };
-        engine.enqueue(Event::Request {
-            connect_id,
-            reply_to,
-            request,
-        });
+        engine.enqueue(Event::Request { connect_id, reply_to, request });
     }
 
     /// Lets a millisecond pass, and runs turns until no node has work.
@@ -172,16 +157,11 @@ impl TestCluster {
         let was_due = engine.handle_due();
         let output = std::mem::take(&mut engine.output);
         let reports = output.owner_reports.iter();
-        self.in_sync_reports += reports
-            .filter(|it| matches!(it, OwnerReport::InSync(_)))
-            .count();
+        self.in_sync_reports += reports.filter(|it| matches!(it, OwnerReport::InSync(_))).count();
         for effect in &output.clients {
             self.accepted += usize::from(matches!(
                 effect,
-                ClientEffect::Response {
-                    response: ClientResponse::Registered { .. },
-                    ..
-                }
+                ClientEffect::Response { response: ClientResponse::Registered { .. }, .. }
             ));
         }
         for (to, message) in &output.peers {
@@ -199,10 +179,7 @@ impl TestCluster {
     }
 
     fn count_sent(&self, is_counted: impl Fn(NodeId, &PeerPayload) -> bool) -> usize {
-        self.sent
-            .iter()
-            .filter(|(from, it)| is_counted(*from, it))
-            .count()
+        self.sent.iter().filter(|(from, it)| is_counted(*from, it)).count()
     }
 
     /// Returns the publisher, after checking that all nodes have it in the same version of the list.
@@ -275,10 +252,7 @@ fn changes_from_several_nodes_in_one_turn_reach_all_copies() {
 
 #[test]
 fn a_response_that_waits_for_no_replica_is_followed_by_the_whole_record() {
-    let without_first = SlotRow {
-        first_replica: None,
-        ..row(0)
-    };
+    let without_first = SlotRow { first_replica: None, ..row(0) };
     let mut cluster = TestCluster::new(5, vec![without_first; 2]);
     cluster.register(FOLLOWER, 7, 1);
     cluster.run();

@@ -18,13 +18,8 @@ pub enum ImportPolicy {
 impl ImportPolicy {
     /// The policy with this name, in upper or lower case.
     pub fn parse(name: &str) -> Option<Self> {
-        let all = [
-            ("abort", Self::Abort),
-            ("skip", Self::Skip),
-            ("overwrite", Self::Overwrite),
-        ];
-        all.into_iter()
-            .find_map(|(it, policy)| it.eq_ignore_ascii_case(name).then_some(policy))
+        let all = [("abort", Self::Abort), ("skip", Self::Skip), ("overwrite", Self::Overwrite)];
+        all.into_iter().find_map(|(it, policy)| it.eq_ignore_ascii_case(name).then_some(policy))
     }
 }
 
@@ -59,18 +54,13 @@ impl ImportPlan {
             }
         }
         for (app, tags) in [(true, true), (true, false), (false, true), (false, false)] {
-            let kept = KeptAttributes {
-                app,
-                tags,
-                ..KeptAttributes::default()
-            };
+            let kept = KeptAttributes { app, tags, ..KeptAttributes::default() };
             let alike = written
                 .iter()
                 .filter(|it| (it.app().is_empty(), it.tags().is_empty()) == (app, tags));
             let commands =
                 ConfigCommand::put_all(alike.cloned(), policy == ImportPolicy::Overwrite);
-            plan.writes
-                .extend(commands.into_iter().map(|it| (it, kept)));
+            plan.writes.extend(commands.into_iter().map(|it| (it, kept)));
         }
         plan
     }
@@ -85,11 +75,9 @@ mod tests {
     fn the_policy_decides_about_an_existing_entry_and_those_after_it() {
         let store: ConfigStore = [entry("b", "old")].into_iter().collect();
 
-        for (policy, expected) in [
-            ("ABORT", ["a", "b", "c"]),
-            ("skip", ["ac", "", "b"]),
-            ("Overwrite", ["abc", "", ""]),
-        ] {
+        for (policy, expected) in
+            [("ABORT", ["a", "b", "c"]), ("skip", ["ac", "", "b"]), ("Overwrite", ["abc", "", ""])]
+        {
             let entries = ["a", "b", "c"].map(|it| Arc::unwrap_or_clone(entry(it, "new")));
             let plan = ImportPlan::new(
                 &store,

@@ -39,10 +39,7 @@ impl Spelling {
     pub(super) const COUNT: u64 = 256;
 
     fn of(given: &str, stored: &str) -> Self {
-        match DEFAULT_ALIASES
-            .iter()
-            .position(|it| it.eq_ignore_ascii_case(given))
-        {
+        match DEFAULT_ALIASES.iter().position(|it| it.eq_ignore_ascii_case(given)) {
             _ if given == stored => Self::AsStored,
             None => Self::Omitted,
             Some(index) => Self::Alias {
@@ -149,12 +146,7 @@ impl ListenRequest {
         }
         match partial_refusal {
             Some(refusal) if !listens.iter().any(|it| it.is_allowed) => Err(refusal),
-            partial_refusal => Ok(Self {
-                grant,
-                peer: caller.peer,
-                listens,
-                partial_refusal,
-            }),
+            partial_refusal => Ok(Self { grant, peer: caller.peer, listens, partial_refusal }),
         }
     }
 

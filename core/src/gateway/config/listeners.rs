@@ -156,10 +156,7 @@ impl ConfigListeners {
 
     /// The entries that a client listens to.
     pub fn listens_of(&self, id: ListenerId) -> impl Iterator<Item = &ListenKey> {
-        self.listeners
-            .get(&id)
-            .into_iter()
-            .flat_map(|it| it.listens.keys())
+        self.listeners.get(&id).into_iter().flat_map(|it| it.listens.keys())
     }
 
     /// The listeners of an entry. `describe` adds what is known about a gRPC connection.
@@ -172,10 +169,7 @@ impl ConfigListeners {
             return ListenerList::default();
         };
         let rows = topic.listeners.iter().filter_map(|&(id, spelling)| {
-            let key = ListenKey {
-                key: key.clone(),
-                spelling,
-            };
+            let key = ListenKey { key: key.clone(), spelling };
             let listener = self.listeners.get(&id)?;
             let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
             let sent = listen.sent.and_then(|number| listener.sent.get(&number));
@@ -215,14 +209,9 @@ impl ConfigListeners {
     pub fn needs_barrier(&self, id: Option<ListenerId>, request: &ListenRequest) -> bool {
         let known = id.and_then(|id| self.listeners.get(&id));
         let is_verified = |key| {
-            known
-                .and_then(|it| it.listens.get(key))
-                .is_some_and(|it: &Listen| it.is_verified)
+            known.and_then(|it| it.listens.get(key)).is_some_and(|it: &Listen| it.is_verified)
         };
-        let mut changed = request
-            .listens
-            .iter()
-            .filter(|it| it.is_allowed && !it.is_current);
+        let mut changed = request.listens.iter().filter(|it| it.is_allowed && !it.is_current);
         !self.may_be_behind && changed.any(|it| !is_verified(&it.key))
     }
 
@@ -291,10 +280,8 @@ impl ConfigListeners {
             return Err(too_many_for_client());
         }
         let topics = added.iter().filter(|it| !self.topics.contains_key(&it.key));
-        let (listens_max, keys_max) = (
-            limits::CONFIG_LISTENS_PER_CORE_MAX,
-            limits::CONFIG_LISTENED_KEYS_PER_CORE_MAX,
-        );
+        let (listens_max, keys_max) =
+            (limits::CONFIG_LISTENS_PER_CORE_MAX, limits::CONFIG_LISTENED_KEYS_PER_CORE_MAX);
         if self.listen_count + added.len() > listens_max
             || self.topics.len() + topics.count() > keys_max
         {
@@ -343,15 +330,8 @@ impl ConfigListeners {
         self.last_change += 1;
         (topic.md5, topic.change) = (md5.into(), self.last_change);
         for &(id, spelling) in &topic.listeners {
-            let key = ListenKey {
-                key: key.clone(),
-                spelling,
-            };
-            if self
-                .listeners
-                .get_mut(&id)
-                .is_some_and(|it| it.on_change(key))
-            {
+            let key = ListenKey { key: key.clone(), spelling };
+            if self.listeners.get_mut(&id).is_some_and(|it| it.on_change(key)) {
                 self.ready.insert(id);
             }
         }
@@ -415,10 +395,7 @@ impl ConfigListeners {
     pub fn on_read(&mut self, id: ListenerId, name: &ConfigName, md5: &str, store: &ConfigStore) {
         if let Some(listener) = self.listeners.get_mut(&id).filter(|it| !it.sent.is_empty())
             && let Ok(key) = ListenKey::of(store, name)
-            && let Some(topic) = self
-                .topics
-                .get(&key.key)
-                .filter(|it| *it.md5 == *normalized(md5))
+            && let Some(topic) = self.topics.get(&key.key).filter(|it| *it.md5 == *normalized(md5))
             && let Some(sent) = listener.sent.get_mut(&topic.number_for(&key))
         {
             sent.is_read = true;
@@ -452,10 +429,7 @@ impl ConfigListeners {
 
     /// Takes a listener's next notification, and counts it as sent.
     pub fn next_notification(&mut self, id: ListenerId, now: Instant) -> Option<Notification> {
-        let listener = self
-            .listeners
-            .get_mut(&id)
-            .filter(|_| !self.may_be_behind)?;
+        let listener = self.listeners.get_mut(&id).filter(|_| !self.may_be_behind)?;
         let key = listener.due.pop_first()?;
         let number = self.topics.get(&key.key)?.number_for(&key);
         let repeated = listener.settle(&key).filter(|(sent, _)| *sent == number);
@@ -469,11 +443,7 @@ impl ConfigListeners {
             is_read: false,
         };
         listener.sent.insert(number, sent);
-        Some(Notification {
-            number,
-            key,
-            is_retry: retries > 0,
-        })
+        Some(Notification { number, key, is_retry: retries > 0 })
     }
 }
 

@@ -116,9 +116,7 @@ impl<'a> Wildcards<'a> {
             [] => true,
             [whole] => whole == text,
             [first, ref middle @ .., last] => {
-                let rest = text
-                    .strip_prefix(first)
-                    .and_then(|it| it.strip_suffix(last));
+                let rest = text.strip_prefix(first).and_then(|it| it.strip_suffix(last));
                 let mut middle = middle.iter().filter(|it| !it.is_empty());
                 let rest = rest.and_then(|rest| {
                     middle.try_fold(rest, |rest, part| Some(rest.split_once(*part)?.1))

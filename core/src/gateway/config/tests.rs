@@ -7,11 +7,7 @@ use crate::gateway::{Caller, Guard};
 use crate::limits;
 
 pub(super) fn name(data_id: &str, tenant: &str) -> ConfigName {
-    ConfigName {
-        data_id: data_id.to_owned(),
-        group: "G".to_owned(),
-        tenant: tenant.to_owned(),
-    }
+    ConfigName { data_id: data_id.to_owned(), group: "G".to_owned(), tenant: tenant.to_owned() }
 }
 
 pub(super) fn reader(pattern: &str) -> AccessKey {
@@ -41,9 +37,7 @@ fn blank_and_large_entries_are_refused() {
 #[test]
 fn an_unknown_format_is_stored_as_text() {
     for (given, stored) in [("yaml", "yaml"), ("", "text"), ("yml", "text")] {
-        let Ok(ConfigCommand::Put { entry, .. }) = put("a", "x", given) else {
-            panic!("{given}")
-        };
+        let Ok(ConfigCommand::Put { entry, .. }) = put("a", "x", given) else { panic!("{given}") };
         assert_eq!(entry.kind(), stored);
     }
 }
@@ -62,14 +56,8 @@ fn only_a_pattern_or_the_highest_role_allows_reading() {
         ("operate", role(AdminRole::Operate)),
         ("administer", role(AdminRole::Administer)),
     ]);
-    let operator = |name| Caller {
-        is_operator: true,
-        ..caller(name, 1)
-    };
-    let token = Caller {
-        principal: None,
-        ..operator("")
-    };
+    let operator = |name| Caller { is_operator: true, ..caller(name, 1) };
+    let token = Caller { principal: None, ..operator("") };
 
     assert!(!may_read(&guard, &caller("services", 1), ""));
     assert!(may_read(&guard, &caller("default", 1), ""));
@@ -82,11 +70,7 @@ fn only_a_pattern_or_the_highest_role_allows_reading() {
 
 #[test]
 fn a_local_program_loses_its_grant_with_the_first_key() {
-    let local = Caller {
-        principal: None,
-        is_operator: true,
-        ..caller("", 1)
-    };
+    let local = Caller { principal: None, is_operator: true, ..caller("", 1) };
     let key = key_of(&name("app.yml", "")).expect("a valid name");
     let grant = guard(&[]).config_grant(&local);
 
@@ -99,13 +83,9 @@ fn a_local_program_loses_its_grant_with_the_first_key() {
 fn the_default_namespace_has_several_spellings_unless_one_has_entries() {
     let key = key_of(&name("a", "Public")).expect("a valid name");
     let entry = ConfigEntry::new(key, "x".into(), ConfigAttributes::default(), 1);
-    let store: ConfigStore = [Arc::new(entry.expect("a small entry"))]
-        .into_iter()
-        .collect();
+    let store: ConfigStore = [Arc::new(entry.expect("a small entry"))].into_iter().collect();
 
-    for given in [
-        "", "public", "PUBLIC", "pUblic", "null", "NulL", "Public", "dev",
-    ] {
+    for given in ["", "public", "PUBLIC", "pUblic", "null", "NulL", "Public", "dev"] {
         let listened = ListenKey::of(&store, &name("a", given)).expect("a valid name");
 
         let is_default = listened.key.namespace() == DEFAULT_NAMESPACE;

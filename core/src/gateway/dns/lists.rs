@@ -155,9 +155,7 @@ impl ListCache {
         let has_records = answer.put(response);
         list.decoded_bytes += answer.heap_bytes();
         self.decoded_bytes += answer.heap_bytes();
-        decoded
-            .answers
-            .push((kind, zone.name.map(Box::from), answer));
+        decoded.answers.push((kind, zone.name.map(Box::from), answer));
         has_records
     }
 
@@ -254,11 +252,7 @@ impl ListCache {
 
     fn unsubscribe(&mut self, id: RegisterId) {
         if let Some(service) = self.by_id.remove(&id) {
-            self.changes.push(SubscriptionChange {
-                service,
-                id,
-                is_subscribed: false,
-            });
+            self.changes.push(SubscriptionChange { service, id, is_subscribed: false });
         }
     }
 
@@ -280,10 +274,7 @@ impl ListCache {
 
     /// Forgets all services, after their subscriptions have ended together.
     pub(super) fn clear(&mut self) {
-        *self = Self {
-            last_number: self.last_number,
-            ..Self::new(self.seed)
-        };
+        *self = Self { last_number: self.last_number, ..Self::new(self.seed) };
     }
 }
 

@@ -164,9 +164,7 @@ impl Resolver {
         let (limit, period) = (limits::DNS_NEW_SPELLINGS_MAX, limits::DNS_SEARCH_RETRY);
         known.is_none_or(|it| it.spellings.allow(now, limit, period))
             && self.new_names_by_address.allow(now, lookup.client)
-            && self
-                .new_names
-                .allow(now, limits::DNS_NEW_NAMES_PER_SECOND, second)
+            && self.new_names.allow(now, limits::DNS_NEW_NAMES_PER_SECOND, second)
     }
 
     fn subscribe(&mut self, now: Instant, service: &DataInfoId) -> Resolution {

@@ -53,11 +53,7 @@ fn named(data_id: &str) -> DataInfoId {
 /// A query for `name` in the domain, without EDNS.
 fn query(name: &str, kind: RecordType) -> Vec<u8> {
     let mut bytes = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    for label in name
-        .split('.')
-        .filter(|it| !it.is_empty())
-        .chain(["rollcall", ""])
-    {
+    for label in name.split('.').filter(|it| !it.is_empty()).chain(["rollcall", ""]) {
         bytes.push(label.len() as u8);
         bytes.extend(label.bytes());
     }
@@ -117,10 +113,7 @@ impl World {
     /// Sets the providers of a service. A value may be preceded by its zone and a space.
     fn publish(&mut self, service: DataInfoId, values: &[impl AsRef<str>]) {
         let entries = values.iter().map(|value| {
-            let (zone, value) = value
-                .as_ref()
-                .split_once(' ')
-                .unwrap_or(("", value.as_ref()));
+            let (zone, value) = value.as_ref().split_once(' ').unwrap_or(("", value.as_ref()));
             json!({"value": value, "zone": zone, "app": ""})
         });
         let list = json!({"version": "7", "providers": entries.collect::<Vec<_>>()});
@@ -128,14 +121,8 @@ impl World {
     }
 
     fn set_list(&mut self, service: DataInfoId, json: Bytes, has_publishers: bool) {
-        self.services
-            .insert(service.clone(), (json, has_publishers));
-        for (id, _) in self
-            .subscriptions
-            .clone()
-            .iter()
-            .filter(|it| *it.1 == service)
-        {
+        self.services.insert(service.clone(), (json, has_publishers));
+        for (id, _) in self.subscriptions.clone().iter().filter(|it| *it.1 == service) {
             self.push(id, &service);
         }
     }
@@ -145,18 +132,15 @@ impl World {
             Some((json, _)) => (DatumVersion::new(7), json.clone()),
             None => (DatumVersion::UNKNOWN, Bytes::new()),
         };
-        self.server
-            .on_list(self.now, &access(self.is_visible), id, version, json);
+        self.server.on_list(self.now, &access(self.is_visible), id, version, json);
     }
 
     /// Performs the server's output until there is none. Searches stay pending.
     fn deliver_lists(&mut self) {
         loop {
             let output = self.server.take_output();
-            self.responses
-                .extend(output.responses.into_iter().map(|it| it.1));
-            self.refusals
-                .extend(output.refusals.iter().map(|it| it.1.kind));
+            self.responses.extend(output.responses.into_iter().map(|it| it.1));
+            self.refusals.extend(output.refusals.iter().map(|it| it.1.kind));
             if output.subscriptions.is_empty() {
                 return;
             }
@@ -186,8 +170,7 @@ impl World {
         }
         self.search_count += 1;
         let found = (!self.does_search_fail).then(|| matcher.finish());
-        self.server
-            .on_matches(self.now, &access(self.is_visible), searches, found);
+        self.server.on_matches(self.now, &access(self.is_visible), searches, found);
         self.deliver_lists();
     }
 
@@ -199,8 +182,7 @@ impl World {
 
     fn send(&mut self, query: &[u8]) {
         let (access, mut out) = (access(self.is_visible), Vec::new());
-        self.server
-            .on_query(self.now, &access, (self.client, query), || (), &mut out);
+        self.server.on_query(self.now, &access, (self.client, query), || (), &mut out);
         self.responses.extend((!out.is_empty()).then_some(out));
     }
 
@@ -258,15 +240,10 @@ fn each_record_type_lists_the_providers_once() {
     ];
     assert_eq!(world.sorted("shop", SRV), srv_records);
     let additionals = world.ask("shop", SRV).additionals;
-    let hosts: BTreeSet<_> = additionals
-        .iter()
-        .map(|it| format!("{} {}", it.name, it.data))
-        .collect();
+    let hosts: BTreeSet<_> =
+        additionals.iter().map(|it| format!("{} {}", it.name, it.data)).collect();
     assert_eq!(additionals.len(), 3);
-    assert!(
-        hosts.contains("10-0-0-2--ip.rollcall. 10.0.0.2"),
-        "{hosts:?}"
-    );
+    assert!(hosts.contains("10-0-0-2--ip.rollcall. 10.0.0.2"), "{hosts:?}");
     assert_eq!(world.sorted("shop", TXT).len(), 7);
     assert_eq!(world.sorted("shop", ANY), ["RFC8482 "]);
     assert!(world.sorted("shop", MX).is_empty());
@@ -287,10 +264,7 @@ fn the_own_zone_comes_first_or_alone() {
             let records = texts(&world.ask("shop", A).answers);
             assert_eq!(records, ["10.0.0.2", "10.0.0.1"][..count]);
         }
-        let srv_records = [
-            "0 10 80 10-0-0-2--ip.rollcall.",
-            "1 10 80 10-0-0-1--ip.rollcall.",
-        ];
+        let srv_records = ["0 10 80 10-0-0-2--ip.rollcall.", "1 10 80 10-0-0-1--ip.rollcall."];
         assert_eq!(world.sorted("shop", SRV), srv_records[..count]);
         assert_eq!(world.sorted("far", A), ["10.0.0.1"]);
     }
@@ -363,10 +337,7 @@ fn random_case_costs_one_search_and_few_subscriptions() {
     }
 
     assert_eq!(world.search_count, 1);
-    assert_eq!(
-        world.subscribed_count,
-        2 + limits::DNS_NEW_SPELLINGS_MAX as usize
-    );
+    assert_eq!(world.subscribed_count, 2 + limits::DNS_NEW_SPELLINGS_MAX as usize);
 }
 
 #[test]
@@ -382,10 +353,7 @@ fn a_service_appears_and_empties_in_every_spelling() {
     world.publish(named("shop"), &[""; 0]);
     world.publish(named("unasked"), &[""; 0]);
     world.advance(limits::DNS_SEARCH_RETRY);
-    assert_eq!(
-        ["shop", "SHOP", "UNASKED"].map(|it| world.negative(it)),
-        [NoError; 3]
-    );
+    assert_eq!(["shop", "SHOP", "UNASKED"].map(|it| world.negative(it)), [NoError; 3]);
     world.publish(named("shop"), &["10.0.0.2:80"]);
     assert_eq!(world.sorted("SHOP", A), ["10.0.0.2"]);
 }
@@ -416,22 +384,12 @@ fn every_srv_name_resolves_and_all_its_ancestors_exist() {
             let code = world.ask(&name[dot..], A).metadata.response_code;
             assert_eq!(code, NoError, "{name} from {dot}");
         }
-        assert_eq!(
-            world.sorted(name, SRV),
-            ["0 10 80 10-0-0-1--ip.rollcall."],
-            "{name}"
-        );
+        assert_eq!(world.sorted(name, SRV), ["0 10 80 10-0-0-1--ip.rollcall."], "{name}");
     }
     let mut world = World::new();
     world.publish(named("shop"), &["10.0.0.1:80"]);
     assert_eq!(world.negative("_tcp.shop"), NoError);
-    for name in [
-        "_other._tcp",
-        "_http._tcp.other",
-        "_tcp.other",
-        "x.shop",
-        "hop",
-    ] {
+    for name in ["_other._tcp", "_http._tcp.other", "_tcp.other", "x.shop", "hop"] {
         assert_eq!(world.negative(name), NXDomain, "{name}");
     }
 }
@@ -482,10 +440,7 @@ fn a_truncated_answer_is_full_and_every_provider_has_the_same_share() {
             for record in texts(&response.answers) {
                 *counts.entry(record).or_default() += 1;
             }
-            assert!(
-                round < 5 || counts.len() == 100,
-                "few answers cover all providers"
-            );
+            assert!(round < 5 || counts.len() == 100, "few answers cover all providers");
         }
         assert_eq!(counts.values().min(), counts.values().max());
     }
@@ -513,13 +468,7 @@ fn an_address_beyond_its_rate_gets_no_more_than_it_sent() {
     world.publish(named("shop"), &addresses(100));
     assert!(!world.sorted("shop", A).is_empty());
 
-    for (name, kind) in [
-        ("shop", A),
-        ("SHOP", SRV),
-        ("other", A),
-        ("", NS),
-        ("", ANY),
-    ] {
+    for (name, kind) in [("shop", A), ("SHOP", SRV), ("other", A), ("", NS), ("", ANY)] {
         let query = with_edns(query(name, kind), 1_232);
         let response = world.exchange(&query);
         assert_eq!(response.len(), query.len());
@@ -548,18 +497,8 @@ fn an_invalid_query_gets_the_specified_error() {
         (changed(opt + 6, 1), 16, true, true),
         (with_edns(valid.clone(), 512), 1, true, true),
         (changed(opt + 10, 1), 1, true, true),
-        (
-            [&changed(opt + 10, 3)[..], &[0, 10, 0]].concat(),
-            1,
-            true,
-            true,
-        ),
-        (
-            with_edns(vec![0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], 512),
-            1,
-            false,
-            true,
-        ),
+        ([&changed(opt + 10, 3)[..], &[0, 10, 0]].concat(), 1, true, true),
+        (with_edns(vec![0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], 512), 1, false, true),
         (changed(7, 1), 1, true, true),
         (valid[..20].to_vec(), 1, false, false),
         (changed(12, 0xC0), 1, false, false),
@@ -592,14 +531,7 @@ fn an_invalid_query_gets_the_specified_error() {
 
 #[test]
 fn hidden_services_look_like_missing_ones() {
-    let names = [
-        "hidden",
-        "HIDDEN",
-        "end",
-        "_hidden._tcp",
-        "_tcp.hidden",
-        "hidden._tcp",
-    ];
+    let names = ["hidden", "HIDDEN", "end", "_hidden._tcp", "_tcp.hidden", "hidden._tcp"];
     let names = names.map(str::to_owned);
     let names = [&names[..], &[hash(&named("hidden")) + "--hash"]].concat();
     let responses = [false, true].map(|exists| {
@@ -631,9 +563,7 @@ fn a_lost_permission_takes_effect_at_once_in_every_spelling() {
     assert_eq!(world.negative("example.echo"), NoError);
     assert_eq!(world.sorted("com.example.echo", A), ["10.0.0.1"]);
 
-    world
-        .server
-        .on_subscriptions_closed(world.now, &access(world.is_visible));
+    world.server.on_subscriptions_closed(world.now, &access(world.is_visible));
     world.subscriptions.clear();
     world.publish(named("shop"), &["10.0.0.2:80"]);
     world.is_visible = |_| true;
@@ -667,19 +597,12 @@ fn a_flood_of_unknown_names_neither_delays_nor_evicts_other_names() {
     world.client.peer = SocketAddr::from(([192, 0, 2, 2], 1));
     world.send(&query("exact", A));
     world.deliver_lists();
-    assert_eq!(
-        world.responses.len(),
-        2,
-        "another address may still subscribe"
-    );
+    assert_eq!(world.responses.len(), 2, "another address may still subscribe");
     world.client.peer = SocketAddr::new(flooder.ip(), 2);
     world.send(&query("new", A));
     world.search();
 
-    let answered = world
-        .responses
-        .iter()
-        .filter(|it| it.ends_with(&[10, 0, 0, 1]));
+    let answered = world.responses.iter().filter(|it| it.ends_with(&[10, 0, 0, 1]));
     assert_eq!(answered.count(), 3, "the next search includes the name");
     assert!(world.subscriptions.len() <= limits::DNS_UNKNOWN_NAMES_MAX + 3);
 }
@@ -754,21 +677,12 @@ fn large_lists_are_released_without_being_fetched_for_every_query() {
 #[test]
 fn the_number_and_the_memory_of_cached_services_are_bounded() {
     let mut world = World::new();
-    let list = format!(
-        r#"{{"providers":[{{"value":"{}","zone":"","app":""}}]}}"#,
-        "x".repeat(60_000)
-    );
-    let (large, small) = (
-        Bytes::from(list),
-        r#"{"providers":[{"value":"x","zone":"","app":""}]}"#,
-    );
+    let list =
+        format!(r#"{{"providers":[{{"value":"{}","zone":"","app":""}}]}}"#, "x".repeat(60_000));
+    let (large, small) = (Bytes::from(list), r#"{"providers":[{"value":"x","zone":"","app":""}]}"#);
     for number in 0..limits::DNS_NAMES_MAX + 100 {
         let name = format!("s{number}");
-        let list = if number < 600 {
-            large.clone()
-        } else {
-            small.into()
-        };
+        let list = if number < 600 { large.clone() } else { small.into() };
         world.set_list(named(&name), list, true);
         world.now = world.now + Duration::from_millis(5);
 
@@ -788,9 +702,7 @@ fn pipelined_queries_share_one_search() {
     for _ in 0..2 {
         for query in names.map(|name| query(name, A)) {
             let access = access(world.is_visible);
-            world
-                .server
-                .prefetch(world.now, &access, world.client, &query);
+            world.server.prefetch(world.now, &access, world.client, &query);
         }
         world.deliver_lists();
     }

@@ -84,10 +84,7 @@ impl<R> WaitingQueries<R> {
     fn backlog_of(&self, peer: SocketAddr) -> Backlog {
         Backlog {
             of_socket: self.by_socket.get(&peer).map_or(0, |count| *count),
-            of_host: self
-                .by_host
-                .get(&AddressKey::grouped(peer.ip()))
-                .map_or(0, |count| *count),
+            of_host: self.by_host.get(&AddressKey::grouped(peer.ip())).map_or(0, |count| *count),
         }
     }
 
@@ -96,15 +93,9 @@ impl<R> WaitingQueries<R> {
         let peer = query.arrival.client.peer;
         let backlog = self.backlog_of(peer);
         *self.by_socket.entry(peer).or_default() += 1;
-        *self
-            .by_host
-            .entry(AddressKey::grouped(peer.ip()))
-            .or_default() += 1;
+        *self.by_host.entry(AddressKey::grouped(peer.ip())).or_default() += 1;
         self.len += 1;
-        self.by_cause
-            .entry(cause)
-            .or_default()
-            .push((backlog, query));
+        self.by_cause.entry(cause).or_default().push((backlog, query));
     }
 
     /// Removes the questions that wait for `cause`.
@@ -139,21 +130,15 @@ impl<R> WaitingQueries<R> {
     /// Whether a question waits for a search.
     pub(super) fn has_searches(&self) -> bool {
         // Searches sort after lists.
-        matches!(
-            self.by_cause.last_key_value(),
-            Some((Awaited::Search(_), _))
-        )
+        matches!(self.by_cause.last_key_value(), Some((Awaited::Search(_), _)))
     }
 
     /// The searches that questions wait for, the most urgent first.
     pub(super) fn searches(&self) -> impl Iterator<Item = &NameSearch> {
-        let searches = self
-            .by_cause
-            .iter()
-            .filter_map(|(cause, queries)| match cause {
-                Awaited::Search(search) => Some((queries.iter().map(|it| it.0).min(), search)),
-                Awaited::List(_) => None,
-            });
+        let searches = self.by_cause.iter().filter_map(|(cause, queries)| match cause {
+            Awaited::Search(search) => Some((queries.iter().map(|it| it.0).min(), search)),
+            Awaited::List(_) => None,
+        });
         let mut searches: Vec<_> = searches.collect();
         searches.sort_by_key(|(backlog, _)| *backlog);
         searches.into_iter().map(|(_, search)| search)

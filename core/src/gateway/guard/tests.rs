@@ -25,11 +25,8 @@ pub(crate) fn key(publish: &[&str], subscribe: &[&str], born_ms: u64) -> AccessK
 pub(crate) fn guard(keys: &[(&str, AccessKey)]) -> Guard {
     let mut settings = MetaState::default();
     for (name, key) in keys {
-        let put = MetaCommand::Put {
-            data_info_id: AccessKey::id(name),
-            version: 1,
-            value: key.value(),
-        };
+        let put =
+            MetaCommand::Put { data_info_id: AccessKey::id(name), version: 1, value: key.value() };
         settings.apply(put).expect("there is room");
     }
     let empty = Guard::new(AccessKeys::new(Some(root())));
@@ -43,10 +40,7 @@ pub(crate) fn service(name: &str) -> DataInfoId {
 }
 
 pub(crate) fn caller(name: &str, born_ms: u64) -> Caller {
-    let principal = Principal {
-        name: name.into(),
-        generation: Some(born_ms),
-    };
+    let principal = Principal { name: name.into(), generation: Some(born_ms) };
     caller_of(Some(principal))
 }
 
@@ -158,11 +152,7 @@ fn the_records_of_nodes_need_an_admin_role() {
     let (reader, shop) = (caller("reader", 1).principal, service("shop"));
 
     assert!(guard.allows_value(None, &shop));
-    for id in [
-        AccessKey::id("a"),
-        Center::id("east"),
-        ServiceSettings::id(&shop),
-    ] {
+    for id in [AccessKey::id("a"), Center::id("east"), ServiceSettings::id(&shop)] {
         assert!(!guard.allows_value(None, &id), "{id}");
         assert!(guard.allows_value(reader.as_ref(), &id), "{id}");
     }

@@ -64,12 +64,7 @@ pub(super) struct Calls {
 impl Calls {
     /// Numbers follow `last_number`.
     pub(super) fn new(last_number: u64) -> Self {
-        Self {
-            by_number: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            last_number,
-            offers: 0,
-        }
+        Self { by_number: BTreeMap::new(), deadlines: BTreeSet::new(), last_number, offers: 0 }
     }
 
     pub(super) fn len(&self) -> usize {

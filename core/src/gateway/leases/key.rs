@@ -28,10 +28,7 @@ impl LeaseClient {
 
     /// Whether it is a placeholder that an administrator keeps. One address sends those of all hosts.
     pub fn is_imported_by(&self, caller: &Caller) -> bool {
-        let has_key = caller
-            .principal
-            .as_ref()
-            .is_some_and(|it| &*it.name == placeholder::KEY);
+        let has_key = caller.principal.as_ref().is_some_and(|it| &*it.name == placeholder::KEY);
         (caller.is_operator || has_key)
             && matches!(&self.subject, LeaseSubject::Provider { name, .. } if placeholder::register_id(name).is_some())
     }

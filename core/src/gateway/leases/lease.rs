@@ -209,11 +209,7 @@ impl Lease {
 
     /// The text that subscribers see.
     pub(super) fn visible_text(&self) -> Arc<str> {
-        if self.is_overdue {
-            self.terms.unhealthy_text()
-        } else {
-            Arc::clone(&self.terms.text)
-        }
+        if self.is_overdue { self.terms.unhealthy_text() } else { Arc::clone(&self.terms.text) }
     }
 
     /// When the lease becomes unhealthy, is removed, or turns from a copy into a registration.
@@ -238,16 +234,10 @@ impl Lease {
     /// The terms of the next offer. A home that has stored this lease is offered the rival text next. That
     /// loses there, and so passes the dispute on.
     pub(super) fn offered_terms(&self) -> LeaseTerms {
-        let state = self
-            .placement
-            .partner
-            .map(|it| SharedState::new(it, self.stamp));
+        let state = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
         let rival = self.dispute.as_ref().and_then(|it| it.rival.clone());
         match rival.filter(|_| self.is_misplaced() && self.sharing.shared == state) {
-            Some(text) => LeaseTerms {
-                text,
-                ..self.terms.clone()
-            },
+            Some(text) => LeaseTerms { text, ..self.terms.clone() },
             None => self.terms.clone(),
         }
     }
@@ -275,14 +265,9 @@ impl Lease {
         offer: LeaseOffer,
         sender: Option<HomeCandidate>,
     ) -> bool {
-        let is_late = offer
-            .terms
-            .unhealthy_after
-            .is_some_and(|it| offer.silence >= it);
-        let (has_resumed, has_other_text) = (
-            self.is_overdue && !is_late,
-            self.terms.text != offer.terms.text,
-        );
+        let is_late = offer.terms.unhealthy_after.is_some_and(|it| offer.silence >= it);
+        let (has_resumed, has_other_text) =
+            (self.is_overdue && !is_late, self.terms.text != offer.terms.text);
         // An offer that only returns this node's state is no registration.
         if offer.stamp != self.stamp {
             self.registered_stamp = self.registered_stamp.max(offer.stamp);
@@ -291,15 +276,9 @@ impl Lease {
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;
         if has_other_text && !self.is_copy() {
-            let loser = if offer.stamp <= self.stamp {
-                &offer.terms
-            } else {
-                &self.terms
-            };
-            self.dispute = Some(Box::new(Dispute {
-                rival: Some(Arc::clone(&loser.text)),
-                asked: 0,
-            }));
+            let loser = if offer.stamp <= self.stamp { &offer.terms } else { &self.terms };
+            self.dispute =
+                Some(Box::new(Dispute { rival: Some(Arc::clone(&loser.text)), asked: 0 }));
         }
         if offer.stamp <= self.stamp {
             return has_resumed && !self.is_copy();
@@ -327,10 +306,7 @@ impl Lease {
         if is_stored {
             self.sharing.shared = Some(offered);
         }
-        let current = self
-            .placement
-            .partner
-            .map(|it| SharedState::new(it, self.stamp));
+        let current = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
         let is_handed_over = outcome == OfferOutcome::Published
             && current == Some(offered)
             && self.is_misplaced()

@@ -36,13 +36,7 @@ impl LeaseLoad {
         let previous = std::mem::take(&mut self.peers);
         for link in links.iter().filter(|it| it.is_outbound) {
             let linked_at = previous.get(&link.node).map_or(now, |it| it.linked_at);
-            self.peers.insert(
-                link.node,
-                LinkedPeer {
-                    received_at: now,
-                    linked_at,
-                },
-            );
+            self.peers.insert(link.node, LinkedPeer { received_at: now, linked_at });
         }
         for link in links {
             if let Some(peer) = self.peers.get_mut(&link.node) {

@@ -60,12 +60,7 @@ impl LeaseTerms {
 
     fn text_with_health(&self, healthy: bool) -> Arc<str> {
         match Instance::parse(&self.text) {
-            Some(instance) => Instance {
-                healthy,
-                ..instance
-            }
-            .to_string()
-            .into(),
+            Some(instance) => Instance { healthy, ..instance }.to_string().into(),
             None => Arc::clone(&self.text),
         }
     }
@@ -168,10 +163,7 @@ impl LeaseRequest {
             _ => "ok".len(),
         };
         let value_bytes = match &self.action {
-            LeaseAction::Put(it)
-            | LeaseAction::Renew {
-                or_put: Some(it), ..
-            } => it.text.len(),
+            LeaseAction::Put(it) | LeaseAction::Renew { or_put: Some(it), .. } => it.text.len(),
             _ => 0,
         };
         let name_bytes: usize = self.names().iter().map(|(_, it)| it.len()).sum();
@@ -181,10 +173,7 @@ impl LeaseRequest {
 
     fn for_provider(service: DataInfoId, provider: &str, action: LeaseAction) -> Self {
         Self {
-            subject: LeaseSubject::Provider {
-                service: service.clone(),
-                name: provider.into(),
-            },
+            subject: LeaseSubject::Provider { service: service.clone(), name: provider.into() },
             service,
             cluster: Arc::default(),
             action,

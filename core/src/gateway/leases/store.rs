@@ -102,22 +102,17 @@ impl LeaseStore {
 
     /// The stored key that equals `key`.
     pub(super) fn find(&self, key: &LeaseKey) -> Option<Arc<LeaseKey>> {
-        self.leases
-            .get_key_value(key)
-            .map(|(key, _)| Arc::clone(key))
+        self.leases.get_key_value(key).map(|(key, _)| Arc::clone(key))
     }
 
     /// The keys that differ from `key` at most in the cluster.
     pub(super) fn find_in_any_cluster(&self, key: LeaseKey) -> Vec<Arc<LeaseKey>> {
-        self.in_any_cluster(key)
-            .map(|(it, _)| Arc::clone(it))
-            .collect()
+        self.in_any_cluster(key).map(|(it, _)| Arc::clone(it)).collect()
     }
 
     /// The highest stamp of those leases, or 0.
     pub(super) fn highest_stamp_in_any_cluster(&self, key: LeaseKey) -> u64 {
-        self.in_any_cluster(key)
-            .fold(0, |highest, (_, it)| highest.max(it.stamp))
+        self.in_any_cluster(key).fold(0, |highest, (_, it)| highest.max(it.stamp))
     }
 
     fn in_any_cluster(&self, mut key: LeaseKey) -> impl Iterator<Item = (&Arc<LeaseKey>, &Lease)> {

@@ -106,10 +106,7 @@ impl LeaseTable {
         }
         let has_rejoined =
             homes.incarnation().is_some() && homes.incarnation() != self.homes.incarnation();
-        let has_lost_peer = self
-            .homes
-            .peers()
-            .any(|peer| homes.peers().all(|it| it != peer));
+        let has_lost_peer = self.homes.peers().any(|peer| homes.peers().all(|it| it != peer));
         if has_lost_peer || has_rejoined {
             self.peer_lost_at = now;
         }
@@ -134,17 +131,13 @@ impl LeaseTable {
         let mut is_orderly = true;
         for left in self.homes.missing_in(homes) {
             is_orderly &= left.is_stopping;
-            self.stopped_nodes
-                .extend(left.is_stopping.then_some(left.node));
+            self.stopped_nodes.extend(left.is_stopping.then_some(left.node));
         }
         for joined in homes.missing_in(&self.homes) {
             is_orderly &= self.stopped_nodes.contains(&joined.node);
             self.stopped_nodes.retain(|&it| it != joined.node);
         }
-        let excess = self
-            .stopped_nodes
-            .len()
-            .saturating_sub(limits::LEASE_STOPPED_NODES_MAX);
+        let excess = self.stopped_nodes.len().saturating_sub(limits::LEASE_STOPPED_NODES_MAX);
         self.stopped_nodes.drain(..excess);
         !is_orderly
     }
@@ -196,16 +189,12 @@ impl LeaseTable {
                 Some(Err(Refusal::new(RefusalKind::Unavailable, reason)))
             }
             LeaseAction::Put(terms) => self.put(now, call, &write, terms, out),
-            LeaseAction::Renew {
-                in_any_cluster,
-                or_put,
-            } => match (
-                self.renew(now, &write, *in_any_cluster, or_put.as_ref(), out),
-                or_put,
-            ) {
-                (LeaseReply::Unknown, Some(terms)) => self.put(now, call, &write, terms, out),
-                (reply, _) => Some(Ok(reply)),
-            },
+            LeaseAction::Renew { in_any_cluster, or_put } => {
+                match (self.renew(now, &write, *in_any_cluster, or_put.as_ref(), out), or_put) {
+                    (LeaseReply::Unknown, Some(terms)) => self.put(now, call, &write, terms, out),
+                    (reply, _) => Some(Ok(reply)),
+                }
+            }
         };
         out.extend(result.map(|result| self.respond(call, result)));
     }
@@ -250,9 +239,7 @@ impl LeaseTable {
         let ended = existing.is_none().then(|| self.ended.stamp_of(&key));
         // A fault may have delayed it. If only the clocks differ, its sender still waits, and repeats it.
         let me = self.homes.me().node;
-        if let Some(stamp) = ended
-            .flatten()
-            .filter(|&it| it > write.stamp && call.from.node != me)
+        if let Some(stamp) = ended.flatten().filter(|&it| it > write.stamp && call.from.node != me)
         {
             let outcome = LeaseContent::Offered(OfferOutcome::Ended(stamp));
             out.push(LeaseEffect::respond(me, call, outcome));
@@ -303,11 +290,7 @@ impl LeaseTable {
         };
         let owner = write.caller.owner_tag();
         let own = find(owner);
-        if own.is_empty() && owner.is_some() {
-            find(None)
-        } else {
-            own
-        }
+        if own.is_empty() && owner.is_some() { find(None) } else { own }
     }
 
     fn renew(
@@ -346,9 +329,7 @@ impl LeaseTable {
         if keys.is_empty() || is_disputed {
             return LeaseReply::Unknown;
         }
-        LeaseReply::Renewed {
-            interval_ms: shortest_ms,
-        }
+        LeaseReply::Renewed { interval_ms: shortest_ms }
     }
 
     fn check_if_due(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
@@ -386,11 +367,7 @@ impl LeaseTable {
             return LeaseReply::Unknown;
         }
         // Heartbeats since the first attempt belong to a later registration at another node.
-        let stamp = if write.is_resent {
-            write.stamp
-        } else {
-            lease.stamp.max(write.stamp)
-        };
+        let stamp = if write.is_resent { write.stamp } else { lease.stamp.max(write.stamp) };
         self.ended.insert(&key, stamp);
         self.remove(&key, Cause::Deregistered, out);
         LeaseReply::Ended
@@ -398,12 +375,8 @@ impl LeaseTable {
 
     /// Publishes the current state of a lease. No request waits for the result.
     fn publish(&mut self, key: &Arc<LeaseKey>, cause: Cause, out: &mut Effects) {
-        let pending = PendingPublish {
-            key: Arc::clone(key),
-            waiting: None,
-            is_retry: false,
-            cause,
-        };
+        let pending =
+            PendingPublish { key: Arc::clone(key), waiting: None, is_retry: false, cause };
         self.start_publish(pending, out);
     }
 
@@ -419,11 +392,7 @@ impl LeaseTable {
                 key: Arc::clone(&pending.key),
                 holder: lease.holder.clone(),
                 text: lease.visible_text(),
-                cause: if lease.is_overdue {
-                    Cause::HeartbeatTimeout
-                } else {
-                    pending.cause
-                },
+                cause: if lease.is_overdue { Cause::HeartbeatTimeout } else { pending.cause },
             }
         }));
         self.publishing.insert(number, pending);
@@ -509,11 +478,7 @@ impl LeaseTable {
 
     /// Removes the registration of a lease that the store no longer counts as published.
     fn withdraw(&self, key: &Arc<LeaseKey>, holder: Caller, cause: Cause, out: &mut Effects) {
-        out.push(LeaseEffect::Remove {
-            key: Arc::clone(key),
-            holder,
-            cause,
-        });
+        out.push(LeaseEffect::Remove { key: Arc::clone(key), holder, cause });
         if self.store.published_by(&key.client).is_none() {
             out.push(LeaseEffect::Close(key.client.clone()));
         }

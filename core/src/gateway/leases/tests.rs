@@ -23,10 +23,7 @@ fn shop() -> DataInfoId {
 }
 
 fn caller(key: Option<&str>) -> Caller {
-    let principal = key.map(|name| Principal {
-        name: name.into(),
-        generation: Some(1),
-    });
+    let principal = key.map(|name| Principal { name: name.into(), generation: Some(1) });
     Caller::new(principal, ([10, 0, 0, 7], 5_000).into(), Protocol::V1)
 }
 
@@ -100,10 +97,7 @@ fn metadata_sets_the_timers_up_to_their_limit() {
     assert_eq!(node.send(1, register(slow)), REGISTERED);
 
     let interval_ms = 700;
-    assert_eq!(
-        node.send(1, beat(ADDRESS, LIGHT)),
-        LeaseReply::Renewed { interval_ms }
-    );
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Renewed { interval_ms });
     node.wait(2_000);
     assert_eq!(node.texts(), [slow]);
     node.wait(3_598_000);
@@ -190,23 +184,11 @@ fn another_key_can_neither_renew_end_replace_nor_block_a_lease() {
     node.send_as(1, Some("a"), register(ADDRESS));
 
     for other in [Some("b"), None] {
-        assert_eq!(
-            node.send_as(1, other, beat(ADDRESS, LIGHT)),
-            LeaseReply::Unknown
-        );
-        assert_eq!(
-            node.send_as(1, other, deregister(ADDRESS)),
-            LeaseReply::Unknown
-        );
-        assert_eq!(
-            node.send_as(1, other, register("10.0.0.7:80?v=2")),
-            REGISTERED
-        );
+        assert_eq!(node.send_as(1, other, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+        assert_eq!(node.send_as(1, other, deregister(ADDRESS)), LeaseReply::Unknown);
+        assert_eq!(node.send_as(1, other, register("10.0.0.7:80?v=2")), REGISTERED);
         assert_eq!(node.texts(), [ADDRESS, "10.0.0.7:80?v=2"]);
-        assert_eq!(
-            node.send_as(1, other, deregister(ADDRESS)),
-            LeaseReply::Ended
-        );
+        assert_eq!(node.send_as(1, other, deregister(ADDRESS)), LeaseReply::Ended);
         assert_eq!(node.texts(), [ADDRESS]);
     }
 }
@@ -217,10 +199,7 @@ fn any_publisher_may_renew_and_end_a_lease_without_a_key() {
     node.send(1, register(ADDRESS));
 
     assert_eq!(node.send_as(1, Some("a"), beat(ADDRESS, LIGHT)), RENEWED);
-    assert_eq!(
-        node.send_as(1, Some("a"), deregister(ADDRESS)),
-        LeaseReply::Ended
-    );
+    assert_eq!(node.send_as(1, Some("a"), deregister(ADDRESS)), LeaseReply::Ended);
     assert!(node.is_empty());
 }
 
@@ -260,15 +239,10 @@ fn the_ttl_counts_from_the_response() {
 #[test]
 fn an_unconfirmed_registration_fails_is_sent_again_and_expires() {
     let mut node = TestCluster::new(1);
-    node.failures = [(); 2]
-        .map(|()| PublishError::Unconfirmed(refusal()))
-        .into();
+    node.failures = [(); 2].map(|()| PublishError::Unconfirmed(refusal())).into();
 
     for _ in 0..2 {
-        assert!(matches!(
-            node.request(1, &caller(None), put("one", 15)),
-            Some(Err(_))
-        ));
+        assert!(matches!(node.request(1, &caller(None), put("one", 15)), Some(Err(_))));
     }
 
     assert_eq!((node.texts(), node.publishes), (vec!["one"], 2));
@@ -283,15 +257,9 @@ fn a_superseded_registration_is_retried_once_and_a_refused_one_leaves_nothing() 
     node.failures = [superseded()].into();
     assert_eq!(node.send(1, put("one", 15)), REGISTERED);
 
-    for failures in [
-        vec![superseded(), superseded()],
-        vec![PublishError::Refused(refusal())],
-    ] {
+    for failures in [vec![superseded(), superseded()], vec![PublishError::Refused(refusal())]] {
         node.failures = failures.into();
-        assert!(matches!(
-            node.request(1, &caller(None), put("two", 15)),
-            Some(Err(_))
-        ));
+        assert!(matches!(node.request(1, &caller(None), put("two", 15)), Some(Err(_))));
         assert!(node.is_empty());
     }
 }
@@ -321,10 +289,7 @@ fn a_retry_does_not_revive_a_lease_that_has_ended() {
     node.send(1, delete());
 
     for (at, number) in node.unanswered.take().expect("it is set") {
-        node.handle(
-            at,
-            LeaseEvent::Published(number, Err(PublishError::Superseded(refusal()))),
-        );
+        node.handle(at, LeaseEvent::Published(number, Err(PublishError::Superseded(refusal()))));
     }
 
     assert!(node.texts().is_empty() && node.is_empty());
@@ -384,10 +349,7 @@ fn a_turn_handles_a_bounded_number_of_deadlines_and_only_those_that_are_due() {
     let count = 4 * limits::LEASES_DUE_PER_TURN;
     for number in 0..2 * count {
         let ttl = Duration::from_secs(if number < count { 1 } else { 100 });
-        node.send(
-            1,
-            LeaseRequest::put_provider(shop(), &number.to_string(), "x", ttl),
-        );
+        node.send(1, LeaseRequest::put_provider(shop(), &number.to_string(), "x", ttl));
     }
 
     node.wait(1_000);
@@ -395,11 +357,7 @@ fn a_turn_handles_a_bounded_number_of_deadlines_and_only_those_that_are_due() {
     node.wait(1_000);
 
     assert_eq!(node.removals.len(), count);
-    let next = node
-        .machines
-        .values()
-        .filter_map(Leases::next_timeout)
-        .min();
+    let next = node.machines.values().filter_map(Leases::next_timeout).min();
     assert_eq!(next, Some(node.now.monotonic + Duration::from_secs(98)));
 }
 
@@ -421,11 +379,7 @@ fn a_truncated_message_is_malformed() {
     let mut cluster = TestCluster::new(2);
     let machine = cluster.machines.values_mut().next().expect("a core");
     let mut out = Vec::new();
-    let event = LeaseEvent::Request {
-        ticket: 1,
-        caller: caller(Some("a")),
-        request: delete(),
-    };
+    let event = LeaseEvent::Request { ticket: 1, caller: caller(Some("a")), request: delete() };
     machine.handle(cluster.now, event, &mut out);
 
     let LeaseEffect::ToNode(_, message) = &out[0] else {
@@ -438,10 +392,7 @@ fn a_truncated_message_is_malformed() {
 
 #[test]
 fn a_registration_with_a_key_replaces_the_lease_that_its_user_kept_without_one() {
-    let early = Caller {
-        login: caller(Some("a")).principal.map(Into::into),
-        ..caller(None)
-    };
+    let early = Caller { login: caller(Some("a")).principal.map(Into::into), ..caller(None) };
     for node in 1..=3 {
         let mut cluster = TestCluster::new(3);
         cluster.send(node, register(ADDRESS));

@@ -109,10 +109,7 @@ mod tests {
         ports.merge(&NodePorts::of_node(&[socket("10.0.0.2:7000")], &[]));
         ProbePolicy {
             networks: ProbeNetworks::parse(networks.iter().copied()).expect("networks"),
-            cluster: ClusterPorts {
-                ports,
-                on_this_host: vec![NodeId(1)],
-            },
+            cluster: ClusterPorts { ports, on_this_host: vec![NodeId(1)] },
         }
     }
 

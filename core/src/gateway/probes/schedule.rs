@@ -35,10 +35,7 @@ impl<K> Default for ProbeSchedule<K> {
 
 impl<K: Ord + Clone> ProbeSchedule<K> {
     pub(in crate::gateway) fn new(shares: ProbeShares) -> Self {
-        Self {
-            shares,
-            ..Self::default()
-        }
+        Self { shares, ..Self::default() }
     }
 
     pub(in crate::gateway) fn is_empty(&self) -> bool {
@@ -72,10 +69,7 @@ impl<K: Ord + Clone> ProbeSchedule<K> {
         mut start: impl FnMut(&K) -> bool,
     ) {
         let due = self.hosts.iter().take_while(|&&(due, _)| due <= now);
-        let due: Vec<_> = due
-            .map(|&(_, host)| host)
-            .take(limits::STORED_SCAN_MAX)
-            .collect();
+        let due: Vec<_> = due.map(|&(_, host)| host).take(limits::STORED_SCAN_MAX).collect();
         let mut visits = 0..limits::STORED_SCAN_MAX;
         let running_max = self.shares.running_max(self.entries.len());
         for host in due {

@@ -60,11 +60,7 @@ impl StoredHomes {
         let home = self.0.iter().max_by_key(|candidate| {
             let is_preferred = !(candidate.is_peer && candidate.is_stopping);
             let key = format!("{ip}:{port} {}", candidate.node.0);
-            (
-                is_preferred,
-                crc32fast::hash(key.as_bytes()),
-                candidate.node,
-            )
+            (is_preferred, crc32fast::hash(key.as_bytes()), candidate.node)
         });
         home.is_some_and(|home| !home.is_peer)
     }
@@ -95,11 +91,9 @@ impl HomePublisher {
 
     /// Publishes all instances, on a new connection.
     pub(crate) fn republish(&mut self) {
-        self.requests
-            .retain(|it| !matches!(it, HomeRequest::Publish(..)));
+        self.requests.retain(|it| !matches!(it, HomeRequest::Publish(..)));
         let all = self.published.values();
-        self.requests
-            .extend(all.map(|it| publication(it, Cause::Registered)));
+        self.requests.extend(all.map(|it| publication(it, Cause::Registered)));
     }
 
     /// The published health, if this node publishes the instance.
@@ -130,8 +124,7 @@ impl HomePublisher {
 
     pub(super) fn publish(&mut self, id: &DataInfoId, grant: Grant, instance: Instance) {
         let published = Box::new((grant, instance));
-        self.requests
-            .push(publication(&published, Cause::Registered));
+        self.requests.push(publication(&published, Cause::Registered));
         self.published.insert(id.clone(), published);
     }
 
@@ -146,8 +139,7 @@ impl HomePublisher {
     pub(super) fn remove(&mut self, id: &DataInfoId, cause: Cause) {
         if let Some((grant, instance)) = self.published.remove(id).map(|it| *it) {
             self.moved.remove(id);
-            self.requests
-                .push(HomeRequest::Remove(grant, register_id(&instance), cause));
+            self.requests.push(HomeRequest::Remove(grant, register_id(&instance), cause));
         }
     }
 
@@ -161,10 +153,5 @@ impl HomePublisher {
 }
 
 fn publication((grant, instance): &(Grant, Instance), cause: Cause) -> HomeRequest {
-    HomeRequest::Publish(
-        grant.clone(),
-        register_id(instance),
-        instance.to_string(),
-        cause,
-    )
+    HomeRequest::Publish(grant.clone(), register_id(instance), instance.to_string(), cause)
 }

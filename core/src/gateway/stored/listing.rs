@@ -28,10 +28,7 @@ use super::homes::{HomePublisher, StoredHomes};
 use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
 
-const GROUPS: [&str; 2] = [
-    PersistentInstance::STORAGE_GROUP,
-    ServiceSettings::STORAGE_GROUP,
-];
+const GROUPS: [&str; 2] = [PersistentInstance::STORAGE_GROUP, ServiceSettings::STORAGE_GROUP];
 
 /// What the driver must do for the stored instances.
 #[derive(Debug)]
@@ -151,8 +148,7 @@ impl StoredListing {
     /// Has [`Self::advance`] read the values that differ between two states.
     pub(crate) fn on_replaced(&mut self, before: &MetaState, after: &MetaState) {
         let changed = before.ids_differing_from(after);
-        self.outdated
-            .extend(changed.filter(|it| GROUPS.contains(&it.group())).cloned());
+        self.outdated.extend(changed.filter(|it| GROUPS.contains(&it.group())).cloned());
         self.reload_keys(after);
     }
 
@@ -212,10 +208,7 @@ impl StoredListing {
             if !has_started && !listed.is_local_to_another_node() {
                 listed.probes = Some(ProbeHealth::default());
                 let (is_healthy, cause) = (listed.instance().healthy, Cause::Registered);
-                self.changes.push((
-                    listed.key.clone(),
-                    InstanceChange::Health(is_healthy, cause),
-                ));
+                self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
                 self.home.set_health(id, is_healthy, cause);
             }
             has_started
@@ -228,15 +221,8 @@ impl StoredListing {
         if let Some(listed) = self.instances.get_mut(&probe.id)
             && let Some(is_healthy) = listed.probes.as_mut().and_then(|it| it.record(result))
         {
-            let cause = if is_healthy {
-                Cause::ProbePassed
-            } else {
-                Cause::ProbeFailed
-            };
-            self.changes.push((
-                listed.key.clone(),
-                InstanceChange::Health(is_healthy, cause),
-            ));
+            let cause = if is_healthy { Cause::ProbePassed } else { Cause::ProbeFailed };
+            self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
             self.home.set_health(&probe.id, is_healthy, cause);
         }
     }
@@ -298,8 +284,7 @@ impl StoredListing {
             is_healthy: instance.healthy,
             can_be_probed: address_of(instance).is_some(),
         };
-        self.changes
-            .push((key.clone(), InstanceChange::Registered(registered)));
+        self.changes.push((key.clone(), InstanceChange::Registered(registered)));
         if let Some(listed) = self.instances.get_mut(id).filter(|it| it.key == key) {
             let mut published_health = self.home.health(id);
             if listed.instance().healthy != instance.healthy {
@@ -313,13 +298,7 @@ impl StoredListing {
             return;
         }
         self.remove(id, Cause::Replaced);
-        let listed = ListedInstance {
-            record,
-            key,
-            is_served: false,
-            probes: None,
-            skipped: None,
-        };
+        let listed = ListedInstance { record, key, is_served: false, probes: None, skipped: None };
         self.instances.insert(id.clone(), Box::new(listed));
     }
 
@@ -338,20 +317,15 @@ impl StoredListing {
             let is_healthy = inherited.unwrap_or(listed.instance().healthy);
             listed.publish(id, is_healthy, &self.guard, &mut self.home);
         }
-        match (
-            address.filter(|_| listed.is_served || is_home),
-            listed.probes,
-        ) {
+        match (address.filter(|_| listed.is_served || is_home), listed.probes) {
             (Some(address), None) => {
                 listed.probes = Some(ProbeHealth::default());
-                self.schedule
-                    .insert(id.clone(), address.ip().to_canonical(), core.now());
+                self.schedule.insert(id.clone(), address.ip().to_canonical(), core.now());
             }
             (None, Some(_)) => {
                 (listed.probes, listed.skipped) = (None, None);
                 self.schedule.remove(id);
-                self.changes
-                    .push((listed.key.clone(), InstanceChange::ProbesEnded));
+                self.changes.push((listed.key.clone(), InstanceChange::ProbesEnded));
             }
             _ => {}
         }
@@ -367,16 +341,11 @@ impl StoredListing {
         // A replaced state may have the same instance under another id, which was read first.
         let successor = (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX)
             .map(|number| listed.record.persistent.id(number))
-            .find(|other| {
-                self.instances
-                    .get(other)
-                    .is_some_and(|it| it.key == listed.key)
-            });
+            .find(|other| self.instances.get(other).is_some_and(|it| it.key == listed.key));
         if let Some(successor) = successor {
             self.outdated.insert(successor);
         } else {
-            self.changes
-                .push((listed.key, InstanceChange::Removed(cause)));
+            self.changes.push((listed.key, InstanceChange::Removed(cause)));
         }
     }
 }
@@ -400,10 +369,7 @@ impl ListedInstance {
 
     fn publish(&self, id: &DataInfoId, healthy: bool, guard: &Guard, home: &mut HomePublisher) {
         if let Some(grant) = Author::grant(self.record.author.as_ref(), guard, &self.key.service) {
-            let instance = Instance {
-                healthy,
-                ..self.instance().clone()
-            };
+            let instance = Instance { healthy, ..self.instance().clone() };
             home.publish(id, grant, instance);
         }
     }

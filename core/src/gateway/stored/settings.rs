@@ -59,9 +59,7 @@ impl SettingsRecord {
     }
 
     pub(super) fn value(&self) -> Arc<str> {
-        serde_json::to_string(self)
-            .expect("strings and numbers always serialize to JSON")
-            .into()
+        serde_json::to_string(self).expect("strings and numbers always serialize to JSON").into()
     }
 
     /// The newest check that applies to an instance.
@@ -112,12 +110,7 @@ impl SettingsRecord {
         service: &DataInfoId,
     ) -> Result<(), Refusal> {
         let of_checks = self.authored_checks.iter().map(|it| &it.author);
-        check_owners(
-            of_checks.chain(&self.threshold_author),
-            author,
-            guard,
-            service,
-        )
+        check_owners(of_checks.chain(&self.threshold_author), author, guard, service)
     }
 
     fn set_check(&mut self, new: AuthoredCheck) {

@@ -64,16 +64,8 @@ impl Node {
     }
 
     fn put(&mut self, data_info_id: DataInfoId, value: &str) {
-        let version = self
-            .core
-            .meta
-            .provided(&data_info_id)
-            .map_or(1, |it| it.version + 1);
-        self.apply(MetaCommand::Put {
-            data_info_id,
-            version,
-            value: value.into(),
-        });
+        let version = self.core.meta.provided(&data_info_id).map_or(1, |it| it.version + 1);
+        self.apply(MetaCommand::Put { data_info_id, version, value: value.into() });
     }
 
     fn set_key(&mut self, name: &str, publishes: &str, born_ms: u64) {
@@ -92,11 +84,7 @@ impl Node {
     }
 
     fn step(&mut self, author: &Author, change: &StoredChange) -> Result<WriteStep, RefusalKind> {
-        let write = StoredWrite {
-            author: author.clone(),
-            address: CLIENT,
-            change: change.clone(),
-        };
+        let write = StoredWrite { author: author.clone(), address: CLIENT, change: change.clone() };
         let step = self.writer.step(&write, &self.core.meta);
         step.map_err(|refusal| refusal.kind)
     }
@@ -137,10 +125,7 @@ impl Node {
     fn round(&mut self) -> Vec<String> {
         let policy = ProbePolicy {
             networks: ProbeNetworks::default(),
-            cluster: ClusterPorts {
-                on_this_host: vec![NodeId(1)],
-                ..ClusterPorts::default()
-            },
+            cluster: ClusterPorts { on_this_host: vec![NodeId(1)], ..ClusterPorts::default() },
         };
         self.effects();
         self.core.now = self.core.now + Duration::from_secs(5);
@@ -170,36 +155,21 @@ fn describe(instance: &InstanceKey, change: &InstanceChange) -> String {
 }
 
 fn key(name: &str) -> Author {
-    let principal = Principal {
-        name: name.into(),
-        generation: Some(1),
-    };
-    Author {
-        principal: Some(principal),
-        ..Author::default()
-    }
+    let principal = Principal { name: name.into(), generation: Some(1) };
+    Author { principal: Some(principal), ..Author::default() }
 }
 
 fn operator() -> Author {
-    Author {
-        is_operator: true,
-        ..Author::default()
-    }
+    Author { is_operator: true, ..Author::default() }
 }
 
 fn local_to(node: u64) -> Author {
-    Author {
-        local_to: Some(NodeId(node)),
-        ..Author::default()
-    }
+    Author { local_to: Some(NodeId(node)), ..Author::default() }
 }
 
 fn instance(text: &str) -> PersistentInstance {
     PersistentInstance {
-        service: NacosService {
-            name: "shop".to_owned(),
-            ..NacosService::default()
-        },
+        service: NacosService { name: "shop".to_owned(), ..NacosService::default() },
         instance: Instance::parse(text).expect(text),
     }
 }
@@ -217,10 +187,8 @@ fn deregister(text: &str) -> StoredChange {
 }
 
 fn check(check: InstanceCheck) -> StoredChange {
-    let edit = SettingsEdit {
-        check: Some(("DEFAULT".to_owned(), check)),
-        ..SettingsEdit::default()
-    };
+    let edit =
+        SettingsEdit { check: Some(("DEFAULT".to_owned(), check)), ..SettingsEdit::default() };
     StoredChange::EditSettings(shop(), edit)
 }
 
@@ -230,28 +198,19 @@ fn http_check(path: &str) -> StoredChange {
 }
 
 fn threshold(threshold: f64) -> StoredChange {
-    let edit = SettingsEdit {
-        protect_threshold: Some(threshold),
-        ..SettingsEdit::default()
-    };
+    let edit = SettingsEdit { protect_threshold: Some(threshold), ..SettingsEdit::default() };
     StoredChange::EditSettings(shop(), edit)
 }
 
 #[test]
 fn each_key_has_its_own_instance_at_an_address() {
     let mut node = Node::with_keys(&["a", "b", ANONYMOUS]);
-    let edit = InstanceEdit {
-        healthy: Some(false),
-        ..InstanceEdit::default()
-    };
+    let edit = InstanceEdit { healthy: Some(false), ..InstanceEdit::default() };
     let mark = StoredChange::Edit(instance(AT), edit);
     node.store(&key("a"), &register(AT));
 
     for other in [key("b"), Author::default()] {
-        assert_eq!(
-            node.write(&other, &deregister(AT)),
-            Err(RefusalKind::Denied)
-        );
+        assert_eq!(node.write(&other, &deregister(AT)), Err(RefusalKind::Denied));
         assert_eq!(node.write(&other, &mark), Err(RefusalKind::Denied));
     }
     node.store(&key("b"), &register("10.0.0.7:80?weight=0"));
@@ -345,10 +304,7 @@ fn a_disabled_client_stores_nothing() {
         subscribers: false,
     }]));
 
-    assert_eq!(
-        node.write(&key("a"), &register(AT)),
-        Err(RefusalKind::Denied)
-    );
+    assert_eq!(node.write(&key("a"), &register(AT)), Err(RefusalKind::Denied));
 }
 
 #[test]
@@ -375,16 +331,11 @@ fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
 fn a_threshold_belongs_to_the_key_that_set_it_while_that_may_publish() {
     let mut node = Node::with_keys(&[]);
     node.store(&operator(), &threshold(0.1));
-    ["a", "b"]
-        .iter()
-        .for_each(|name| node.set_key(name, "shop", 1));
+    ["a", "b"].iter().for_each(|name| node.set_key(name, "shop", 1));
 
     node.store(&key("a"), &threshold(0.5));
 
-    assert_eq!(
-        node.write(&key("b"), &threshold(0.0)),
-        Err(RefusalKind::Denied)
-    );
+    assert_eq!(node.write(&key("b"), &threshold(0.0)), Err(RefusalKind::Denied));
     node.store(&key("b"), &threshold(0.5));
     node.set_key("a", "orders", 1);
     node.store(&key("b"), &threshold(0.25));
@@ -400,12 +351,7 @@ fn loopback_gets_a_request_only_if_registrant_and_author_are_on_this_host() {
     }
 
     node.store(&local_to(1), &http_check("/a"));
-    let expected = [
-        "healthy true",
-        "probe 127.0.0.1:1/a",
-        "skip 127.0.0.1:2",
-        "skip 127.0.0.1:3",
-    ];
+    let expected = ["healthy true", "probe 127.0.0.1:1/a", "skip 127.0.0.1:2", "skip 127.0.0.1:3"];
     assert_eq!(node.round(), expected);
     node.store(&Author::default(), &http_check("/a"));
     assert_eq!(node.round(), ["healthy true", "probe 127.0.0.1:1"]);
@@ -430,11 +376,7 @@ fn a_home_publishes_the_listed_health_and_stops_some_time_after_the_last_older_n
     let mut node = Node::with_keys(&[]);
     node.store(&Author::default(), &register(AT));
     assert!(node.listing.home.is_empty());
-    let me = StoredHomeCandidate {
-        node: NodeId(1),
-        is_peer: false,
-        is_stopping: false,
-    };
+    let me = StoredHomeCandidate { node: NodeId(1), is_peer: false, is_stopping: false };
 
     for homes in [vec![me], Vec::new()] {
         node.listing.set_homes(StoredHomes(homes));
@@ -445,10 +387,8 @@ fn a_home_publishes_the_listed_health_and_stops_some_time_after_the_last_older_n
         assert!(!node.listing.home.is_empty());
         node.round();
     }
-    let [
-        HomeRequest::Publish(_, _, text, _),
-        HomeRequest::Remove(_, _, Cause::Moved),
-    ] = &node.listing.home.requests[..]
+    let [HomeRequest::Publish(_, _, text, _), HomeRequest::Remove(_, _, Cause::Moved)] =
+        &node.listing.home.requests[..]
     else {
         panic!("{:?}", node.listing.home);
     };
@@ -461,10 +401,7 @@ fn a_replaced_state_keeps_an_instance_that_has_another_id_there() {
         let [mut node, other] = numbers.map(|number| {
             let mut node = Node::with_keys(&[]);
             node.store(&Author::default(), &register("unchanged:80"));
-            node.put(
-                instance(AT).id(number),
-                &instance(AT).value(None::<&Author>),
-            );
+            node.put(instance(AT).id(number), &instance(AT).value(None::<&Author>));
             node
         });
         node.effects();
@@ -491,10 +428,7 @@ fn a_deregistration_without_a_cluster_finds_the_own_instance_at_its_address_in_a
     of_other_service.service.name = "cart".to_owned();
 
     node.store(&operator(), &StoredChange::Deregister(of_other_service));
-    assert_eq!(
-        node.write(&key("b"), &deregister(AT)),
-        Err(RefusalKind::Denied)
-    );
+    assert_eq!(node.write(&key("b"), &deregister(AT)), Err(RefusalKind::Denied));
     assert!(node.effects().is_empty());
 
     node.store(&key("a"), &deregister(AT));
@@ -582,10 +516,7 @@ fn many_instances_are_reloaded_in_slices_and_none_is_missed() {
         node.effects().len()
     };
     (1..=count).for_each(|port| node.store(&key("a"), &register(&format!("host:{port}"))));
-    assert_eq!(
-        node.core.meta.ids_at_address(&instance("host:1")).count(),
-        1
-    );
+    assert_eq!(node.core.meta.ids_at_address(&instance("host:1")).count(), 1);
     node.set_key("b", "shop", 1);
     assert!(!node.listing.is_busy());
     node.set_key("a", "orders", 1);

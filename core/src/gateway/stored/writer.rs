@@ -240,12 +240,10 @@ impl StoredWriter {
             return Ok(WriteStep::Done);
         };
         check_size(persistent.value(None::<&Author>).len())?;
-        Ok(
-            match self.put(id, persistent.value(author.as_ref()), meta)? {
-                WriteStep::Finish(command) if !records.is_empty() => WriteStep::Prepare(command),
-                step => step,
-            },
-        )
+        Ok(match self.put(id, persistent.value(author.as_ref()), meta)? {
+            WriteStep::Finish(command) if !records.is_empty() => WriteStep::Prepare(command),
+            step => step,
+        })
     }
 
     /// Stores a value, after dormant instances have made room for it if necessary.
@@ -255,9 +253,7 @@ impl StoredWriter {
         value: Arc<str>,
         meta: &MetaState,
     ) -> Result<WriteStep, Refusal> {
-        let memory = self
-            .memory
-            .map_or(Ok(()), |it| meta.check_memory(&id, value.len(), it));
+        let memory = self.memory.map_or(Ok(()), |it| meta.check_memory(&id, value.len(), it));
         if let Err(full) = meta.check_client_room(&id, value.len()).and(memory) {
             let may_evict =
                 Quota::of(&id) == Quota::Instances || matches!(full, StorageFull::Shared(_));
@@ -273,13 +269,9 @@ impl StoredWriter {
     }
 
     fn next_evictable(&mut self, meta: &MetaState) -> Option<DataInfoId> {
-        let start = self
-            .searched
-            .as_ref()
-            .map_or(Bound::Unbounded, Bound::Excluded);
-        for id in meta
-            .ids_in(PersistentInstance::STORAGE_GROUP, start)
-            .take(limits::STORED_SCAN_MAX)
+        let start = self.searched.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        for id in
+            meta.ids_in(PersistentInstance::STORAGE_GROUP, start).take(limits::STORED_SCAN_MAX)
         {
             self.searched = Some(id.clone());
             if InstanceRecord::load(id, meta).is_some_and(|it| it.is_dormant(&self.guard)) {
@@ -295,10 +287,7 @@ fn version_of(id: &DataInfoId, meta: &MetaState) -> i64 {
 }
 
 fn removal(id: &DataInfoId, meta: &MetaState) -> MetaCommand {
-    MetaCommand::Remove {
-        data_info_id: id.clone(),
-        version: version_of(id, meta),
-    }
+    MetaCommand::Remove { data_info_id: id.clone(), version: version_of(id, meta) }
 }
 
 /// The id of a service's settings. It must not be that of another service's.

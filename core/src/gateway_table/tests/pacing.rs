@@ -6,13 +6,10 @@ use crate::model::names::RegisterId;
 impl Node {
     /// Makes the list of the service `a` a long one with this host.
     fn deploy(&mut self, id: ConnectId, host: &str) {
-        let instance = Instance::parse(&format!(
-            "{host}:1?k={}",
-            "v".repeat(limits::PACED_LIST_BYTES_MIN)
-        ))
-        .unwrap();
-        self.table
-            .set_instances(id, &grant(Permission::Publish, "a"), &[instance], "set");
+        let instance =
+            Instance::parse(&format!("{host}:1?k={}", "v".repeat(limits::PACED_LIST_BYTES_MIN)))
+                .unwrap();
+        self.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance], "set");
     }
 
     fn with_subscriber() -> (Self, ConnectId) {
@@ -37,10 +34,7 @@ fn the_first_change_is_pushed_at_once_and_the_next_ones_together() {
     }
 
     assert_eq!(node.run(110), ["push [9]"]);
-    assert_eq!(
-        node.engine.session().refresh_stats().bodies_encoded,
-        encoded + 1
-    );
+    assert_eq!(node.engine.session().refresh_stats().bodies_encoded, encoded + 1);
 }
 
 #[test]
@@ -66,20 +60,14 @@ fn a_long_poll_is_paced_and_a_plain_read_is_not() {
     let mut wait_after_change = |host, is_long_poll| {
         node.deploy(id, host);
         node.run(30);
-        let (watch, name) = (
-            node.table.open(ClientKind::Watch, PEER, PEER).unwrap(),
-            RegisterId::new("w"),
-        );
+        let (watch, name) =
+            (node.table.open(ClientKind::Watch, PEER, PEER).unwrap(), RegisterId::new("w"));
         match is_long_poll {
             true => node.table.long_poll(watch, &read("a"), name, "watch"),
             false => node.table.watch(watch, &read("a"), name, "watch"),
         }
-        let pushed = |step| {
-            Some((
-                step * 10,
-                node.run(10).into_iter().find(|it| it.starts_with("push"))?,
-            ))
-        };
+        let pushed =
+            |step| Some((step * 10, node.run(10).into_iter().find(|it| it.starts_with("push"))?));
         let (ms, list) = (1..=50).find_map(pushed).unwrap();
         assert_eq!(list, format!("push [{host}]"));
         node.table.close(watch, SocketEndedBy::Peer);

@@ -12,8 +12,7 @@ fn keys(services: &[&str]) -> Guard {
 
 fn denied_client(node: &mut Node, caller: &Caller) -> ConnectId {
     let id = node.table.open_grpc(PEER, PEER);
-    node.table
-        .on_denied(id, caller, Permission::Publish, &service("a"));
+    node.table.on_denied(id, caller, Permission::Publish, &service("a"));
     id
 }
 
@@ -35,18 +34,10 @@ fn denied_clients_reconnect_at_a_limited_rate_once_they_have_the_permission() {
 #[test]
 fn a_later_login_covers_what_its_connection_has_registered_or_was_denied() {
     let mut node = Node::new();
-    let clients = [
-        node.provider("x"),
-        node.provider("y"),
-        denied_client(&mut node, &caller()),
-    ];
+    let clients = [node.provider("x"), node.provider("y"), denied_client(&mut node, &caller())];
 
     for (id, generation) in clients.into_iter().zip([1, 2, 1]) {
-        node.table.set_login(
-            id,
-            &keys(&["a"]),
-            &Arc::new(Principal::key("k", generation)),
-        );
+        node.table.set_login(id, &keys(&["a"]), &Arc::new(Principal::key("k", generation)));
     }
     node.table.set_guard(keys(&["a"]));
 

@@ -36,11 +36,7 @@ fn each_list_that_go_or_python_gets_has_a_higher_time_and_a_change_still_wins() 
         assert_eq!(node.run(100), ["push [y]", "set Done"]);
 
         assert_eq!(node.ref_times.len(), 8);
-        assert!(
-            node.ref_times.is_sorted_by(|a, b| a < b),
-            "{:?}",
-            node.ref_times
-        );
+        assert!(node.ref_times.is_sorted_by(|a, b| a < b), "{:?}", node.ref_times);
     }
 }
 
@@ -48,19 +44,12 @@ fn each_list_that_go_or_python_gets_has_a_higher_time_and_a_change_still_wins() 
 fn a_python_provider_stays_listed_until_its_second_attempt_to_register_again() {
     let mut node = Node::new();
     let (other, python) = (node.provider("x"), connect(&mut node, Sdk::Python));
-    node.table.set_instances(
-        python,
-        &grant(Permission::Publish, "a"),
-        &[instance("y")],
-        "set",
-    );
+    node.table.set_instances(python, &grant(Permission::Publish, "a"), &[instance("y")], "set");
     assert_eq!(node.run(50), ["set Done"]);
     assert_eq!(node.table.connection_count(), 2);
 
-    node.table
-        .close(other, SocketEndedBy::Us(CloseReason::Drain));
-    node.table
-        .close(python, SocketEndedBy::Us(CloseReason::Drain));
+    node.table.close(other, SocketEndedBy::Us(CloseReason::Drain));
+    node.table.close(python, SocketEndedBy::Us(CloseReason::Drain));
 
     for (pause_ms, expected) in [(76_000, "query [y]"), (10_000, "query []")] {
         node.run(pause_ms);
@@ -85,20 +74,14 @@ fn subscriptions_without_a_list_take_effect_and_hold_up_go_only_once() {
         );
     }
 
-    node.engine
-        .output
-        .clients
-        .extend(node.withheld.take().unwrap());
+    node.engine.output.clients.extend(node.withheld.take().unwrap());
     assert_eq!(node.run(2_000), ["push []", "push []", "push [x]"]);
 }
 
 #[test]
 fn go_is_made_to_reconnect_only_if_a_full_node_has_failed_its_redo() {
-    for (sdk, age_ms, is_closed) in [
-        (GO, 100, true),
-        (GO, 16_000, false),
-        (Sdk::Rust, 100, false),
-    ] {
+    for (sdk, age_ms, is_closed) in [(GO, 100, true), (GO, 16_000, false), (Sdk::Rust, 100, false)]
+    {
         let mut node = Node::new();
         let id = connect(&mut node, sdk);
         node.run(age_ms);
@@ -106,8 +89,7 @@ fn go_is_made_to_reconnect_only_if_a_full_node_has_failed_its_redo() {
         let refused = RefusedRegistration::new(RegistrationKind::Subscriber, 1, full, "a", "");
 
         node.table.mark_active(id);
-        node.table
-            .on_response(id, 1, ClientResponse::Refused(refused));
+        node.table.on_response(id, 1, ClientResponse::Refused(refused));
 
         assert_eq!(node.run(7_000) == ["close Operator"], is_closed);
     }

@@ -33,11 +33,7 @@ pub(super) struct Arrivals {
 
 impl Arrivals {
     pub(super) fn at(nodes: BTreeSet<NodeId>, loads: &SessionLoads) -> Self {
-        Self {
-            clients_before: clients_at(&nodes, loads),
-            nodes,
-            moved: MovedClients::default(),
-        }
+        Self { clients_before: clients_at(&nodes, loads), nodes, moved: MovedClients::default() }
     }
 
     pub(super) fn are_missing(&self, loads: &SessionLoads) -> bool {

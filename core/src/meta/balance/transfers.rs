@@ -26,9 +26,7 @@ pub fn plan_transfers(
         let deficit = light.goal.saturating_sub(light.clients);
         let moved = surplus.min(deficit);
         if moved > 0 && !(is_tolerable(heavy) && is_tolerable(light)) {
-            plan.entry(heavy.node)
-                .or_default()
-                .insert(light.node, moved);
+            plan.entry(heavy.node).or_default().insert(light.node, moved);
             heavy.clients -= moved;
             light.clients += moved;
         }
@@ -52,9 +50,8 @@ struct Load {
 fn loads_with_goals(counts: &BTreeMap<NodeId, u64>) -> Vec<Load> {
     // Peers report the counts. The cap keeps their sum from overflowing.
     let capped = counts.iter();
-    let mut nodes: Vec<_> = capped
-        .map(|(&node, &clients)| (Reverse(clients.min(u32::MAX.into())), node))
-        .collect();
+    let mut nodes: Vec<_> =
+        capped.map(|(&node, &clients)| (Reverse(clients.min(u32::MAX.into())), node)).collect();
     nodes.sort_unstable();
     let total: u64 = nodes.iter().map(|(Reverse(clients), _)| clients).sum();
     let count = nodes.len() as u64;

@@ -75,11 +75,7 @@ impl EncodedState {
     /// Up to `bytes_max` bytes from `offset` on.
     pub fn read(&self, offset: usize, bytes_max: usize) -> Vec<u8> {
         let length = self.len().saturating_sub(offset).min(bytes_max);
-        let mut window = Window {
-            skip: offset,
-            room: length,
-            bytes: Vec::with_capacity(length),
-        };
+        let mut window = Window { skip: offset, room: length, bytes: Vec::with_capacity(length) };
         let first = self.entries.partition_point(|(end, _)| *end <= offset);
         match (self.entries[..first].last(), self.head) {
             (Some((end, _)), _) => window.skip -= end,
@@ -98,9 +94,7 @@ impl EncodedState {
 
     /// All bytes, in pieces of this size.
     pub fn pieces(&self, size: usize) -> impl Iterator<Item = Vec<u8>> {
-        (0..self.len())
-            .step_by(size)
-            .map(move |offset| self.read(offset, size))
+        (0..self.len()).step_by(size).map(move |offset| self.read(offset, size))
     }
 
     /// The state, unless the bytes are incomplete or invalid.
@@ -130,8 +124,7 @@ impl EncodedState {
     }
 
     fn lacks_entries(&self) -> bool {
-        self.head
-            .is_some_and(|(_, count)| count > self.entries.len() as u64)
+        self.head.is_some_and(|(_, count)| count > self.entries.len() as u64)
     }
 
     fn entries_end(&self) -> usize {
@@ -140,11 +133,8 @@ impl EncodedState {
     }
 
     fn add(&mut self, entry: Arc<ConfigEntry>) {
-        let bytes = bincode::serialized_size(&entry)
-            .ok()
-            .and_then(|it| usize::try_from(it).ok());
-        self.entries
-            .push((self.entries_end() + bytes.unwrap_or_default(), entry));
+        let bytes = bincode::serialized_size(&entry).ok().and_then(|it| usize::try_from(it).ok());
+        self.entries.push((self.entries_end() + bytes.unwrap_or_default(), entry));
     }
 }
 
@@ -165,8 +155,7 @@ impl Window {
     fn add(&mut self, bytes: &[u8]) {
         let skipped = self.skip.min(bytes.len());
         let kept = self.room.min(bytes.len() - skipped);
-        self.bytes
-            .extend_from_slice(&bytes[skipped..skipped + kept]);
+        self.bytes.extend_from_slice(&bytes[skipped..skipped + kept]);
         self.skip -= skipped;
         self.room -= kept;
     }
@@ -208,10 +197,7 @@ mod tests {
         let mut state = ClusterState::default();
         for command in whole.map(ClusterCommand::Admin).into_iter().chain(pieces) {
             state.apply(command).unwrap();
-            let (plain, sent) = (
-                bincode::serialize(&state).unwrap(),
-                EncodedState::of(&state),
-            );
+            let (plain, sent) = (bincode::serialize(&state).unwrap(), EncodedState::of(&state));
             assert_eq!(sent.protocol(), state.settings.protocol());
             for size in [1, 9, 100, 1 << 20] {
                 let mut received = EncodedState::default();
@@ -223,11 +209,8 @@ mod tests {
 
                 let decoded = received.decode().unwrap();
                 assert_eq!((&received, &decoded), (&sent, &state));
-                let mut pairs = decoded
-                    .settings
-                    .configs()
-                    .iter()
-                    .zip(state.settings.configs().iter());
+                let mut pairs =
+                    decoded.settings.configs().iter().zip(state.settings.configs().iter());
                 assert!(pairs.all(|(a, b)| Arc::ptr_eq(a, b)));
             }
         }

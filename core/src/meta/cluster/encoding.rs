@@ -49,15 +49,7 @@ impl Serialize for ClusterState {
 impl Serialize for WithStore<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(
-            ClusterState {
-                parameters,
-                version,
-                nodes,
-                slots,
-                ended,
-                settings,
-                uploads,
-            },
+            ClusterState { parameters, version, nodes, slots, ended, settings, uploads },
             store,
         ) = self;
         let fields = (parameters, version, nodes, slots, ended, settings);

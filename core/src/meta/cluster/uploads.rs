@@ -74,10 +74,7 @@ impl CommandPiece {
     /// Splits a command. `number` must be new for the proposer's `incarnation`.
     pub fn split(command: &MetaCommand, incarnation: u64, number: u64) -> CommandPieces {
         CommandPieces {
-            upload: UploadId {
-                incarnation,
-                number,
-            },
+            upload: UploadId { incarnation, number },
             encoded: bincode::serialize(command)
                 .expect("strings, numbers and lists always serialize"),
             offset: 0,
@@ -136,12 +133,7 @@ impl Uploads {
             self.0.remove(abandoned);
         }
         let size = |piece: &CommandPiece| piece.bytes.len().max(limits::COMMAND_PIECE_BYTES);
-        while self
-            .0
-            .iter()
-            .flat_map(|(_, it)| it)
-            .map(size)
-            .sum::<usize>()
+        while self.0.iter().flat_map(|(_, it)| it).map(size).sum::<usize>()
             > limits::UPLOADS_BYTES_MAX
         {
             self.0.remove(0);
@@ -155,10 +147,7 @@ mod tests {
     use crate::meta::config::tests::put;
 
     fn command(pieces: usize) -> MetaCommand {
-        MetaCommand::Config(put(
-            "a",
-            &"x".repeat((pieces - 1) * limits::COMMAND_PIECE_BYTES),
-        ))
+        MetaCommand::Config(put("a", &"x".repeat((pieces - 1) * limits::COMMAND_PIECE_BYTES)))
     }
 
     #[test]
@@ -170,15 +159,7 @@ mod tests {
 
         let missing = || Err(ClusterRefusal::Incomplete);
         assert!(
-            results
-                == [
-                    Ok(None),
-                    missing(),
-                    Ok(None),
-                    Ok(None),
-                    Ok(Some(command(3))),
-                    missing()
-                ]
+            results == [Ok(None), missing(), Ok(None), Ok(None), Ok(Some(command(3))), missing()]
         );
         assert_eq!(uploads, Uploads::default());
     }

@@ -25,10 +25,7 @@ pub(super) struct EditedEntry {
 
 impl Default for EditRules {
     fn default() -> Self {
-        Self {
-            kept: KeptAttributes::default(),
-            memory_limit: usize::MAX,
-        }
+        Self { kept: KeptAttributes::default(), memory_limit: usize::MAX }
     }
 }
 
@@ -53,11 +50,8 @@ impl EditRules {
                 Err(ConfigRefusal::Conflict)
             }
             ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
-                let edited = EditedEntry {
-                    key: key.clone(),
-                    before: map.get(key).cloned(),
-                    after: None,
-                };
+                let edited =
+                    EditedEntry { key: key.clone(), before: map.get(key).cloned(), after: None };
                 Ok(Vec::from_iter(map.remove(key).then_some(edited)))
             }
             ConfigCommand::PutAll { entries, overwrite } => {

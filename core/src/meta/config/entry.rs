@@ -82,29 +82,19 @@ impl ConfigEntry {
     /// Sets the times, for an entry from a backup.
     #[must_use]
     pub fn with_times(self, created_ms: u64, modified_ms: u64) -> Self {
-        Self {
-            created_ms,
-            modified_ms,
-            ..self
-        }
+        Self { created_ms, modified_ms, ..self }
     }
 
     /// Sets the search labels, separated by commas.
     pub fn with_tags(self, tags: &str) -> Result<Self, ConfigRefusal> {
         ConfigPart::Tags.check(tags.len())?;
-        Ok(Self {
-            tags: tags.into(),
-            ..self
-        })
+        Ok(Self { tags: tags.into(), ..self })
     }
 
     /// Sets the key with which a client has encrypted the content. The client has encrypted that too.
     pub fn with_data_key(self, data_key: &str) -> Result<Self, ConfigRefusal> {
         ConfigPart::DataKey.check(data_key.len())?;
-        Ok(Self {
-            data_key: data_key.into(),
-            ..self
-        })
+        Ok(Self { data_key: data_key.into(), ..self })
     }
 
     /// The search labels, separated by commas.

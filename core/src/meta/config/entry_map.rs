@@ -251,10 +251,7 @@ mod tests {
             if step % 1_000 < 3 {
                 assert!(map.iter_from(Position::default()).eq(model.values()));
                 let bytes = model.values().map(|it| it.content().len()).sum();
-                assert_eq!(
-                    (map.len(), map.totals().content_bytes),
-                    (model.len(), bytes)
-                );
+                assert_eq!((map.len(), map.totals().content_bytes), (model.len(), bytes));
                 assert!(map.chunks.len() <= 1 + 4 * map.len() / CHUNK_ENTRIES_MAX);
                 assert_changes_lead_to(&map, &earlier, &model);
                 earlier = (map.clone(), model.clone());

@@ -61,16 +61,8 @@ impl ConfigKey {
         let namespace = namespace_or_default(namespace);
         check("dataId", data_id, limits::CONFIG_DATA_ID_BYTES_MAX)?;
         check("group", group, limits::CONFIG_GROUP_BYTES_MAX)?;
-        check(
-            "namespace",
-            namespace,
-            limits::CONFIG_OLDER_NAMESPACE_BYTES_MAX,
-        )?;
-        Ok(Self {
-            namespace: namespace.into(),
-            group: group.into(),
-            data_id: data_id.into(),
-        })
+        check("namespace", namespace, limits::CONFIG_OLDER_NAMESPACE_BYTES_MAX)?;
+        Ok(Self { namespace: namespace.into(), group: group.into(), data_id: data_id.into() })
     }
 
     /// Applies the narrower rules of Nacos 2.5.
@@ -80,18 +72,11 @@ impl ConfigKey {
             ("group", self.group(), SYMBOLS),
             ("namespace", self.namespace(), "_-"),
         ] {
-            if !text
-                .chars()
-                .all(|it| it.is_ascii_alphanumeric() || symbols.contains(it))
-            {
+            if !text.chars().all(|it| it.is_ascii_alphanumeric() || symbols.contains(it)) {
                 return Err(InvalidConfigKey::Character { part, symbols });
             }
         }
-        check(
-            "namespace",
-            self.namespace(),
-            limits::CONFIG_NAMESPACE_BYTES_MAX,
-        )
+        check("namespace", self.namespace(), limits::CONFIG_NAMESPACE_BYTES_MAX)
     }
 
     /// The namespace, which is never empty.
@@ -130,11 +115,7 @@ impl fmt::Display for ConfigKey {
 }
 
 pub(super) fn namespace_or_default(namespace: &str) -> &str {
-    if namespace.trim().is_empty() {
-        DEFAULT_NAMESPACE
-    } else {
-        namespace
-    }
+    if namespace.trim().is_empty() { DEFAULT_NAMESPACE } else { namespace }
 }
 
 fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConfigKey> {
@@ -145,10 +126,7 @@ fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConf
     if bytes > limit {
         return Err(InvalidConfigKey::TooLong { part, bytes, limit });
     }
-    if !text
-        .chars()
-        .all(|it| it.is_alphanumeric() || SYMBOLS.contains(it))
-    {
+    if !text.chars().all(|it| it.is_alphanumeric() || SYMBOLS.contains(it)) {
         return Err(InvalidConfigKey::Symbol { part });
     }
     Ok(())

@@ -30,12 +30,7 @@ struct WaitingWrite<R> {
 impl<R> ConfigWriteQueue<R> {
     /// Creates the queue of a process. `writer` must be random.
     pub fn new(writer: u64) -> Self {
-        Self {
-            writer,
-            last_sequence: 0,
-            waiting: VecDeque::new(),
-            bytes: 0,
-        }
+        Self { writer, last_sequence: 0, waiting: VecDeque::new(), bytes: 0 }
     }
 
     /// Adds a command. Returns the requester if the queue is full.
@@ -45,12 +40,7 @@ impl<R> ConfigWriteQueue<R> {
             return Err(requester);
         }
         self.bytes += bytes;
-        self.waiting.push_back(WaitingWrite {
-            command,
-            bytes,
-            queued_at: now,
-            requester,
-        });
+        self.waiting.push_back(WaitingWrite { command, bytes, queued_at: now, requester });
         Ok(())
     }
 
@@ -71,20 +61,14 @@ impl<R> ConfigWriteQueue<R> {
     /// The next batch and the requester of each of its commands. The previous batch must have ended.
     pub fn next_batch(&mut self) -> Option<(ConfigBatch, Vec<R>)> {
         let mut bytes = self.waiting.front()?.bytes;
-        let further = self
-            .waiting
-            .iter()
-            .take(limits::CONFIG_BATCH_COMMANDS_MAX)
-            .skip(1);
+        let further = self.waiting.iter().take(limits::CONFIG_BATCH_COMMANDS_MAX).skip(1);
         let fitting = further.take_while(|it| {
             bytes += it.bytes;
             bytes <= limits::CONFIG_BATCH_BYTES_MAX
         });
         let count = 1 + fitting.count();
-        let (commands, requesters): (Vec<_>, _) = self
-            .take(count)
-            .map(|it| (it.command, it.requester))
-            .unzip();
+        let (commands, requesters): (Vec<_>, _) =
+            self.take(count).map(|it| (it.command, it.requester)).unzip();
 
         self.last_sequence += 1;
         let batch = ConfigBatch {
@@ -110,9 +94,7 @@ mod tests {
 
     fn batch_sizes(queue: &mut ConfigWriteQueue<usize>) -> Vec<(u64, usize)> {
         let batches = std::iter::from_fn(|| queue.next_batch());
-        batches
-            .map(|(batch, requesters)| (batch.sequence, requesters.len()))
-            .collect()
+        batches.map(|(batch, requesters)| (batch.sequence, requesters.len())).collect()
     }
 
     #[test]

@@ -103,10 +103,7 @@ pub struct NodeSupport {
 impl NodeSupport {
     /// What a node has said about itself in a handshake.
     pub fn of(identity: &NodeIdentity) -> Self {
-        Self {
-            label: identity.label().into(),
-            protocol: Some(identity.protocols.highest),
-        }
+        Self { label: identity.label().into(), protocol: Some(identity.protocols.highest) }
     }
 }
 

@@ -19,10 +19,8 @@ struct KnownEntries {
 }
 
 /// Data cores never write entries, so they never take this lock.
-static KNOWN: Mutex<KnownEntries> = Mutex::new(KnownEntries {
-    by_hash: BTreeMap::new(),
-    sweep_at: SWEEP_ROWS_MIN,
-});
+static KNOWN: Mutex<KnownEntries> =
+    Mutex::new(KnownEntries { by_hash: BTreeMap::new(), sweep_at: SWEEP_ROWS_MIN });
 
 /// Returns an equal entry that the process holds already, or else this one.
 pub(in crate::meta) fn shared(entry: Arc<ConfigEntry>) -> Arc<ConfigEntry> {

@@ -132,11 +132,7 @@ impl ConfigStore {
         &self,
         entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
     ) -> Self {
-        Self {
-            batches: self.batches.clone(),
-            cursor: self.cursor,
-            ..entries.into_iter().collect()
-        }
+        Self { batches: self.batches.clone(), cursor: self.cursor, ..entries.into_iter().collect() }
     }
 
     /// Whether the store has been written to. A cluster then needs link protocol 4 for good.
@@ -189,17 +185,12 @@ impl ConfigStore {
             return None;
         }
         let results = self.clone().apply_batch(batch, context, &mut drop);
-        results
-            .iter()
-            .all(|it| !matches!(it, Ok(1..)))
-            .then_some(results)
+        results.iter().all(|it| !matches!(it, Ok(1..))).then_some(results)
     }
 
     /// Applies a command.
     pub(in crate::meta) fn apply(&mut self, command: &ConfigCommand) -> ConfigResult {
-        Ok(EditRules::default()
-            .apply(&mut self.entries, command)?
-            .len())
+        Ok(EditRules::default().apply(&mut self.entries, command)?.len())
     }
 
     /// Applies a batch once. A batch that its writer has given up has no effect and no results. With a
@@ -210,11 +201,7 @@ impl ConfigStore {
         context: Option<&BatchContext>,
         on_version: &mut dyn FnMut(ConfigVersion),
     ) -> Arc<[ConfigResult]> {
-        if let Some(index) = self
-            .batches
-            .iter()
-            .rposition(|it| it.writer == batch.writer)
-        {
+        if let Some(index) = self.batches.iter().rposition(|it| it.writer == batch.writer) {
             let last = &self.batches[index];
             if last.sequence == batch.sequence {
                 return Arc::clone(&last.results);
@@ -299,9 +286,6 @@ impl<'de> Deserialize<'de> for ConfigStore {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (entries, batches): (Vec<Arc<ConfigEntry>>, _) =
             Deserialize::deserialize(deserializer)?;
-        Ok(Self {
-            batches,
-            ..entries.into_iter().collect()
-        })
+        Ok(Self { batches, ..entries.into_iter().collect() })
     }
 }

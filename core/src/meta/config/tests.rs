@@ -9,10 +9,8 @@ use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState};
 use crate::meta::{MetaCommand, MetaRefusal, MetaState};
 
-pub(crate) const UPGRADE: MetaCommand = MetaCommand::Upgrade(HistoryCursor {
-    history: 7,
-    last_id: 0,
-});
+pub(crate) const UPGRADE: MetaCommand =
+    MetaCommand::Upgrade(HistoryCursor { history: 7, last_id: 0 });
 
 fn apply(store: &mut ConfigStore, batch: &ConfigBatch) -> Arc<[ConfigResult]> {
     store.apply_batch(batch, None, &mut drop)
@@ -53,12 +51,7 @@ fn md5(content: &str) -> String {
 }
 
 fn batch(writer: u64, sequence: u64, commands: &[ConfigCommand]) -> ConfigBatch {
-    ConfigBatch {
-        writer,
-        sequence,
-        is_retry: false,
-        commands: commands.to_vec(),
-    }
+    ConfigBatch { writer, sequence, is_retry: false, commands: commands.to_vec() }
 }
 
 fn content<'a>(store: &'a ConfigStore, data_id: &str) -> Option<&'a str> {
@@ -106,10 +99,7 @@ fn compare_and_set_has_one_winner_and_creates_a_missing_entry() {
     assert_eq!(store.apply(&cas("two", &md5("two"))), Ok(0));
     assert_eq!(store.apply(&cas("three", "")), Ok(1));
 
-    let remove_if = |content| ConfigCommand::RemoveIf {
-        key: key("a"),
-        md5: md5(content).into(),
-    };
+    let remove_if = |content| ConfigCommand::RemoveIf { key: key("a"), md5: md5(content).into() };
     assert_eq!(store.apply(&remove_if("two")), conflict);
     assert_eq!(store.apply(&remove_if("three")), Ok(1));
     let strict = ConfigCondition::Md5(md5("three").into());
@@ -152,10 +142,7 @@ fn only_commands_that_change_nothing_have_results_in_advance() {
     let store: ConfigStore = [entry("a", "one")].into_iter().collect();
     let missing = ConfigCommand::Remove { key: key("b") };
 
-    let results = in_advance(
-        &store,
-        &batch(1, 1, &[put("a", "one"), cas("two", "0"), missing]),
-    );
+    let results = in_advance(&store, &batch(1, 1, &[put("a", "one"), cas("two", "0"), missing]));
 
     let expected = [Ok(0), Err(ConfigRefusal::Conflict), Ok(0)];
     assert_eq!(results.as_deref(), Some(&expected[..]));
@@ -168,10 +155,7 @@ fn a_retry_has_no_results_in_advance() {
     let mut store = ConfigStore::default();
     let winner = batch(1, 1, &[cas("one", "0")]);
     apply(&mut store, &winner);
-    let retry = ConfigBatch {
-        is_retry: true,
-        ..batch(2, 1, &[put("a", "one")])
-    };
+    let retry = ConfigBatch { is_retry: true, ..batch(2, 1, &[put("a", "one")]) };
 
     assert_eq!(in_advance(&store, &winner), None);
     assert_eq!(in_advance(&store, &retry), None);
@@ -256,10 +240,7 @@ fn a_command_takes_no_more_room_than_the_limits_assume() {
     let encoded = bincode::serialize(&command).expect("a command");
 
     assert!(encoded.len() <= command.encoded_bytes_max());
-    assert_eq!(
-        command.encoded_bytes_max(),
-        limits::CONFIG_COMMAND_BYTES_MAX
-    );
+    assert_eq!(command.encoded_bytes_max(), limits::CONFIG_COMMAND_BYTES_MAX);
 }
 
 #[test]
@@ -297,10 +278,7 @@ fn a_snapshot_has_another_layout_only_once_the_store_is_used() {
 
 #[test]
 fn a_refusal_names_the_old_nodes_and_those_that_are_unknown() {
-    let node = |label: &str, protocol| NodeSupport {
-        label: label.to_owned(),
-        protocol,
-    };
+    let node = |label: &str, protocol| NodeSupport { label: label.to_owned(), protocol };
     let nodes = [node("n1", Some(4)), node("n2", Some(3)), node("n3", None)];
 
     let refusal = ConfigRefusal::check_support(CONFIG_PROTOCOL, nodes).expect_err("two nodes");
@@ -308,8 +286,5 @@ fn a_refusal_names_the_old_nodes_and_those_that_are_unknown() {
     let text = refusal.to_string();
     assert!(text.contains("n2 runs an older release") && text.contains("n3 is not reachable"));
     assert!(!text.contains("n1"));
-    assert_eq!(
-        ConfigRefusal::check_support(CONFIG_PROTOCOL, [node("n1", Some(5))]),
-        Ok(())
-    );
+    assert_eq!(ConfigRefusal::check_support(CONFIG_PROTOCOL, [node("n1", Some(5))]), Ok(()));
 }

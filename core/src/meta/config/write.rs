@@ -52,14 +52,7 @@ impl ConfigWrite {
     /// A write that sets all attributes.
     pub fn new(command: ConfigCommand, author: ConfigAuthor, at_ms: u64) -> Self {
         let kept = KeptAttributes::default();
-        Self {
-            command,
-            context: WriteContext {
-                author,
-                at_ms,
-                kept,
-            },
-        }
+        Self { command, context: WriteContext { author, at_ms, kept } }
     }
 
     /// Leaves these attributes of an existing entry as they are.

@@ -52,9 +52,7 @@ pub fn forget_absent_node(settings: &MetaState, node: NodeId) -> MetaCommand {
 /// Whether a session node has failed and is expected back. It may be cut off with its clients.
 pub(crate) fn lacks_session_node(settings: &MetaState) -> bool {
     let nodes = load(settings);
-    nodes
-        .iter()
-        .any(|it| it.has_failed && it.node.roles.session)
+    nodes.iter().any(|it| it.has_failed && it.node.roles.session)
 }
 
 /// The session nodes that fell silent and have not returned.

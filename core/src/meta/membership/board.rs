@@ -57,12 +57,9 @@ impl HealthBoard {
 
     /// Forgets the nodes that neither report nor are members.
     pub(super) fn expire(&mut self, time: SteadyTime, state: &ClusterState) {
-        self.reports
-            .retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
-        self.first_reported_at
-            .retain(|node, _| self.reports.contains_key(node));
-        self.severed
-            .retain(|_, at| time.since(*at) < limits::REJOIN_BACKOFF_MAX);
+        self.reports.retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
+        self.first_reported_at.retain(|node, _| self.reports.contains_key(node));
+        self.severed.retain(|_, at| time.since(*at) < limits::REJOIN_BACKOFF_MAX);
     }
 
     /// Remembers the broken links of a node that is removed for them.
@@ -86,10 +83,7 @@ impl HealthBoard {
 
     /// The recent reports, in id order.
     pub(super) fn recent(&self, time: SteadyTime) -> impl Iterator<Item = (NodeId, &HealthReport)> {
-        let recent = self
-            .reports
-            .iter()
-            .filter(move |(_, (_, at))| is_recent(time, *at));
+        let recent = self.reports.iter().filter(move |(_, (_, at))| is_recent(time, *at));
         recent.map(|(&node, (report, _))| (node, report))
     }
 
@@ -112,22 +106,14 @@ impl HealthBoard {
         state: &'a ClusterState,
         expendable: impl Fn(&NodeRecord, usize) -> K,
     ) -> Option<&'a NodeRecord> {
-        let is_listed = |node, incarnation| {
-            state
-                .node(node)
-                .is_some_and(|it| it.incarnation == incarnation)
-        };
+        let is_listed =
+            |node, incarnation| state.node(node).is_some_and(|it| it.incarnation == incarnation);
         let mut broken: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
         let mut overdue = BTreeSet::new();
-        for (node, report) in self
-            .recent(time)
-            .filter(|(node, it)| is_listed(*node, it.incarnation))
+        for (node, report) in
+            self.recent(time).filter(|(node, it)| is_listed(*node, it.incarnation))
         {
-            for peer in report
-                .silent_peers
-                .iter()
-                .filter(|it| is_listed(it.node, it.incarnation))
-            {
+            for peer in report.silent_peers.iter().filter(|it| is_listed(it.node, it.incarnation)) {
                 broken.entry(node).or_default().insert(peer.node);
                 broken.entry(peer.node).or_default().insert(node);
                 if peer.silent_for >= limits::LINK_FAULT_TIMEOUT {

@@ -77,9 +77,7 @@ impl Departures {
         for node in previous.nodes().filter(|it| state.node(it.id).is_none()) {
             self.on_left(time, node, previous, is_in_sync);
         }
-        state
-            .nodes()
-            .for_each(|node| self.on_joined(node, previous));
+        state.nodes().for_each(|node| self.on_joined(node, previous));
     }
 
     fn on_joined(&mut self, joined: &NodeRecord, before: &ClusterState) {
@@ -156,8 +154,7 @@ impl Departures {
             is_current && state.node(it.node.id).is_none() && !is_replaced(&it.node)
         };
         self.absent = self.stored.iter().filter(is_expected).cloned().collect();
-        self.replaced
-            .retain(|id| self.stored.iter().any(|it| it.node.id == *id));
+        self.replaced.retain(|id| self.stored.iter().any(|it| it.node.id == *id));
         gone_for_good
     }
 

@@ -86,9 +86,7 @@ impl Evacuation {
         if must_move {
             self.asked_at = Some(turn.time);
             let grace = turn.settings.effective_grace(turn.state().settings());
-            turn.out.push(Action::MoveClients(
-                (grace / 8).min(limits::EVACUATION_WINDOW),
-            ));
+            turn.out.push(Action::MoveClients((grace / 8).min(limits::EVACUATION_WINDOW)));
         }
     }
 
@@ -126,7 +124,5 @@ impl Evacuation {
 
 fn other_sessions<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a NodeRecord> + use<'a> {
     let me = turn.me.id;
-    turn.state()
-        .nodes()
-        .filter(move |node| node.roles.session && node.id != me)
+    turn.state().nodes().filter(move |node| node.roles.session && node.id != me)
 }

@@ -66,9 +66,7 @@ impl Founding {
         let copies = turn.settings.effective_copies(turn.state().settings());
         let is_new = self.is_table_new && copies > 1 && !self.is_over;
         self.with_new_table.update(turn.time, is_new);
-        let is_late = self
-            .with_new_table
-            .has_lasted(turn.time, limits::FOUNDING_JOINS_TIMEOUT);
+        let is_late = self.with_new_table.has_lasted(turn.time, limits::FOUNDING_JOINS_TIMEOUT);
         self.awaits_nodes = is_new && !is_late && self.lacks_nodes(turn, reporter);
         self.is_waiting |= is_new && turn.is_member();
         if !self.awaits_nodes && (turn.is_tick || self.is_waiting) {
@@ -93,9 +91,7 @@ impl Founding {
     /// are not rebuilt for minutes.
     fn cannot_wait(&self, turn: &Turn<'_>, reporter: &Reporter) -> bool {
         let may_copy_data = !turn.me.roles.data || reporter.stored() != StoredAmount::default();
-        let is_late = self
-            .waiting
-            .has_lasted(turn.time, limits::FOUNDING_COPY_TIMEOUT);
+        let is_late = self.waiting.has_lasted(turn.time, limits::FOUNDING_COPY_TIMEOUT);
         turn.state().settings().is_rebalancing_paused() && !self.is_table_new
             || is_late && (may_copy_data || self.has_first_replicas)
     }

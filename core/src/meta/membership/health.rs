@@ -151,8 +151,7 @@ impl Health {
     }
 
     pub(super) fn is_linked_to(&self, time: SteadyTime, node: NodeId) -> bool {
-        self.links
-            .is_working(time, node, limits::LINK_SUSPECT_AFTER)
+        self.links.is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }
 
     /// The peers that have been silent for at least this long, not counting an outage or a lack of CPU.
@@ -182,10 +181,7 @@ impl Health {
     }
 
     fn is_unfit(&self) -> bool {
-        matches!(
-            self.problem,
-            Some(Problem::CoreStalled(_) | Problem::Lagging)
-        )
+        matches!(self.problem, Some(Problem::CoreStalled(_) | Problem::Lagging))
     }
 
     pub(super) fn set_timeout_extension(&mut self, extension: Duration) {
@@ -219,12 +215,9 @@ impl Health {
         let time = turn.time;
         self.note_leader(turn);
         if !has_table {
-            self.importing
-                .update(time, import::is_awaited(turn.state()));
+            self.importing.update(time, import::is_awaited(turn.state()));
             let is_slow = self.importing.has_lasted(time, limits::SLOW_IMPORT_AFTER);
-            let problem = self
-                .foreign_cluster(time)
-                .or(is_slow.then_some(Problem::Importing));
+            let problem = self.foreign_cluster(time).or(is_slow.then_some(Problem::Importing));
             self.problem = Some(problem.unwrap_or(Problem::Joining));
             return self.log_change(turn);
         }
@@ -238,8 +231,7 @@ impl Health {
             self.compare_settings(turn);
         }
         self.problem = self.find_problem(turn);
-        self.unready
-            .update(time, self.problem.is_some() && !self.is_isolated);
+        self.unready.update(time, self.problem.is_some() && !self.is_isolated);
         self.log_change(turn);
     }
 
@@ -254,18 +246,13 @@ impl Health {
 
     fn note_leader(&mut self, turn: &Turn<'_>) {
         self.without_leader.update(turn.time, !turn.has_leader());
-        if self
-            .without_leader
-            .has_lasted(turn.time, limits::LINK_SUSPECT_AFTER)
-        {
+        if self.without_leader.has_lasted(turn.time, limits::LINK_SUSPECT_AFTER) {
             self.faults_count_from = turn.time + limits::LINK_RETRY_MAX;
         }
     }
 
     fn verify_links(&mut self, turn: &Turn<'_>) {
-        let are_working = self
-            .links
-            .are_all_working(turn.time, limits::LINK_SUSPECT_AFTER);
+        let are_working = self.links.are_all_working(turn.time, limits::LINK_SUSPECT_AFTER);
         if self.is_isolated {
             self.are_links_verified = false;
         } else if !turn.is_member() {
@@ -292,9 +279,7 @@ impl Health {
     }
 
     fn compare_settings(&mut self, turn: &mut Turn<'_>) {
-        let differences = turn
-            .settings
-            .differences(turn.me.roles, turn.state().settings());
+        let differences = turn.settings.differences(turn.me.roles, turn.state().settings());
         for difference in &differences {
             if !self.setting_differences.contains(difference) {
                 turn.notify(Notice::SettingDiffers(difference.clone()));
@@ -310,10 +295,9 @@ impl Health {
         // Clients need most of their grace period to register elsewhere.
         let grace = turn.settings.effective_grace(turn.state().settings());
         let timeout = (grace / 3).clamp(limits::LINK_SUSPECT_AFTER, limits::ISOLATION_TIMEOUT);
-        let (Some(table), true) = (
-            turn.state().slots(),
-            self.without_leader.has_lasted(turn.time, timeout),
-        ) else {
+        let (Some(table), true) =
+            (turn.state().slots(), self.without_leader.has_lasted(turn.time, timeout))
+        else {
             return false;
         };
         // The verdict scans all slots, so it is renewed only on a tick.
@@ -353,10 +337,7 @@ impl Health {
             return Some(Problem::NoDataNode);
         }
         // Without a leader nothing can be repaired, and the node serves the slots that it reaches.
-        if self
-            .without_leader
-            .has_lasted(time, limits::ISOLATION_TIMEOUT)
-        {
+        if self.without_leader.has_lasted(time, limits::ISOLATION_TIMEOUT) {
             return None;
         }
         let silent = self.faulty_peers(time, limits::LINK_UNREADY_TIMEOUT);
@@ -377,11 +358,7 @@ impl Health {
             return;
         }
         self.logged.clone_from(&self.problem);
-        turn.notify(
-            self.problem
-                .clone()
-                .map_or(Notice::Recovered, Notice::Unready),
-        );
+        turn.notify(self.problem.clone().map_or(Notice::Recovered, Notice::Unready));
     }
 }
 
@@ -389,12 +366,7 @@ impl Health {
 /// a change without its first replica, so a node that is alone has no working slots of its own.
 fn lacks_most_slots(table: &SlotTable, me: NodeId, silent: &[SilentPeer]) -> bool {
     let is_silent = |node: NodeId| silent.binary_search_by_key(&node, |it| it.node).is_ok();
-    let others = || {
-        table
-            .nodes()
-            .iter()
-            .filter(|it| it.roles.data && it.id != me)
-    };
+    let others = || table.nodes().iter().filter(|it| it.roles.data && it.id != me);
     let is_alone = others().next().is_some() && others().all(|node| is_silent(node.id));
     let lacking = table.rows().filter(|(_, row)| is_silent(row.owner));
     is_alone || 2 * lacking.count() > usize::from(table.count().get())

@@ -134,15 +134,8 @@ fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
     let stored = settings.provided(&data_info_id);
     let version = stored.map_or(1, |it| it.version.saturating_add(1));
     match importer.map(Into::into) {
-        Some(value) => MetaCommand::Put {
-            data_info_id,
-            version,
-            value,
-        },
-        None => MetaCommand::Remove {
-            data_info_id,
-            version,
-        },
+        Some(value) => MetaCommand::Put { data_info_id, version, value },
+        None => MetaCommand::Remove { data_info_id, version },
     }
 }
 
@@ -167,14 +160,10 @@ fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
     let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
     let mut entries = part.configs().iter();
-    values.all(|(id, stored)| {
-        whole
-            .provided(id)
-            .is_some_and(|it| it.value == stored.value)
-    }) && entries.all(|entry| {
-        let other = whole.configs().get(entry.key());
-        other.is_some_and(|it| it.md5() == entry.md5())
-    }) && lacking(part, whole)
-        .iter()
-        .all(|it| matches!(it, MetaCommand::Upgrade(_)))
+    values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
+        && entries.all(|entry| {
+            let other = whole.configs().get(entry.key());
+            other.is_some_and(|it| it.md5() == entry.md5())
+        })
+        && lacking(part, whole).iter().all(|it| matches!(it, MetaCommand::Upgrade(_)))
 }

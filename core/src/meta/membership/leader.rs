@@ -57,8 +57,7 @@ impl Leader {
     /// Marks an incarnation as dead, because its port is closed. The leader removes it at once.
     pub(super) fn suspect(&mut self, state: &ClusterState, node: NodeId, incarnation: u64) {
         self.leases.suspect(node, incarnation);
-        self.leases
-            .retain_suspects(|node| state.node(node).is_some());
+        self.leases.retain_suspects(|node| state.node(node).is_some());
         self.has_new_suspect = true;
     }
 
@@ -97,8 +96,7 @@ impl Leader {
             self.summary = self.summarize(turn, health, departures);
             let nodes = self.board.recent(turn.time).map(|(node, _)| node);
             let others = nodes.filter(|node| *node != turn.me.id).collect();
-            turn.out
-                .push(Action::SendSummary(others, self.summary.clone()));
+            turn.out.push(Action::SendSummary(others, self.summary.clone()));
         }
         self.summary.clone()
     }
@@ -134,10 +132,9 @@ impl Leader {
             self.board.on_unreachable(turn.time, node.id);
             failed.push(node);
         }
-        let removals = failed.into_iter().map(|node| ClusterCommand::NodeLeft {
-            id: node.id,
-            incarnation: node.incarnation,
-        });
+        let removals = failed
+            .into_iter()
+            .map(|node| ClusterCommand::NodeLeft { id: node.id, incarnation: node.incarnation });
         turn.proposals.start(Purpose::Remove, removals);
     }
 
@@ -178,32 +175,22 @@ impl Leader {
         for setting in ClusterSetting::ALL {
             let reports = self.board.recent(turn.time).map(|(_, report)| report);
             let members = state.nodes().filter_map(|node| self.board.of(node));
-            let concerned = reports
-                .chain(members)
-                .filter(|it| is_known && setting.concerns(it.roles));
-            let values: Vec<_> = concerned
-                .map(|report| report.settings.get(setting))
-                .collect();
+            let concerned =
+                reports.chain(members).filter(|it| is_known && setting.concerns(it.roles));
+            let values: Vec<_> = concerned.map(|report| report.settings.get(setting)).collect();
             // If the first nodes differ, more copies and a longer grace period lose nothing.
-            let (highest, recorded) = (
-                values.iter().max().copied(),
-                setting.recorded(state.settings()),
-            );
+            let (highest, recorded) =
+                (values.iter().max().copied(), setting.recorded(state.settings()));
             let is_agreed = values.iter().all(|value| Some(*value) == highest)
                 && !departures.nodes().any(|node| setting.concerns(node.roles));
             let agreement = self.agreements.entry(setting).or_default();
-            agreement.update(
-                turn.time,
-                is_agreed && highest.is_some() && highest != recorded,
-            );
+            agreement.update(turn.time, is_agreed && highest.is_some() && highest != recorded);
             if recorded.is_none() || agreement.has_lasted(turn.time, limits::SETTING_CHANGE_DELAY) {
                 commands.extend(highest.map(|value| setting.record(state.settings(), value)));
             }
         }
-        turn.proposals.start(
-            Purpose::RecordSettings,
-            commands.into_iter().map(ClusterCommand::Admin),
-        );
+        turn.proposals
+            .start(Purpose::RecordSettings, commands.into_iter().map(ClusterCommand::Admin));
     }
 
     fn summarize(
@@ -229,10 +216,8 @@ impl Leader {
             }
         }
         // An old report counts too, because a slow node's next one may be late.
-        let loads = turn
-            .state()
-            .nodes()
-            .filter_map(|node| Some((node.id, self.board.of(node)?.load)));
+        let loads =
+            turn.state().nodes().filter_map(|node| Some((node.id, self.board.of(node)?.load)));
         HealthSummary {
             loads: loads.filter(|(_, load)| load.is_any()).collect(),
             index: turn.log.last_command(),

@@ -184,9 +184,7 @@ impl Lifecycle {
             return;
         }
         let is_polled = turn.me.roles.meta && turn.state().nodes().any(|node| !node.roles.meta);
-        let exit_at = *self
-            .exit_at
-            .get_or_insert(turn.time + limits::FOLLOWER_CATCH_UP);
+        let exit_at = *self.exit_at.get_or_insert(turn.time + limits::FOLLOWER_CATCH_UP);
         if !is_polled || exit_at <= turn.time {
             self.phase = Phase::Left;
         }

@@ -40,17 +40,11 @@ struct PeerContact {
 impl PeerContact {
     /// Until when all links are known to have worked. `None` if some never have.
     fn worked_until(&self) -> Option<SteadyTime> {
-        self.outbound
-            .iter()
-            .fold(self.inbound, |all, one| all.min(*one))
+        self.outbound.iter().fold(self.inbound, |all, one| all.min(*one))
     }
 
     fn silent_for(&self, time: SteadyTime) -> Duration {
-        time.since(
-            self.worked_until()
-                .unwrap_or_default()
-                .max(self.watched_since),
-        )
+        time.since(self.worked_until().unwrap_or_default().max(self.watched_since))
     }
 }
 
@@ -90,9 +84,7 @@ impl LinkWatch {
 
     pub(super) fn on_probed(&mut self, time: SteadyTime, core: CoreId, links: &[PeerSilence]) {
         let counts = self.peers.values_mut().map(|it| &mut it.inbound_counts);
-        counts
-            .filter_map(|it| it.get_mut(core.index()))
-            .for_each(|count| *count = 0);
+        counts.filter_map(|it| it.get_mut(core.index())).for_each(|count| *count = 0);
         for link in links {
             let Some(contact) = self.peers.get_mut(&link.node) else {
                 continue;

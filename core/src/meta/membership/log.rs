@@ -162,8 +162,7 @@ impl FollowedLog {
     }
 
     fn raft_leadership(&self) -> Leadership {
-        self.raft
-            .map_or(Leadership::NoLeader, |raft| raft.leadership)
+        self.raft.map_or(Leadership::NoLeader, |raft| raft.leadership)
     }
 
     pub(super) fn leadership(&self) -> Leadership {
@@ -188,18 +187,12 @@ impl FollowedLog {
         };
         let is_lost = raft.is_suspect || raft.leadership == Leadership::NoLeader;
         let is_polled = |polling: Polling| polling.leadership != Leadership::NoLeader;
-        if is_lost && self.polling.is_some_and(is_polled) {
-            Source::Links
-        } else {
-            Source::Raft
-        }
+        if is_lost && self.polling.is_some_and(is_polled) { Source::Links } else { Source::Raft }
     }
 
     /// Records the last command that the leader has applied.
     pub(super) fn on_leader_progress(&mut self, time: SteadyTime, leader: NodeId, index: LogIndex) {
-        let pending = self
-            .leader_progress
-            .filter(|it| it.target > self.last_index);
+        let pending = self.leader_progress.filter(|it| it.target > self.last_index);
         self.leader_progress = Some(LeaderProgress {
             leader,
             heard_at: time,
@@ -211,9 +204,7 @@ impl FollowedLog {
 
     /// How long this node has lacked a command that the leader has applied.
     pub(super) fn lag(&self, time: SteadyTime) -> Duration {
-        let pending = self
-            .leader_progress
-            .filter(|it| it.target > self.last_index);
+        let pending = self.leader_progress.filter(|it| it.target > self.last_index);
         pending.map_or(Duration::ZERO, |it| time.since(it.target_at))
     }
 
@@ -223,11 +214,7 @@ impl FollowedLog {
         let timeout = limits::TABLE_LAG_MAX + self.timeout_extension;
         let is_only_slow =
             !self.timeout_extension.is_zero() && time.since(self.advanced_at) < timeout;
-        let lag_max = if is_only_slow {
-            limits::LOAD_TABLE_LAG_MAX
-        } else {
-            timeout
-        };
+        let lag_max = if is_only_slow { limits::LOAD_TABLE_LAG_MAX } else { timeout };
         self.lag(time) >= lag_max
     }
 
@@ -280,10 +267,7 @@ impl FollowedLog {
             raft.is_suspect = is_needed && (raft.is_suspect || is_failing);
         }
         if is_needed && self.polling.is_none() {
-            self.polling = Some(Polling {
-                leadership: Leadership::NoLeader,
-                since: time,
-            });
+            self.polling = Some(Polling { leadership: Leadership::NoLeader, since: time });
             out.push(Action::StartFollowing(self.last_index));
         } else if !is_needed && self.polling.take().is_some() {
             out.push(Action::StopFollowing);

@@ -124,19 +124,12 @@ impl Proposals {
                 self.last_id += 1;
                 let proposal = ProposalId(self.last_id);
                 batch.in_flight.insert(proposal, (source, time));
-                out.push(Action::Propose {
-                    source,
-                    proposal,
-                    command,
-                });
+                out.push(Action::Propose { source, proposal, command });
             }
         }
     }
 
     pub(super) fn next_timeout(&self) -> Option<SteadyTime> {
-        self.batches
-            .values()
-            .filter_map(|batch| batch.ends_at)
-            .min()
+        self.batches.values().filter_map(|batch| batch.ends_at).min()
     }
 }

@@ -173,11 +173,7 @@ impl Reporter {
 
     /// The signs of overload of the selected nodes together.
     pub(super) fn load_where(&self, is_selected: impl Fn(NodeId) -> bool) -> LoadSigns {
-        let selected = self
-            .summary
-            .loads
-            .iter()
-            .filter(|(node, _)| is_selected(*node));
+        let selected = self.summary.loads.iter().filter(|(node, _)| is_selected(*node));
         selected.fold(LoadSigns::default(), |all, (_, load)| all.union(*load))
     }
 
@@ -196,12 +192,9 @@ impl Reporter {
         let state = turn.state();
         let is_founded = turn.has_leader() && state.parameters().is_some();
         let founder = self.summary.founder;
-        self.without_founder
-            .update(turn.time, is_founded && founder.is_none());
+        self.without_founder.update(turn.time, is_founded && founder.is_none());
         // An older leader names none.
-        let has_waited = self
-            .without_founder
-            .has_lasted(turn.time, limits::FOUNDER_TIMEOUT);
+        let has_waited = self.without_founder.has_lasted(turn.time, limits::FOUNDER_TIMEOUT);
         let is_first = founder == Some(turn.me.id) || has_waited;
         is_founded && (state.slots().is_some() || !turn.me.roles.data || is_first)
     }
@@ -236,11 +229,7 @@ impl Reporter {
             address: turn.me.advertised.links.clone(),
             roles: turn.me.roles,
             is_ready: problem.is_none(),
-            reasons: fault
-                .map(Problem::to_string)
-                .into_iter()
-                .chain(warnings)
-                .collect(),
+            reasons: fault.map(Problem::to_string).into_iter().chain(warnings).collect(),
             // A node that is rejoining has only the silences of its previous incarnation.
             silent_peers: if turn.is_member() {
                 health.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER)

@@ -52,8 +52,6 @@ fn is_replicated(table: &SlotTable, copies: usize) -> bool {
 
 /// Zones do not influence which node owns a slot.
 fn is_balanced(table: &SlotTable, copies: usize) -> bool {
-    let mut rows = table
-        .rows()
-        .zip(assign(table, &NodeZones::default(), copies));
+    let mut rows = table.rows().zip(assign(table, &NodeZones::default(), copies));
     rows.all(|((_, row), target)| row.owner == target.owner)
 }

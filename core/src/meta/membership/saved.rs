@@ -40,9 +40,7 @@ impl SavedData {
             return;
         }
         self.without_leader.update(turn.time, !turn.has_leader());
-        let is_due = self
-            .without_leader
-            .has_lasted(turn.time, limits::SAVED_DATA_DELAY);
+        let is_due = self.without_leader.has_lasted(turn.time, limits::SAVED_DATA_DELAY);
         if is_due
             && phase == Phase::Joining
             && !self.is_served()
@@ -51,8 +49,7 @@ impl SavedData {
         {
             let nodes = table.nodes().iter().map(|node| node.id);
             let peers: Vec<_> = nodes.filter(|&node| node != turn.me.id).collect();
-            turn.out
-                .push(Action::InstallSavedTable(Arc::new(table.clone())));
+            turn.out.push(Action::InstallSavedTable(Arc::new(table.clone())));
             turn.out.push(Action::SetUnreachable(peers));
             self.is_served = true;
         }

@@ -69,9 +69,7 @@ impl SlotDriver {
         state: &ClusterState,
         out: &mut Vec<Action>,
     ) {
-        if command
-            .value_id()
-            .is_some_and(|id| id.group() == PersistentInstance::STORAGE_GROUP)
+        if command.value_id().is_some_and(|id| id.group() == PersistentInstance::STORAGE_GROUP)
             && let Some(table) = state.slots()
             && self.installed.is_some_and(|it| it < table.version())
         {
@@ -135,10 +133,7 @@ impl SlotDriver {
         }
         if must_announce_stop(turn.state(), turn.me.id, phase) {
             // The mark is not saved in the admin settings, so it ends with this incarnation.
-            let change = TableChange::State {
-                node: turn.me.id,
-                state: NodeState::Leaving,
-            };
+            let change = TableChange::State { node: turn.me.id, state: NodeState::Leaving };
             propose(turn, Purpose::AnnounceStop, vec![change]);
         }
     }
@@ -169,10 +164,7 @@ impl SlotDriver {
     /// Proposes the next changes. Only the leader does.
     pub(super) fn plan(&mut self, turn: &mut Turn<'_>, board: &HealthBoard) {
         let (state, is_idle) = (turn.state(), turn.proposals.is_idle(Purpose::Plan));
-        let Some(table) = state
-            .slots()
-            .filter(|_| is_idle && !self.founding.awaits_nodes())
-        else {
+        let Some(table) = state.slots().filter(|_| is_idle && !self.founding.awaits_nodes()) else {
             return;
         };
         let settings = state.settings();
@@ -183,9 +175,7 @@ impl SlotDriver {
             let has_data = |node| table.node(node).is_some_and(|it| it.roles.data);
             let is_stopping = drained::stopping_nodes(settings, table).any(has_data);
             self.planner.set_has_stopping_node(is_stopping);
-            let conditions = state
-                .nodes()
-                .filter_map(|it| Some((it.id, board.of(it)?.condition?)));
+            let conditions = state.nodes().filter_map(|it| Some((it.id, board.of(it)?.condition?)));
             self.planner.set_conditions(conditions.collect());
             planned = self.planner.next(turn.now, table, copies, is_paused);
         }

@@ -71,10 +71,7 @@ fn a_node_with_a_stalled_core_leaves_and_returns_when_the_core_does() {
         assert_eq!(problem(&cluster, node), None);
         cluster.run(5_000);
 
-        assert_eq!(
-            problem(&cluster, node),
-            Some(Problem::CoreStalled(CoreId(0)))
-        );
+        assert_eq!(problem(&cluster, node), Some(Problem::CoreStalled(CoreId(0))));
         assert!(!cluster.is_member(node));
         assert_eq!(unhealthy(&cluster, 1), [format!("n{node}")]);
         assert!(!cluster.nodes[node].moves.is_empty());
@@ -169,9 +166,7 @@ fn a_meta_node_follows_over_links_while_its_raft_is_frozen() {
 fn a_node_that_gets_no_commands_leaves() {
     let mut cluster = TestCluster::of_three();
 
-    cluster.nodes[2]
-        .faults
-        .extend([Fault::FrozenRaft, Fault::FrozenPolls]);
+    cluster.nodes[2].faults.extend([Fault::FrozenRaft, Fault::FrozenPolls]);
     cluster.commit(ClusterCommand::Admin(put("a")));
     cluster.run(9_000);
 
@@ -193,10 +188,7 @@ fn the_node_that_no_peer_can_link_to_is_removed_and_retries_less_and_less() {
             let was_member = cluster.is_member(node);
             cluster.run(100);
             joins += usize::from(!was_member && cluster.is_member(node));
-            assert!(matches!(
-                problem(&cluster, node),
-                Some(Problem::LinksDown(_))
-            ));
+            assert!(matches!(problem(&cluster, node), Some(Problem::LinksDown(_))));
             assert_eq!(problem(&cluster, 1), None);
         }
         assert_eq!(joins, 4);
@@ -220,16 +212,9 @@ fn an_isolated_node_asks_its_clients_to_move_once_a_minute() {
 
     assert_eq!(problem(&cluster, 2), Some(Problem::Isolated));
     assert_eq!(cluster.nodes[2].unreachable, [id(0), id(1)]);
-    let seconds = cluster.nodes[2]
-        .moves
-        .iter()
-        .map(|ms| (ms - cut_at) / 1_000);
+    let seconds = cluster.nodes[2].moves.iter().map(|ms| (ms - cut_at) / 1_000);
     assert_eq!(seconds.collect::<Vec<_>>(), [5, 65]);
-    assert_eq!(
-        unhealthy(&cluster, 1),
-        [""; 0],
-        "a meta node that is not a voter"
-    );
+    assert_eq!(unhealthy(&cluster, 1), [""; 0], "a meta node that is not a voter");
 
     cluster.nodes[2].faults.clear();
     cluster.run(1_000);
@@ -270,10 +255,7 @@ fn a_node_of_an_old_cluster_is_unready() {
     let mut cluster = TestCluster::of_three();
 
     cluster.leader = None;
-    let status = LocalStatus {
-        has_foreign_meta_nodes: true,
-        ..LocalStatus::default()
-    };
+    let status = LocalStatus { has_foreign_meta_nodes: true, ..LocalStatus::default() };
     cluster.handle(1, Event::Status(status));
     cluster.run(100);
 
@@ -398,11 +380,7 @@ fn only_a_new_cluster_gets_the_real_time_and_a_legacy_node_takes_it_back() {
 #[test]
 fn standalone_settings_are_imported_unless_the_cluster_has_its_own() {
     let mut standalone = options(3);
-    let stop = MetaCommand::SetSwitch {
-        switch: Switch::StopPush,
-        on: true,
-        version: 5,
-    };
+    let stop = MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 5 };
     for command in [put("a"), put("b"), stop] {
         standalone.standalone_settings.apply(command).expect("room");
     }
@@ -416,11 +394,7 @@ fn standalone_settings_are_imported_unless_the_cluster_has_its_own() {
         cluster.run(2_000);
 
         assert_healthy(&cluster);
-        assert_eq!(
-            cluster.state.settings().is_push_stopped(),
-            is_imported,
-            "{existing:?}"
-        );
+        assert_eq!(cluster.state.settings().is_push_stopped(), is_imported, "{existing:?}");
         assert_eq!(cluster.nodes[3].backups, usize::from(!is_imported));
     }
 }

@@ -21,11 +21,7 @@ pub(super) struct ScaleHandover {
 
 impl ScaleHandover {
     pub(super) fn new(standalone: &MetaState) -> Self {
-        Self {
-            own: time_scale::stored(standalone),
-            is_up_to_date: false,
-            refusals: 0,
-        }
+        Self { own: time_scale::stored(standalone), is_up_to_date: false, refusals: 0 }
     }
 
     /// `is_accepted` is `None` if the proposal may not have been committed.

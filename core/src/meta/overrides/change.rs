@@ -72,10 +72,7 @@ impl OverrideChange {
         if self.lift {
             return Ok(());
         }
-        if !self
-            .weight
-            .is_none_or(|it| (0.0..=WEIGHT_MAX).contains(&it))
-        {
+        if !self.weight.is_none_or(|it| (0.0..=WEIGHT_MAX).contains(&it)) {
             return Err(OverrideRefusal::InvalidWeight);
         }
         let mut edits = Edits::default();

@@ -73,9 +73,7 @@ pub fn listed_instances(mut instances: Vec<EffectiveInstance>) -> Vec<EffectiveI
     instances.sort_by_key(|it| it.registered_ms);
     let mut by_place = BTreeMap::new();
     for it in instances {
-        let Instance {
-            ip, port, cluster, ..
-        } = &it.instance;
+        let Instance { ip, port, cluster, .. } = &it.instance;
         by_place.insert(ListPlace::new(ip, *port, cluster, &it.register_id), it);
     }
     let (places, instances): (Vec<_>, Vec<_>) = by_place.into_iter().unzip();

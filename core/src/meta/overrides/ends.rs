@@ -94,11 +94,7 @@ impl OverrideEnds {
         may_publish: impl Fn(&Author) -> bool,
     ) {
         for (address, stored) in overrides.iter() {
-            for entry in stored
-                .entries()
-                .iter()
-                .filter(|it| !may_publish(&it.author))
-            {
+            for entry in stored.entries().iter().filter(|it| !may_publish(&it.author)) {
                 self.end(overrides, address, entry.scope, EndReason::Revoked);
             }
         }
@@ -129,10 +125,7 @@ impl OverrideEnds {
         // No provider can register while this core is stalled.
         let elapsed = now.since(std::mem::replace(&mut absences.counted_at, now));
         let elapsed = elapsed.min(2 * limits::OVERRIDE_REVIEW_INTERVAL);
-        absences
-            .missing_for
-            .values_mut()
-            .for_each(|it| *it += elapsed);
+        absences.missing_for.values_mut().for_each(|it| *it += elapsed);
         if absences.compared.replace(version) != Some(version) {
             let missing = missing_entries(overrides, publishers).into_iter();
             let counted = |entry| absences.missing_for.get(&entry).copied();
@@ -153,8 +146,7 @@ impl OverrideEnds {
 
     /// Returns the endings to request. Each is repeated until the stored override changes.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<Ending> {
-        self.requested
-            .retain(|_, &mut at| now.since(at) < limits::OVERRIDE_END_RETRY);
+        self.requested.retain(|_, &mut at| now.since(at) < limits::OVERRIDE_END_RETRY);
         let mut due = Vec::new();
         for (target, endings) in &self.pending {
             if self.requested.len() >= limits::OVERRIDE_ENDS_IN_FLIGHT_MAX {

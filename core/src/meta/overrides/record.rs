@@ -106,9 +106,7 @@ impl Override {
     }
 
     pub(super) fn value(&self) -> Arc<str> {
-        serde_json::to_string(self)
-            .expect("strings and numbers always serialize to JSON")
-            .into()
+        serde_json::to_string(self).expect("strings and numbers always serialize to JSON").into()
     }
 
     /// Whether nothing is overridden.
@@ -135,10 +133,7 @@ impl Override {
     /// The most that the override adds to one instance in a list.
     pub fn metadata_bytes(&self) -> usize {
         let entries = self.entries.iter();
-        entries
-            .map(|it| it.edits.metadata_bytes())
-            .max()
-            .unwrap_or(0)
+        entries.map(|it| it.edits.metadata_bytes()).max().unwrap_or(0)
     }
 
     pub(super) fn entry(&self, scope: Scope) -> Option<&Entry> {
@@ -198,13 +193,7 @@ impl Override {
 
 impl Entry {
     pub(super) fn new(scope: Scope, author: Author) -> Self {
-        Self {
-            scope,
-            author,
-            edits: Edits::default(),
-            is_pinned: false,
-            registrations: Vec::new(),
-        }
+        Self { scope, author, edits: Edits::default(), is_pinned: false, registrations: Vec::new() }
     }
 
     pub(super) fn registration(&self, owner: Scope) -> Option<&Registration> {
@@ -225,12 +214,7 @@ impl Scope {
 impl Registration {
     /// Stands for a registration that the owner has yet to make.
     pub(super) fn expected(scope: Scope) -> Self {
-        Self {
-            scope,
-            id: 0,
-            registered_ms: 0,
-            is_disabled: false,
-        }
+        Self { scope, id: 0, registered_ms: 0, is_disabled: false }
     }
 
     pub(super) fn is_expected(&self) -> bool {

@@ -20,11 +20,7 @@ pub(crate) struct ServiceOverrides {
 
 impl ServiceOverrides {
     pub(crate) fn new(service: DataInfoId) -> Self {
-        Self {
-            service,
-            by_address: BTreeMap::new(),
-            metadata_bytes: 0,
-        }
+        Self { service, by_address: BTreeMap::new(), metadata_bytes: 0 }
     }
 
     pub(crate) fn service(&self) -> &DataInfoId {

@@ -38,10 +38,7 @@ fn address() -> InstanceAddress {
 fn key(name: &str) -> Author {
     match name {
         "" => Author::Anonymous,
-        name => Author::Key {
-            name: name.into(),
-            generation: Some(1),
-        },
+        name => Author::Key { name: name.into(), generation: Some(1) },
     }
 }
 
@@ -51,31 +48,19 @@ fn id_of(owner: &str) -> RegisterId {
 }
 
 fn enabled(is_enabled: bool) -> OverrideChange {
-    OverrideChange {
-        enabled: Some(is_enabled),
-        ..OverrideChange::default()
-    }
+    OverrideChange { enabled: Some(is_enabled), ..OverrideChange::default() }
 }
 
 fn weight(weight: f64) -> OverrideChange {
-    OverrideChange {
-        weight: Some(weight),
-        ..OverrideChange::default()
-    }
+    OverrideChange { weight: Some(weight), ..OverrideChange::default() }
 }
 
 fn pinned(change: OverrideChange) -> OverrideChange {
-    OverrideChange {
-        pinned: Some(true),
-        ..change
-    }
+    OverrideChange { pinned: Some(true), ..change }
 }
 
 fn lift() -> OverrideChange {
-    OverrideChange {
-        lift: true,
-        ..OverrideChange::default()
-    }
+    OverrideChange { lift: true, ..OverrideChange::default() }
 }
 
 impl Shop {
@@ -108,8 +93,7 @@ impl Shop {
 
     fn deregister(&mut self, owner: &str) {
         let publisher = self.disconnect(owner);
-        self.ends
-            .on_deregistered(&self.overrides, &id_of(owner), publisher.as_deref());
+        self.ends.on_deregistered(&self.overrides, &id_of(owner), publisher.as_deref());
     }
 
     fn stored(&self) -> Override {
@@ -145,8 +129,7 @@ impl Shop {
         self.now = self.now + time;
         let version = DatumVersion::new(self.version);
         self.ends.begin_review();
-        self.ends
-            .review(self.now, &self.overrides, version, &self.publishers);
+        self.ends.review(self.now, &self.overrides, version, &self.publishers);
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -159,9 +142,7 @@ impl Shop {
     fn shown(&self, owner: &str) -> String {
         let (service, publisher) = (service(), self.publishers.find(&id_of(owner)).unwrap());
         let instance = effective_instances(&self.settings, &service, publisher).next();
-        let listed = self
-            .overrides
-            .apply(&[Arc::clone(publisher)], true, usize::MAX);
+        let listed = self.overrides.apply(&[Arc::clone(publisher)], true, usize::MAX);
         let value = instance.unwrap().value;
         assert_eq!(listed.unwrap()[0].boxes, [&*value].into_iter().collect());
         value
@@ -175,15 +156,9 @@ fn an_id_names_its_service_and_address_whatever_they_contain() {
     for (name, group) in names.iter().flat_map(|a| names.iter().map(move |b| (a, b))) {
         let service = DataInfoId::new(name, "dev", group);
 
-        assert_eq!(
-            target(&id(&service, &address)),
-            Some((service, address.clone()))
-        );
+        assert_eq!(target(&id(&service, &address)), Some((service, address.clone())));
     }
-    assert_eq!(
-        target(&DataInfoId::new("0::1:80#G@@a", "", STORE_GROUP)),
-        None
-    );
+    assert_eq!(target(&DataInfoId::new("0::1:80#G@@a", "", STORE_GROUP)), None);
 }
 
 #[test]
@@ -231,11 +206,7 @@ fn an_instance_that_registered_as_disabled_can_be_enabled() {
 fn of_two_concurrent_changes_the_second_is_refused() {
     let mut shop = Shop::with(&[""]);
     let present = Registration::all_at(&address(), shop.publishers.iter().map(Arc::as_ref));
-    for changes in [
-        [weight(2.0), weight(3.0)],
-        [weight(4.0), lift()],
-        [lift(), weight(5.0)],
-    ] {
+    for changes in [[weight(2.0), weight(3.0)], [weight(4.0), lift()], [lift(), weight(5.0)]] {
         let [first, second] = changes.map(|change| {
             let next = shop.stored().changed(&Author::Operator, &change, &present);
             store_command(&shop.settings, &id(&service(), &address()), &next.unwrap()).unwrap()
@@ -253,16 +224,10 @@ fn a_key_changes_only_its_own_and_keyless_registrations() {
     let mut shop = Shop::with(&["a", "b", ""]);
 
     shop.change(&key("a"), enabled(false)).unwrap();
-    assert_eq!(
-        ["a", "b", ""].map(|it| shop.shown(it)),
-        [OFFLINE, TEXT, OFFLINE]
-    );
+    assert_eq!(["a", "b", ""].map(|it| shop.shown(it)), [OFFLINE, TEXT, OFFLINE]);
 
     shop.change(&key("b"), lift()).unwrap();
-    assert_eq!(
-        ["a", "b", ""].map(|it| shop.shown(it)),
-        [OFFLINE, TEXT, TEXT]
-    );
+    assert_eq!(["a", "b", ""].map(|it| shop.shown(it)), [OFFLINE, TEXT, TEXT]);
 
     shop.disconnect("");
     for stranger in ["c", ""] {
@@ -329,16 +294,12 @@ fn only_a_pin_overrides_an_instance_that_does_not_exist() {
     let mut shop = Shop::with(&[]);
     for author in [Author::Operator, key("a")] {
         for change in [enabled(false), lift()] {
-            assert_eq!(
-                shop.change(&author, change),
-                Err(OverrideRefusal::NoInstance)
-            );
+            assert_eq!(shop.change(&author, change), Err(OverrideRefusal::NoInstance));
         }
     }
 
     let bare = shop.change(&Author::Operator, pinned(OverrideChange::default()));
-    shop.change(&Author::Operator, pinned(enabled(false)))
-        .unwrap();
+    shop.change(&Author::Operator, pinned(enabled(false))).unwrap();
 
     assert_eq!(bare, Err(OverrideRefusal::NothingToPin));
     shop.register("a", TEXT);
@@ -360,16 +321,10 @@ fn an_override_can_be_changed_while_its_instance_restarts() {
 
 #[test]
 fn weights_metadata_and_owners_are_bounded() {
-    let owners: Vec<_> = (0..=limits::OVERRIDE_OWNERS_MAX)
-        .map(|it| it.to_string())
-        .collect();
+    let owners: Vec<_> = (0..=limits::OVERRIDE_OWNERS_MAX).map(|it| it.to_string()).collect();
     let mut shop = Shop::with(&owners.iter().map(String::as_str).collect::<Vec<_>>());
     let half = |name: &str| OverrideChange {
-        metadata: [(
-            name.into(),
-            Some("x".repeat(limits::OVERRIDE_METADATA_BYTES_MAX / 2)),
-        )]
-        .into(),
+        metadata: [(name.into(), Some("x".repeat(limits::OVERRIDE_METADATA_BYTES_MAX / 2)))].into(),
         ..OverrideChange::default()
     };
 
@@ -382,10 +337,7 @@ fn weights_metadata_and_owners_are_bounded() {
     shop.change(&key("0"), half("a")).unwrap();
     let refusal = shop.change(&key("0"), half("b"));
     assert!(matches!(refusal, Err(OverrideRefusal::MetadataTooLarge(_))));
-    let results: Vec<_> = owners
-        .iter()
-        .map(|it| shop.change(&key(it), weight(2.0)))
-        .collect();
+    let results: Vec<_> = owners.iter().map(|it| shop.change(&key(it), weight(2.0))).collect();
     assert_eq!(results.last(), Some(&Err(OverrideRefusal::TooManyOwners)));
     assert_eq!(shop.change(&Author::Operator, enabled(false)), Ok(true));
 }
@@ -444,11 +396,7 @@ fn an_ending_is_repeated_until_the_instance_returns() {
 
 #[test]
 fn a_deregistration_ends_the_override_also_where_the_publisher_is_unknown() {
-    for (author, is_known) in [
-        (Author::Operator, true),
-        (key("a"), true),
-        (key("a"), false),
-    ] {
+    for (author, is_known) in [(Author::Operator, true), (key("a"), true), (key("a"), false)] {
         let mut shop = Shop::with(&["a"]);
         shop.change(&author, enabled(false)).unwrap();
         if !is_known {
@@ -465,10 +413,7 @@ fn a_deregistration_ends_the_override_also_where_the_publisher_is_unknown() {
 #[test]
 fn a_late_ending_spares_the_same_override_of_a_new_registration() {
     let authors = [Author::Operator, key("a")];
-    for (first, second) in authors
-        .iter()
-        .flat_map(|a| authors.iter().map(move |b| (a, b)))
-    {
+    for (first, second) in authors.iter().flat_map(|a| authors.iter().map(move |b| (a, b))) {
         let mut shop = Shop::with(&["a"]);
         shop.change(first, enabled(false)).unwrap();
         shop.deregister("a");
@@ -489,18 +434,14 @@ fn only_the_entries_of_a_revoked_author_end() {
     shop.change(&key("a"), enabled(false)).unwrap();
     shop.change(&key("b"), enabled(false)).unwrap();
 
-    shop.ends
-        .check_authors(&shop.overrides, |it| *it != key("a"));
+    shop.ends.check_authors(&shop.overrides, |it| *it != key("a"));
     shop.commit_endings();
 
     assert_eq!(["a", "b"].map(|it| shop.shown(it)), [TEXT, OFFLINE]);
 }
 
 fn early(change: OverrideChange) -> OverrideChange {
-    OverrideChange {
-        may_precede: true,
-        ..change
-    }
+    OverrideChange { may_precede: true, ..change }
 }
 
 #[test]

@@ -27,11 +27,7 @@ impl MetaState {
     /// Checks a command before it is proposed. A command that removes something always passes.
     pub fn admit(&self, command: &MetaCommand) -> Result<(), OversizedSetting> {
         match command {
-            MetaCommand::Put {
-                data_info_id: id,
-                value,
-                ..
-            } => {
+            MetaCommand::Put { data_info_id: id, value, .. } => {
                 // An id that is stored already takes no further room.
                 if self.provided(id).is_none() {
                     check("id", id.len(), limits::PROVIDED_ID_BYTES_MAX)?;
@@ -91,18 +87,11 @@ mod tests {
     }
 
     fn put(id: &DataInfoId, version: i64, value: &str) -> MetaCommand {
-        MetaCommand::Put {
-            data_info_id: id.clone(),
-            version,
-            value: value.into(),
-        }
+        MetaCommand::Put { data_info_id: id.clone(), version, value: value.into() }
     }
 
     fn remove(id: &DataInfoId, version: i64) -> MetaCommand {
-        MetaCommand::Remove {
-            data_info_id: id.clone(),
-            version,
-        }
+        MetaCommand::Remove { data_info_id: id.clone(), version }
     }
 
     fn disable(app_bytes: usize) -> MetaCommand {
@@ -130,10 +119,7 @@ mod tests {
         let mut state = MetaState::default();
         let empty = encoded_bytes(&state);
 
-        commit(
-            &mut state,
-            put(&id(0, limits::PROVIDED_ID_BYTES_MAX), 1, ""),
-        );
+        commit(&mut state, put(&id(0, limits::PROVIDED_ID_BYTES_MAX), 1, ""));
         let with_value = encoded_bytes(&state);
         commit(&mut state, disable(limits::NAME_BYTES_MAX));
 

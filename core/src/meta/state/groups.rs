@@ -90,13 +90,9 @@ impl Groups {
         usage.values.count += 1;
         usage.values.bytes += value.len();
         usage.id_bytes += id.len();
-        self.ids
-            .entry(id.group().into())
-            .or_default()
-            .insert(id.clone());
+        self.ids.entry(id.group().into()).or_default().insert(id.clone());
         if id.group() == PersistentInstance::STORAGE_GROUP {
-            self.addresses
-                .insert((PersistentInstance::address_hash(id), Some(id.clone())));
+            self.addresses.insert((PersistentInstance::address_hash(id), Some(id.clone())));
         }
     }
 
@@ -117,8 +113,7 @@ impl Groups {
             self.ids.remove(id.group());
         }
         if id.group() == PersistentInstance::STORAGE_GROUP {
-            self.addresses
-                .remove(&(PersistentInstance::address_hash(id), Some(id.clone())));
+            self.addresses.remove(&(PersistentInstance::address_hash(id), Some(id.clone())));
         }
     }
 }
@@ -150,8 +145,7 @@ impl MetaState {
         start: Bound<&DataInfoId>,
     ) -> impl Iterator<Item = &'a DataInfoId> + use<'a> {
         let ids = self.index().ids.get(group);
-        ids.map(|ids| ids.range((start, Bound::Unbounded)))
-            .unwrap_or_default()
+        ids.map(|ids| ids.range((start, Bound::Unbounded))).unwrap_or_default()
     }
 
     /// The ids whose values are not the same in another state. It takes one pass over both.
@@ -188,9 +182,7 @@ impl MetaState {
     }
 
     fn index(&self) -> &Groups {
-        self.groups
-            .0
-            .get_or_init(|| Box::new(Groups::of(&self.provided)))
+        self.groups.0.get_or_init(|| Box::new(Groups::of(&self.provided)))
     }
 }
 

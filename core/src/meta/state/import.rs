@@ -14,19 +14,13 @@ impl MetaState {
     /// Whatever `into` has set or removed stays as it is, and settings that exceed its limits are
     /// left out. Removals and a request to shut down are not copied.
     pub fn commands_to_import(&self, into: &Self) -> Vec<MetaCommand> {
-        let lacking = self
-            .all_provided()
-            .filter(|(id, _)| into.provided(id).is_none());
-        let mut commands: Vec<_> = lacking
-            .filter_map(|(id, provided)| self.command_to_store(id, provided))
-            .collect();
+        let lacking = self.all_provided().filter(|(id, _)| into.provided(id).is_none());
+        let mut commands: Vec<_> =
+            lacking.filter_map(|(id, provided)| self.command_to_store(id, provided)).collect();
         // Switches and the replica count are accepted beyond the limits, so they come after the
         // values, whose room they would take.
         commands.sort_by_key(|command| {
-            matches!(
-                command,
-                MetaCommand::SetSwitch { .. } | MetaCommand::SetReplicas { .. }
-            )
+            matches!(command, MetaCommand::SetSwitch { .. } | MetaCommand::SetReplicas { .. })
         });
         let clients = self.clients_lacking_in(into);
         let batches = clients.chunks(limits::CLIENTS_OFF_BATCH_MAX);
@@ -47,19 +41,11 @@ impl MetaState {
     fn command_to_store(&self, id: &DataInfoId, provided: &Provided) -> Option<MetaCommand> {
         let (version, value) = (provided.version, provided.value.clone()?);
         if !is_reserved(id) {
-            return Some(MetaCommand::Put {
-                data_info_id: id.clone(),
-                version,
-                value,
-            });
+            return Some(MetaCommand::Put { data_info_id: id.clone(), version, value });
         }
         let mut switches = Switch::ALL.into_iter();
         if let Some(switch) = switches.find(|switch| switch.data_info_id() == *id) {
-            return Some(MetaCommand::SetSwitch {
-                switch,
-                on: &*value == ON,
-                version,
-            });
+            return Some(MetaCommand::SetSwitch { switch, on: &*value == ON, version });
         }
         if *id == Blacklist::data_info_id() {
             return Some(MetaCommand::Blacklist {
@@ -73,10 +59,8 @@ impl MetaState {
     }
 
     fn clients_lacking_in(&self, into: &Self) -> Vec<OffApp> {
-        let entry = |app: Option<&Name>, off: &OffSince| OffApp {
-            app: app.cloned(),
-            client: off.client,
-        };
+        let entry =
+            |app: Option<&Name>, off: &OffSince| OffApp { app: app.cloned(), client: off.client };
         let addresses = self.clients_off().map(|off| entry(None, off));
         let apps = self.apps_off().map(|(app, off)| entry(Some(app), off));
         let all = addresses.chain(apps);
@@ -97,26 +81,15 @@ mod tests {
     }
 
     fn put(name: &str, value: &str) -> MetaCommand {
-        MetaCommand::Put {
-            data_info_id: id(name),
-            version: 7,
-            value: value.into(),
-        }
+        MetaCommand::Put { data_info_id: id(name), version: 7, value: value.into() }
     }
 
     fn remove(name: &str) -> MetaCommand {
-        MetaCommand::Remove {
-            data_info_id: id(name),
-            version: 7,
-        }
+        MetaCommand::Remove { data_info_id: id(name), version: 7 }
     }
 
     fn stop_push() -> MetaCommand {
-        MetaCommand::SetSwitch {
-            switch: Switch::StopPush,
-            on: true,
-            version: 3,
-        }
+        MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 3 }
     }
 
     fn off(number: u32) -> OffApp {
@@ -144,15 +117,9 @@ mod tests {
         let commands = [
             put("a", "1"),
             stop_push(),
-            MetaCommand::SetReplicas {
-                copies: 2,
-                version: 4,
-            },
+            MetaCommand::SetReplicas { copies: 2, version: 4 },
             MetaCommand::Blacklist {
-                blacklist: Blacklist {
-                    publishers: [banned].into(),
-                    ..Blacklist::default()
-                },
+                blacklist: Blacklist { publishers: [banned].into(), ..Blacklist::default() },
                 text: "{}".into(),
                 version: 5,
             },

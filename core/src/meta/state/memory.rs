@@ -69,8 +69,7 @@ impl MetaState {
         }
         let added = instance_bytes(growth, growth.count * id.len(), memory.cores);
         let fits = self.instance_memory_bytes(memory.cores) + added <= memory.bytes_max;
-        fits.then_some(())
-            .ok_or(StorageFull::Memory(memory.bytes_max))
+        fits.then_some(()).ok_or(StorageFull::Memory(memory.bytes_max))
     }
 }
 
@@ -94,9 +93,7 @@ mod tests {
         store(&mut state, stored.clone(), Some("x".into())).unwrap();
         let bytes_max = 2 * state.instance_memory_bytes(1);
         let fits = |id: &DataInfoId, bytes, cores| {
-            state
-                .check_memory(id, bytes, InstanceMemory { cores, bytes_max })
-                .is_ok()
+            state.check_memory(id, bytes, InstanceMemory { cores, bytes_max }).is_ok()
         };
 
         assert!(fits(&id(Quota::Instances, 1), 1, 1) && !fits(&id(Quota::Instances, 1), 1, 2));

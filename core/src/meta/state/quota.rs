@@ -46,12 +46,8 @@ impl Quota {
         Self::Records,
         Self::Data,
     ];
-    const OF_CLIENTS: [Self; 4] = [
-        Self::Instances,
-        Self::Overrides,
-        Self::Services,
-        Self::Namespaces,
-    ];
+    const OF_CLIENTS: [Self; 4] =
+        [Self::Instances, Self::Overrides, Self::Services, Self::Namespaces];
 
     /// The quota that a value counts against. `apply` depends on it, so all releases must agree.
     pub fn of(id: &DataInfoId) -> Self {
@@ -129,11 +125,8 @@ impl MetaState {
         id: &DataInfoId,
         value_bytes: usize,
     ) -> Result<(), StorageFull> {
-        let percent = if is_small(self.growth(id, value_bytes)) {
-            RESERVE_PERCENT
-        } else {
-            CLIENT_PERCENT
-        };
+        let percent =
+            if is_small(self.growth(id, value_bytes)) { RESERVE_PERCENT } else { CLIENT_PERCENT };
         self.check_share(id, value_bytes, percent)
     }
 
@@ -169,26 +162,17 @@ impl MetaState {
     /// Checks that a value fits. Before the upgrade, the oldest removal makes room for a new one.
     pub(super) fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), MetaRefusal> {
         if self.is_upgraded {
-            return self
-                .check_quota(id, bytes, Quota::of(id).limit())
-                .map_err(MetaRefusal::Full);
+            return self.check_quota(id, bytes, Quota::of(id).limit()).map_err(MetaRefusal::Full);
         }
         if self.provided_bytes.saturating_add(bytes) > limits::PROVIDED_BYTES_MAX {
-            return Err(MetaRefusal::TooManyBytes {
-                limit: limits::PROVIDED_BYTES_MAX,
-            });
+            return Err(MetaRefusal::TooManyBytes { limit: limits::PROVIDED_BYTES_MAX });
         }
         let limit = limits::PROVIDED_VALUES_MAX;
         if self.provided.len() < limit || self.provided.contains_key(id) {
             return Ok(());
         }
-        let oldest = Quota::ALL
-            .iter()
-            .filter_map(|&it| self.usage(it).removals.first());
-        let (_, oldest) = oldest
-            .min()
-            .cloned()
-            .ok_or(MetaRefusal::TooManyValues { limit })?;
+        let oldest = Quota::ALL.iter().filter_map(|&it| self.usage(it).removals.first());
+        let (_, oldest) = oldest.min().cloned().ok_or(MetaRefusal::TooManyValues { limit })?;
         self.forget(&oldest);
         Ok(())
     }

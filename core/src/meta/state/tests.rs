@@ -7,27 +7,16 @@ fn id(name: &str) -> DataInfoId {
 }
 
 fn put(state: &mut MetaState, version: i64, value: &str) -> Result<AppliedCommand, MetaRefusal> {
-    let command = MetaCommand::Put {
-        data_info_id: id("a"),
-        version,
-        value: value.into(),
-    };
+    let command = MetaCommand::Put { data_info_id: id("a"), version, value: value.into() };
     state.apply(command)
 }
 
 fn remove(state: &mut MetaState, version: i64) -> Result<AppliedCommand, MetaRefusal> {
-    state.apply(MetaCommand::Remove {
-        data_info_id: id("a"),
-        version,
-    })
+    state.apply(MetaCommand::Remove { data_info_id: id("a"), version })
 }
 
 fn set_switch(state: &mut MetaState, switch: Switch, on: bool, version: i64) -> AppliedCommand {
-    let turned = state.apply(MetaCommand::SetSwitch {
-        switch,
-        on,
-        version,
-    });
+    let turned = state.apply(MetaCommand::SetSwitch { switch, on, version });
     turned.expect("a switch can be turned")
 }
 
@@ -35,18 +24,9 @@ fn set_switch(state: &mut MetaState, switch: Switch, on: bool, version: i64) -> 
 fn a_value_is_replaced_by_a_newer_one_only() {
     let mut state = MetaState::default();
 
-    assert_eq!(
-        put(&mut state, 5, "one").map(|applied| applied.provided),
-        Ok(Some(id("a")))
-    );
-    assert_eq!(
-        put(&mut state, 5, "two"),
-        Err(MetaRefusal::NotNewer { held: 5, given: 5 })
-    );
-    assert_eq!(
-        put(&mut state, 4, "two"),
-        Err(MetaRefusal::NotNewer { held: 5, given: 4 })
-    );
+    assert_eq!(put(&mut state, 5, "one").map(|applied| applied.provided), Ok(Some(id("a"))));
+    assert_eq!(put(&mut state, 5, "two"), Err(MetaRefusal::NotNewer { held: 5, given: 5 }));
+    assert_eq!(put(&mut state, 4, "two"), Err(MetaRefusal::NotNewer { held: 5, given: 4 }));
     assert!(put(&mut state, 6, "two").is_ok());
 
     let stored = state.provided(&id("a")).expect("a value");
@@ -68,23 +48,11 @@ fn a_removal_has_a_version_above_the_value_and_is_remembered() {
     let mut state = MetaState::default();
     put(&mut state, 5, "one").expect("the first value");
 
-    assert_eq!(
-        remove(&mut state, 4),
-        Err(MetaRefusal::NotNewer { held: 5, given: 4 })
-    );
+    assert_eq!(remove(&mut state, 4), Err(MetaRefusal::NotNewer { held: 5, given: 4 }));
     assert_eq!(remove(&mut state, 5).map(|applied| applied.version), Ok(6));
 
-    assert_eq!(
-        state.provided(&id("a")),
-        Some(&Provided {
-            version: 6,
-            value: None
-        })
-    );
-    assert_eq!(
-        put(&mut state, 6, "late"),
-        Err(MetaRefusal::NotNewer { held: 6, given: 6 })
-    );
+    assert_eq!(state.provided(&id("a")), Some(&Provided { version: 6, value: None }));
+    assert_eq!(put(&mut state, 6, "late"), Err(MetaRefusal::NotNewer { held: 6, given: 6 }));
 }
 
 #[test]
@@ -109,10 +77,7 @@ fn a_switch_has_its_effect_once_and_its_version_grows() {
         [&stopped.effect, &again.effect, &resumed.effect],
         [&Effect::PushStopped, &Effect::Nothing, &Effect::PushResumed]
     );
-    assert_eq!(
-        [stopped.version, again.version, resumed.version],
-        [100, 101, 102]
-    );
+    assert_eq!([stopped.version, again.version, resumed.version], [100, 101, 102]);
     assert!(!state.is_push_stopped());
 }
 
@@ -130,16 +95,9 @@ fn a_switch_never_turned_is_neither_on_nor_off() {
 fn a_blacklist_is_about_one_side_of_a_client() {
     let mut state = MetaState::default();
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
-    let blacklist = Blacklist {
-        publishers: [ip].into(),
-        ..Blacklist::default()
-    };
+    let blacklist = Blacklist { publishers: [ip].into(), ..Blacklist::default() };
 
-    let command = MetaCommand::Blacklist {
-        blacklist,
-        text: "{}".into(),
-        version: 1,
-    };
+    let command = MetaCommand::Blacklist { blacklist, text: "{}".into(), version: 1 };
     let applied = state.apply(command).expect("a short list");
 
     assert_eq!(applied.effect, Effect::BlacklistChanged);
@@ -155,26 +113,15 @@ fn a_blacklist_is_about_one_side_of_a_client() {
 fn a_client_is_off_until_it_is_on_again() {
     let mut state = MetaState::default();
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
-    let client = OffClient {
-        ip,
-        publishers: true,
-        subscribers: false,
-    };
+    let client = OffClient { ip, publishers: true, subscribers: false };
 
-    let off = state
-        .apply(MetaCommand::ClientsOff(vec![client]))
-        .expect("room");
+    let off = state.apply(MetaCommand::ClientsOff(vec![client])).expect("room");
     assert_eq!(
-        (
-            off.version,
-            state.is_client_off(RegistrationSide::Publisher, ip, "pay")
-        ),
+        (off.version, state.is_client_off(RegistrationSide::Publisher, ip, "pay")),
         (1, true)
     );
     assert!(!state.is_client_off(RegistrationSide::Subscriber, ip, "pay"));
-    let on = state
-        .apply(MetaCommand::ClientsOpen(vec![ip]))
-        .expect("always");
+    let on = state.apply(MetaCommand::ClientsOpen(vec![ip])).expect("always");
 
     assert_eq!(
         (on.version, on.effect),
@@ -192,14 +139,8 @@ fn one_application_at_an_address_is_off_and_on_by_itself() {
         publishers: true,
         subscribers: false,
     };
-    let whole = OffClient {
-        ip: "10.0.0.2".parse().expect("an address"),
-        ..client
-    };
-    let named = |app: Option<&str>, client| OffApp {
-        app: app.map(Name::from),
-        client,
-    };
+    let whole = OffClient { ip: "10.0.0.2".parse().expect("an address"), ..client };
+    let named = |app: Option<&str>, client| OffApp { app: app.map(Name::from), client };
     let off = vec![named(Some("pay"), client), named(None, whole)];
 
     let off = state.apply(MetaCommand::AppsOff(off)).expect("room");
@@ -212,23 +153,14 @@ fn one_application_at_an_address_is_off_and_on_by_itself() {
     let mut publishers = ClientSelector::by_apps([(ip, "pay".into())]);
     publishers.add(ClientSelector::by_addresses([whole.ip]));
     let subscribers = ClientSelector::default();
-    assert_eq!(
-        off.effect,
-        Effect::ClientsOff {
-            publishers,
-            subscribers
-        }
-    );
+    assert_eq!(off.effect, Effect::ClientsOff { publishers, subscribers });
     let open = |state: &mut MetaState, command| state.apply(command).expect("always");
     open(&mut state, MetaCommand::ClientsOpen(vec![ip, whole.ip]));
     assert!(is_off(&state, ip, "pay") && !is_off(&state, whole.ip, "shop"));
     let on = open(&mut state, MetaCommand::AppsOpen(vec![(ip, "pay".into())]));
     assert_eq!(
         (on.version, on.effect),
-        (
-            3,
-            Effect::ClientsOpened(ClientSelector::by_apps([(ip, "pay".into())]))
-        )
+        (3, Effect::ClientsOpened(ClientSelector::by_apps([(ip, "pay".into())])))
     );
     assert!(state.apps_off.is_empty());
 }
@@ -242,20 +174,11 @@ fn addresses_and_applications_that_are_off_have_one_bound() {
         publishers: true,
         subscribers: true,
     };
-    let app = |index| OffApp {
-        app: Some("pay".into()),
-        client: client(index),
-    };
-    state
-        .apply(MetaCommand::ClientsOff((2..limit).map(client).collect()))
-        .expect("room for two");
+    let app = |index| OffApp { app: Some("pay".into()), client: client(index) };
+    state.apply(MetaCommand::ClientsOff((2..limit).map(client).collect())).expect("room for two");
 
     assert!(state.apply(MetaCommand::AppsOff(vec![app(1)])).is_ok());
-    assert!(
-        state
-            .apply(MetaCommand::ClientsOff(vec![client(1)]))
-            .is_ok()
-    );
+    assert!(state.apply(MetaCommand::ClientsOff(vec![client(1)])).is_ok());
     let full = Err(MetaRefusal::TooManyAddresses { limit });
     assert_eq!(state.apply(MetaCommand::AppsOff(vec![app(7)])), full);
     assert_eq!(state.apply(MetaCommand::ClientsOff(vec![client(0)])), full);
@@ -293,29 +216,15 @@ fn values_are_bounded_and_removals_give_way() {
     for number in 0..limits::PROVIDED_VALUES_MAX {
         let data_info_id = id(&number.to_string());
         state
-            .apply(MetaCommand::Put {
-                data_info_id,
-                version: 1,
-                value: "x".into(),
-            })
+            .apply(MetaCommand::Put { data_info_id, version: 1, value: "x".into() })
             .expect("room");
     }
 
     let full = put(&mut state, 1, "one more");
-    state
-        .apply(MetaCommand::Remove {
-            data_info_id: id("7"),
-            version: 1,
-        })
-        .expect("it is there");
+    state.apply(MetaCommand::Remove { data_info_id: id("7"), version: 1 }).expect("it is there");
     let after_removal = put(&mut state, 1, "one more");
 
-    assert_eq!(
-        full,
-        Err(MetaRefusal::TooManyValues {
-            limit: limits::PROVIDED_VALUES_MAX
-        })
-    );
+    assert_eq!(full, Err(MetaRefusal::TooManyValues { limit: limits::PROVIDED_VALUES_MAX }));
     assert!(after_removal.is_ok());
     assert_eq!(state.provided(&id("7")), None);
 }
@@ -323,10 +232,7 @@ fn values_are_bounded_and_removals_give_way() {
 #[test]
 fn the_last_replica_count_and_rebalancing_switch_apply() {
     let mut state = MetaState::default();
-    assert_eq!(
-        (state.replicas(), state.is_rebalancing_paused()),
-        (None, false)
-    );
+    assert_eq!((state.replicas(), state.is_rebalancing_paused()), (None, false));
 
     for copies in [2, 5] {
         let command = MetaCommand::SetReplicas { copies, version: 7 };
@@ -334,10 +240,7 @@ fn the_last_replica_count_and_rebalancing_switch_apply() {
     }
     set_switch(&mut state, Switch::SlotMoves, false, 7);
 
-    assert_eq!(
-        (state.replicas(), state.is_rebalancing_paused()),
-        (Some(5), true)
-    );
+    assert_eq!((state.replicas(), state.is_rebalancing_paused()), (Some(5), true));
 }
 
 #[test]

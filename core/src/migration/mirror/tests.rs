@@ -35,17 +35,12 @@ fn round(mirror: &mut Mirror, seconds: u64, texts: &[&str]) -> Vec<(u64, bool)> 
     mirror.on_nacos(at(seconds), &BTreeMap::from([(&shop(), &instances[..])]));
     let due = mirror.due(at(seconds));
     due.iter().for_each(|it| mirror.on_sent(at(seconds), it));
-    due.iter()
-        .map(|it| (it.ttl.as_secs(), it.instance.healthy))
-        .collect()
+    due.iter().map(|it| (it.ttl.as_secs(), it.instance.healthy)).collect()
 }
 
 #[test]
 fn an_instance_that_leaves_nacos_or_turns_unhealthy_stays_for_the_grace_period() {
-    for (later, end, last) in [
-        (&[][..], 49, (1, true)),
-        (&[UNHEALTHY][..], 29, (80, false)),
-    ] {
+    for (later, end, last) in [(&[][..], 49, (1, true)), (&[UNHEALTHY][..], 29, (80, false))] {
         let mut mirror = Mirror::new(GRACE);
         assert_eq!(round(&mut mirror, 0, &[HOST]), [(80, true)]);
         assert_eq!(round(&mut mirror, 1, later), []);
@@ -221,9 +216,7 @@ impl RandomMove {
 
     fn instances(&self, place: ProviderPlace) -> Vec<Instance> {
         let there = self.places.iter().filter(|(_, it)| **it == place);
-        there
-            .map(|(port, _)| Instance::parse(&format!("10.0.0.1:{port}")).unwrap())
-            .collect()
+        there.map(|(port, _)| Instance::parse(&format!("10.0.0.1:{port}")).unwrap()).collect()
     }
 
     fn move_provider(&mut self) {
@@ -241,10 +234,7 @@ impl RandomMove {
         let mut listed = Vec::from_iter(self.held.values().cloned());
         for instance in self.instances(ProviderPlace::Rollcall) {
             self.arrived.insert(instance.port);
-            listed.push(ListedInstance {
-                placeholder: None,
-                instance,
-            });
+            listed.push(ListedInstance { placeholder: None, instance });
         }
         self.mirror.on_rollcall(now, &shop(), &listed);
     }
@@ -259,8 +249,7 @@ impl RandomMove {
         let (_, instances) = std::mem::replace(&mut self.reading, next);
         let (now, id) = (at(second), shop());
         if has_faults && self.below(4) == 0 {
-            self.mirror
-                .on_partial_nacos(now, &BTreeMap::new(), |_| false);
+            self.mirror.on_partial_nacos(now, &BTreeMap::new(), |_| false);
             return;
         }
         for &port in self.places.keys() {
@@ -280,9 +269,7 @@ impl RandomMove {
     fn send(&mut self, now: Instant, has_faults: bool) {
         let (seed, grace, due) = (self.seed, self.mirror.grace, self.mirror.due(now));
         for (port, &since) in &self.missing_since {
-            let ends = due
-                .iter()
-                .any(|it| it.is_last() && it.instance.port == *port);
+            let ends = due.iter().any(|it| it.is_last() && it.instance.port == *port);
             let is_overdue = self.held.contains_key(port) && now.since(since) >= hold(grace);
             assert!(ends || !is_overdue, "seed {seed}: {port} ends late");
         }
@@ -295,10 +282,8 @@ impl RandomMove {
             let has_arrived = self.arrived.remove(&port);
             if !lease.is_last() {
                 assert!(lease.instance.healthy && lease.ttl > grace, "seed {seed}");
-                let listed = ListedInstance {
-                    placeholder: Some(lease.name),
-                    instance: lease.instance,
-                };
+                let listed =
+                    ListedInstance { placeholder: Some(lease.name), instance: lease.instance };
                 self.held.insert(port, listed);
                 continue;
             }

@@ -23,10 +23,7 @@ impl CompactAddress {
 
 impl From<SocketAddr> for CompactAddress {
     fn from(address: SocketAddr) -> Self {
-        Self {
-            ip: address.ip(),
-            port: address.port(),
-        }
+        Self { ip: address.ip(), port: address.port() }
     }
 }
 

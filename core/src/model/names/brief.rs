@@ -27,9 +27,5 @@ pub(crate) fn deserialize<'a, D: Deserializer<'a>>(
     deserializer: D,
 ) -> Result<DataInfoId, D::Error> {
     let parts = CompactDataInfoId::deserialize(deserializer)?;
-    Ok(DataInfoId::new(
-        parts.data_id,
-        parts.instance_id,
-        parts.group,
-    ))
+    Ok(DataInfoId::new(parts.data_id, parts.instance_id, parts.group))
 }

@@ -46,8 +46,7 @@ impl Interner {
             return Name::from(text);
         }
         if self.names.len() >= self.sweep_names_at {
-            self.names
-                .retain(|name, ()| Name::strong_count(name) != Some(1));
+            self.names.retain(|name, ()| Name::strong_count(name) != Some(1));
             self.sweep_names_at = next_sweep(self.names.len());
         }
         let name = Name::from(text);
@@ -64,10 +63,7 @@ impl Interner {
             or_default(group, DEFAULT_GROUP),
         ];
         let hash = self.hasher.hash_one(parts);
-        if let Some(existing) = self
-            .services
-            .find(hash, |existing| existing.parts() == parts)
-        {
+        if let Some(existing) = self.services.find(hash, |existing| existing.parts() == parts) {
             return existing.clone();
         }
         if self.services.len() >= self.sweep_services_at {
@@ -120,10 +116,7 @@ mod tests {
 
     #[test]
     fn a_name_over_the_limit_is_not_retained() {
-        let (mut names, long) = (
-            Interner::new(Seed(1)),
-            "n".repeat(limits::NAME_BYTES_MAX + 1),
-        );
+        let (mut names, long) = (Interner::new(Seed(1)), "n".repeat(limits::NAME_BYTES_MAX + 1));
 
         assert_eq!(names.data_info_id("a", "", &long).group(), long);
         assert_eq!(names.intern(&long), long);
@@ -133,9 +126,8 @@ mod tests {
     #[test]
     fn unused_names_are_freed() {
         let mut names = Interner::new(Seed(1));
-        let retained: Vec<_> = (0..10)
-            .map(|number| names.data_info_id(&format!("kept {number}"), "", ""))
-            .collect();
+        let retained: Vec<_> =
+            (0..10).map(|number| names.data_info_id(&format!("kept {number}"), "", "")).collect();
 
         for number in 0..10 * FIRST_SWEEP {
             names.data_info_id(&number.to_string(), "", "");

@@ -60,10 +60,7 @@ impl RegistrationOwner {
     /// for a certificate.
     pub fn new(name: &str, generation: Option<u64>) -> Self {
         let shorten = |born_ms: u64| (born_ms % u64::from(u16::MAX)) as u16 + 1;
-        Self {
-            tag: OwnerTag::of(name),
-            generation: generation.map_or(0, shorten),
-        }
+        Self { tag: OwnerTag::of(name), generation: generation.map_or(0, shorten) }
     }
 
     /// Returns the tag of the owner's name.
@@ -144,12 +141,8 @@ mod tests {
 
     use super::*;
 
-    const IDS: [&str; 4] = [
-        "6ed653d2-e57c-4947-a14d-f8d1319bf4d4",
-        "10.0.0.7#80#DEFAULT",
-        "ü",
-        "~ü",
-    ];
+    const IDS: [&str; 4] =
+        ["6ed653d2-e57c-4947-a14d-f8d1319bf4d4", "10.0.0.7#80#DEFAULT", "ü", "~ü"];
 
     fn owners() -> [Option<RegistrationOwner>; 5] {
         [

@@ -54,10 +54,7 @@ impl Uuid {
     /// Creates a UUID from its big-endian bytes.
     pub fn from_bytes(bytes: [u8; 16]) -> Self {
         let number = u128::from_be_bytes(bytes);
-        Self {
-            high: (number >> 64) as u64,
-            low: number as u64,
-        }
+        Self { high: (number >> 64) as u64, low: number as u64 }
     }
 
     /// Returns the big-endian bytes.
@@ -121,11 +118,8 @@ mod tests {
             for byte in 0..=u8::MAX {
                 let mut text = *TEXT;
                 text[offset] = byte;
-                let is_valid = if HYPHENS.contains(&offset) {
-                    byte == b'-'
-                } else {
-                    DIGITS.contains(&byte)
-                };
+                let is_valid =
+                    if HYPHENS.contains(&offset) { byte == b'-' } else { DIGITS.contains(&byte) };
 
                 let uuid = Uuid::parse(&text);
 

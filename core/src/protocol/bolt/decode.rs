@@ -122,9 +122,7 @@ impl FixedHeader {
         let Some(head) = bytes.get(..header_len) else {
             return Ok(Err(PartialHeader { needed: header_len }));
         };
-        let mut fields = HeaderCursor {
-            rest: &head[shape.fields_at..],
-        };
+        let mut fields = HeaderCursor { rest: &head[shape.fields_at..] };
         let command = u16::from_be_bytes(fields.take());
         let _command_version: [u8; 1] = fields.take();
         let request_id = u32::from_be_bytes(fields.take());
@@ -136,15 +134,7 @@ impl FixedHeader {
         let kind = kind(shape.type_byte, command, &mut fields)?;
         let lengths = Lengths::take(&mut fields)?;
         let len = lengths.frame_len(header_len, protocol, bytes_max)?;
-        Ok(Ok(Self {
-            protocol,
-            kind,
-            codec,
-            request_id,
-            lengths,
-            header_len,
-            len,
-        }))
+        Ok(Ok(Self { protocol, kind, codec, request_id, lengths, header_len, len }))
     }
 }
 
@@ -172,22 +162,13 @@ impl Shape {
             Some(1 | 2) => protocol.request_header_len(),
             Some(&code) => return Err(FrameError::UnknownType { code }),
         };
-        Ok(Some(Self {
-            protocol,
-            type_byte: bytes[type_at],
-            fields_at: type_at + 1,
-            header_len,
-        }))
+        Ok(Some(Self { protocol, type_byte: bytes[type_at], fields_at: type_at + 1, header_len }))
     }
 }
 
 /// Returns the minimum length of a frame with this prefix, before its type byte has arrived.
 fn header_len_min(bytes: &[u8]) -> usize {
-    let protocol = if bytes.first() == Some(&2) {
-        Protocol::V2Plain
-    } else {
-        Protocol::V1
-    };
+    let protocol = if bytes.first() == Some(&2) { Protocol::V2Plain } else { Protocol::V1 };
     protocol.request_header_len() - STATUS_SHORTER
 }
 
@@ -198,10 +179,7 @@ struct HeaderCursor<'a> {
 
 impl HeaderCursor<'_> {
     fn take<const N: usize>(&mut self) -> [u8; N] {
-        let (field, rest) = self
-            .rest
-            .split_first_chunk()
-            .expect("the fixed header is complete");
+        let (field, rest) = self.rest.split_first_chunk().expect("the fixed header is complete");
         self.rest = rest;
         *field
     }
@@ -212,9 +190,7 @@ fn with_switch(protocol: Protocol, [switch]: [u8; 1]) -> Result<Protocol, FrameE
         return Err(FrameError::BadSwitch { switch });
     }
     Ok(match protocol {
-        Protocol::V2 { .. } => Protocol::V2 {
-            crc: switch & SWITCH_CRC != 0,
-        },
+        Protocol::V2 { .. } => Protocol::V2 { crc: switch & SWITCH_CRC != 0 },
         plain => plain,
     })
 }
@@ -275,10 +251,7 @@ impl Lengths {
         let crc = if protocol.has_crc() { CRC_LEN } else { 0 };
         let bytes = header_len + self.class + self.header + self.content + crc;
         if bytes > bytes_max {
-            return Err(FrameError::TooLarge {
-                bytes,
-                limit: bytes_max,
-            });
+            return Err(FrameError::TooLarge { bytes, limit: bytes_max });
         }
         Ok(bytes)
     }
@@ -292,16 +265,10 @@ fn verify_crc(frame: &[u8], protocol: Protocol) -> Result<(), FrameError> {
     if !protocol.has_crc() {
         return Ok(());
     }
-    let (summed, crc) = frame
-        .split_last_chunk()
-        .expect("the length includes the checksum");
+    let (summed, crc) = frame.split_last_chunk().expect("the length includes the checksum");
     let sent = u32::from_be_bytes(*crc);
     let computed = crc32fast::hash(summed);
-    if sent == computed {
-        Ok(())
-    } else {
-        Err(FrameError::WrongCrc { sent, computed })
-    }
+    if sent == computed { Ok(()) } else { Err(FrameError::WrongCrc { sent, computed }) }
 }
 
 #[cfg(test)]
@@ -327,31 +294,18 @@ mod tests {
 
         assert_eq!(len, HEARTBEAT.len());
         assert_eq!(frame.kind, Kind::Heartbeat { timeout_ms: -1 });
-        assert_eq!(
-            (frame.protocol, frame.codec, frame.request_id),
-            (Protocol::V1, 1, 9)
-        );
-        assert_eq!(
-            (frame.class, frame.header, frame.content),
-            (&b""[..], &b""[..], &b""[..])
-        );
+        assert_eq!((frame.protocol, frame.codec, frame.request_id), (Protocol::V1, 1, 9));
+        assert_eq!((frame.class, frame.header, frame.content), (&b""[..], &b""[..], &b""[..]));
     }
 
     #[test]
     fn a_switch_without_the_version_for_it_means_no_checksum() {
-        let Decoded::Frame { frame, len } = decode(PLAIN).unwrap() else {
-            panic!("incomplete")
-        };
+        let Decoded::Frame { frame, len } = decode(PLAIN).unwrap() else { panic!("incomplete") };
 
         assert_eq!(len, PLAIN.len());
         assert_eq!(frame.protocol, Protocol::V2Plain);
         assert_eq!(frame.content, b"no");
-        assert_eq!(
-            frame.kind,
-            Kind::Response {
-                status: Status::ServerThreadPoolBusy
-            }
-        );
+        assert_eq!(frame.kind, Kind::Response { status: Status::ServerThreadPoolBusy });
     }
 
     #[test]
@@ -393,57 +347,27 @@ mod tests {
     fn every_field_out_of_range_is_an_error() {
         assert_eq!(changed(0, 3), FrameError::UnknownProtocol { code: 3 });
         assert_eq!(changed(1, 3), FrameError::UnknownType { code: 3 });
-        assert_eq!(
-            changed(3, 2),
-            FrameError::UnknownCommand {
-                type_byte: 1,
-                code: 2
-            }
-        );
-        assert_eq!(
-            changed(14, 0xff),
-            FrameError::NegativeLength {
-                part: "class",
-                length: -256
-            }
-        );
+        assert_eq!(changed(3, 2), FrameError::UnknownCommand { type_byte: 1, code: 2 });
+        assert_eq!(changed(14, 0xff), FrameError::NegativeLength { part: "class", length: -256 });
         assert_eq!(
             changed(16, 0x80),
-            FrameError::NegativeLength {
-                part: "header",
-                length: -32_768
-            }
+            FrameError::NegativeLength { part: "header", length: -32_768 }
         );
         assert_eq!(
             changed(18, 0x80),
-            FrameError::NegativeLength {
-                part: "content",
-                length: i32::MIN
-            }
+            FrameError::NegativeLength { part: "content", length: i32::MIN }
         );
         assert_eq!(
             changed(14, 0x7f),
-            FrameError::ClassTooLong {
-                bytes: 0x7f00,
-                limit: CLASS_NAME_BYTES_MAX
-            }
+            FrameError::ClassTooLong { bytes: 0x7f00, limit: CLASS_NAME_BYTES_MAX }
         );
     }
 
     #[test]
     fn an_error_is_seen_as_soon_as_its_byte() {
-        assert_eq!(
-            decode(b"\x03"),
-            Err(FrameError::UnknownProtocol { code: 3 })
-        );
-        assert_eq!(
-            decode(b"\x02\x03"),
-            Err(FrameError::UnknownVersion { version: 3 })
-        );
-        assert_eq!(
-            decode(b"\x01\x07"),
-            Err(FrameError::UnknownType { code: 7 })
-        );
+        assert_eq!(decode(b"\x03"), Err(FrameError::UnknownProtocol { code: 3 }));
+        assert_eq!(decode(b"\x02\x03"), Err(FrameError::UnknownVersion { version: 3 }));
+        assert_eq!(decode(b"\x01\x07"), Err(FrameError::UnknownType { code: 7 }));
         assert_eq!(
             decode(b"\x01\x07").unwrap_err().consequence(),
             super::super::Consequence::Close

@@ -49,13 +49,7 @@ impl<'a> Head<'a> {
     /// Creates the header of a heartbeat, as the Java client sends it.
     pub fn heartbeat(protocol: Protocol, request_id: u32) -> Self {
         let kind = Kind::Heartbeat { timeout_ms: -1 };
-        Self {
-            protocol,
-            kind,
-            codec: CODEC_HESSIAN,
-            request_id,
-            class: "",
-        }
+        Self { protocol, kind, codec: CODEC_HESSIAN, request_id, class: "" }
     }
 
     /// Writes a whole frame with the content that `content` appends. It is meant for small frames
@@ -106,24 +100,14 @@ impl<'a> Head<'a> {
         out.truncate(start + len + HEADER_LEN_LEN + CONTENT_LEN_LEN);
         out.extend_from_slice(self.class.as_bytes());
         let content_len_at = out.len() - self.class.len() - CONTENT_LEN_LEN;
-        Begun {
-            start,
-            content_len_at,
-            content_at: out.len(),
-            crc: self.protocol.has_crc(),
-        }
+        Begun { start, content_len_at, content_at: out.len(), crc: self.protocol.has_crc() }
     }
 }
 
 /// Appends the response to a heartbeat, in the heartbeat's framing.
 pub fn write_heartbeat_ack(out: &mut Vec<u8>, heartbeat: &Frame<'_>) {
-    let kind = Kind::HeartbeatAck {
-        status: Status::Success,
-    };
-    let head = Head {
-        kind,
-        ..Head::answer(heartbeat, Status::Success, "")
-    };
+    let kind = Kind::HeartbeatAck { status: Status::Success };
+    let head = Head { kind, ..Head::answer(heartbeat, Status::Success, "") };
     head.write(out, |_| {});
 }
 
@@ -158,10 +142,7 @@ impl Shared {
     /// Computes the length and checksum. Store the result with the bytes, since the checksum reads
     /// them all.
     pub fn of(bytes: &[u8]) -> Self {
-        Self {
-            len: bytes.len(),
-            crc: crc32fast::hash(bytes),
-        }
+        Self { len: bytes.len(), crc: crc32fast::hash(bytes) }
     }
 }
 
@@ -223,20 +204,10 @@ mod tests {
                 Kind::Request { timeout_ms: 4_000 },
                 Kind::OneWay { timeout_ms: -1 },
                 Kind::Heartbeat { timeout_ms: -1 },
-                Kind::Response {
-                    status: Status::ServerDeserialException,
-                },
-                Kind::HeartbeatAck {
-                    status: Status::Success,
-                },
+                Kind::Response { status: Status::ServerDeserialException },
+                Kind::HeartbeatAck { status: Status::Success },
             ] {
-                let head = Head {
-                    protocol,
-                    kind,
-                    codec: 11,
-                    request_id: u32::MAX,
-                    class: "a.B",
-                };
+                let head = Head { protocol, kind, codec: 11, request_id: u32::MAX, class: "a.B" };
                 let mut out = Vec::new();
 
                 head.write(&mut out, |out| out.extend(b"content"));
@@ -275,10 +246,7 @@ mod tests {
 
         let partial = Head::request(protocol, 1, 4_000, "a.B").begin(&mut out);
         out.extend(b"own ");
-        let crc = partial
-            .finish_with_shared(&mut out, Shared::of(shared))
-            .unwrap()
-            .unwrap();
+        let crc = partial.finish_with_shared(&mut out, Shared::of(shared)).unwrap().unwrap();
 
         let sent = [&out[..], shared, &crc].concat();
         assert_eq!(frame(&sent).content, b"own a body of many publishers");

@@ -161,11 +161,7 @@ impl RecordGroup {
         };
         let numbers = [priority, endpoint.weight, endpoint.port].map(u16::to_be_bytes);
         let head = authority.head(&QUESTION_NAME);
-        head.encode(
-            RecordType::SRV,
-            &[numbers.as_flattened(), &target],
-            self.next_record(),
-        );
+        head.encode(RecordType::SRV, &[numbers.as_flattened(), &target], self.next_record());
         target
     }
 
@@ -183,10 +179,7 @@ impl RecordGroup {
         }
         let mut misfits = 0;
         for index in (first..count).chain(0..first) {
-            let end = self
-                .starts
-                .get(index + 1)
-                .map_or(self.bytes.len(), |end| *end);
+            let end = self.starts.get(index + 1).map_or(self.bytes.len(), |end| *end);
             let record = &self.bytes[self.starts[index]..end];
             misfits += usize::from(!response.put(Section::Answer, record, 1));
             if misfits == MISFITS_MAX {

@@ -45,21 +45,12 @@ impl DnsAuthority {
     /// server is `server`, the address that the client queried.
     pub(crate) fn put_soa(&self, section: Section, server: IpAddr, response: &mut DnsResponse<'_>) {
         let domain = response.pointer_to_suffix(self.domain.len());
-        let (server, numbers) = (
-            host_name_in(server, &domain),
-            SOA_NUMBERS.map(u32::to_be_bytes),
-        );
+        let (server, numbers) = (host_name_in(server, &domain), SOA_NUMBERS.map(u32::to_be_bytes));
         let negative_ttl = self.ttl.to_be_bytes();
-        let data: [&[u8]; 5] = [
-            &server,
-            HOSTMASTER,
-            &domain,
-            numbers.as_flattened(),
-            &negative_ttl,
-        ];
+        let data: [&[u8]; 5] =
+            [&server, HOSTMASTER, &domain, numbers.as_flattened(), &negative_ttl];
         let mut record = Vec::with_capacity(128);
-        self.head(&domain)
-            .encode(RecordType::SOA, &data, &mut record);
+        self.head(&domain).encode(RecordType::SOA, &data, &mut record);
         response.put(section, &record, 1);
     }
 
@@ -76,8 +67,7 @@ impl DnsAuthority {
             RecordType::NS => {
                 let host = self.host_name(server);
                 let (mut record, mut glue) = (Vec::new(), Vec::new());
-                self.head(&QUESTION_NAME)
-                    .encode(kind, &[&host], &mut record);
+                self.head(&QUESTION_NAME).encode(kind, &[&host], &mut record);
                 self.head(&host).encode_address(server, &mut glue);
                 if response.put(Section::Answer, &record, 1) {
                     response.put(Section::Additional, &glue, 1);
@@ -98,8 +88,7 @@ impl DnsAuthority {
         let has_type = kind == address_type(address) || kind == RecordType::ANY;
         if has_type {
             let mut record = Vec::new();
-            self.head(&QUESTION_NAME)
-                .encode_address(address, &mut record);
+            self.head(&QUESTION_NAME).encode_address(address, &mut record);
             response.put(Section::Answer, &record, 1);
         }
         has_type
@@ -108,8 +97,7 @@ impl DnsAuthority {
     /// Adds the minimal answer to an ANY question for a service.
     pub(crate) fn put_any(&self, response: &mut DnsResponse<'_>) {
         let mut record = Vec::new();
-        self.head(&QUESTION_NAME)
-            .encode(RecordType::HINFO, &[ANY_DATA], &mut record);
+        self.head(&QUESTION_NAME).encode(RecordType::HINFO, &[ANY_DATA], &mut record);
         response.put(Section::Answer, &record, 1);
     }
 }

@@ -64,12 +64,10 @@ pub(super) fn encode_name(name: &Name) -> Vec<u8> {
 /// The hash that names a service without a valid DNS name.
 pub fn hash(service: &DataInfoId) -> String {
     let digest = Sha256::digest(service.to_string());
-    digest[..HASH_DIGITS / 2]
-        .iter()
-        .fold(String::new(), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+    digest[..HASH_DIGITS / 2].iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
 }
 
 /// Whether `domain` leaves room for a label of the maximum length.

@@ -117,19 +117,13 @@ impl DnsProviders {
                 ProviderHost::Name(name) => name.len(),
             };
             let weight = (instance.weight * SRV_WEIGHT_SCALE).clamp(1.0, f64::from(u16::MAX));
-            let endpoint = DnsEndpoint {
-                host,
-                port: instance.port,
-                weight: weight as u16,
-                zone,
-            };
+            let endpoint = DnsEndpoint { host, port: instance.port, weight: weight as u16, zone };
             self.endpoints.offer(&self.hasher, endpoint, name_bytes);
         }
         let length = entry.value.len();
         if (1..=limits::DNS_TEXT_BYTES_MAX).contains(&length) {
             let text = (*entry.value).into();
-            self.texts
-                .offer(&self.hasher, DnsText { text, zone }, length);
+            self.texts.offer(&self.hasher, DnsText { text, zone }, length);
         }
     }
 }
@@ -158,11 +152,7 @@ impl ProviderHost {
 
 impl<T: Hash> Sample<T> {
     fn new(bytes_max: usize) -> Self {
-        Self {
-            items: BTreeMap::new(),
-            bytes: 0,
-            bytes_max,
-        }
+        Self { items: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
     /// The items, in an order that is random for each seed.

@@ -71,10 +71,7 @@ impl<'a> DnsQuestion<'a> {
         let Some(header) = header.filter(|header| header[2] & RESPONSE == 0) else {
             return Err(InvalidQuestion::Ignore);
         };
-        let mut echo = QueryEcho {
-            raw: header,
-            edns: None,
-        };
+        let mut echo = QueryEcho { raw: header, edns: None };
         let is_well_formed = echo.read_sections(bytes).is_some();
         let error = |code, reason| Err(InvalidQuestion::Respond(echo, QueryError { code, reason }));
         if header[2] & OPCODE != 0 {
@@ -97,10 +94,7 @@ impl<'a> DnsQuestion<'a> {
             251 | 252 => error(ResponseCode::Refused, "zone transfers are not offered"),
             // TKEY, MAILB, MAILA
             249 | 253 | 254 => error(ResponseCode::NotImp, "this query type is not implemented"),
-            kind => Ok(Self {
-                kind: kind.into(),
-                echo,
-            }),
+            kind => Ok(Self { kind: kind.into(), echo }),
         }
     }
 
@@ -112,9 +106,7 @@ impl<'a> DnsQuestion<'a> {
             labels.push(reader.take(length.into())?);
         }
         for expected in domain.iter().rev() {
-            labels
-                .pop()
-                .filter(|it| it.eq_ignore_ascii_case(expected))?;
+            labels.pop().filter(|it| it.eq_ignore_ascii_case(expected))?;
         }
         Some(labels)
     }

@@ -70,10 +70,7 @@ mod tests {
         let now = Instant::default() + Duration::from_secs(7);
         let [one, other] = ["10.0.0.1", "2001:db8::1"].map(|ip| ip.parse().expect("an address"));
 
-        assert_eq!(
-            [one; 3].map(|one| rates.allow(now, one)),
-            [true, true, false]
-        );
+        assert_eq!([one; 3].map(|one| rates.allow(now, one)), [true, true, false]);
         assert!(rates.allow(now, other));
         assert!(rates.allow(now + Duration::from_secs(1), one));
     }

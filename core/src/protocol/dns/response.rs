@@ -83,11 +83,7 @@ impl<'a> DnsResponse<'a> {
 
     /// A compression pointer to the last `length` bytes of the name in the question.
     pub(super) fn pointer_to_suffix(&self, length: usize) -> [u8; 2] {
-        let offset = self
-            .echo
-            .raw
-            .len()
-            .saturating_sub(TYPE_AND_CLASS_BYTES + length);
+        let offset = self.echo.raw.len().saturating_sub(TYPE_AND_CLASS_BYTES + length);
         (0xC000 | offset as u16).to_be_bytes()
     }
 
@@ -115,8 +111,7 @@ impl<'a> DnsResponse<'a> {
             let flags = if edns.is_dnssec_ok { DNSSEC_OK } else { 0 };
             self.out.push(0);
             self.out.extend(TYPE_OPT.to_be_bytes());
-            self.out
-                .extend(limits::DNS_QUESTION_BYTES_MAX.to_be_bytes());
+            self.out.extend(limits::DNS_QUESTION_BYTES_MAX.to_be_bytes());
             self.out.extend([code.high(), 0, flags, 0, 0, 0]);
             self.counts[Section::Additional as usize] += 1;
         }

@@ -163,10 +163,7 @@ mod tests {
         let mut matcher = NameMatcher::new(&[NameSearch::IgnoringCase(upper.clone())]);
         matcher.compare(&upper, true);
         let mut found = matcher.finish().remove(0);
-        let theirs = TwoFields {
-            service: Some(lower.clone()),
-            ends_others: true,
-        };
+        let theirs = TwoFields { service: Some(lower.clone()), ends_others: true };
 
         let theirs = serde_json::to_vec(&theirs).unwrap();
         found.merge(&serde_json::from_slice(&theirs).unwrap());

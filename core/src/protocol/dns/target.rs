@@ -70,19 +70,13 @@ impl DnsTarget {
             [protocol, rest @ ..] if is_protocol(protocol) => is_consul_suffix(rest),
             _ => is_consul_suffix(labels),
         };
-        Self::Services {
-            readings,
-            is_always_present,
-        }
+        Self::Services { readings, is_always_present }
     }
 }
 
 /// Adds the readings of a name with a protocol label to its plain reading.
 fn add_srv_readings(labels: &[&[u8]], readings: &mut SmallVec<[ServiceName; 1]>) {
-    let parent = |name| ServiceName {
-        is_parent: true,
-        ..name
-    };
+    let parent = |name| ServiceName { is_parent: true, ..name };
     let Some(at) = (1..labels.len()).find(|at| is_protocol(labels[*at])) else {
         if let [protocol, rest @ ..] = labels
             && is_protocol(protocol)
@@ -153,12 +147,10 @@ impl ServiceName {
     /// Whether a service that the search found has the case of every escaped letter.
     pub fn admits(&self, service: &DataInfoId) -> bool {
         let pairs = parts_of(&self.spelled).into_iter().zip(parts_of(service));
-        pairs
-            .zip(&self.escaped_letters)
-            .all(|((own, other), letters)| {
-                let is_same = |&at: &usize| own.as_bytes().get(at) == other.as_bytes().get(at);
-                letters.iter().all(is_same)
-            })
+        pairs.zip(&self.escaped_letters).all(|((own, other), letters)| {
+            let is_same = |&at: &usize| own.as_bytes().get(at) == other.as_bytes().get(at);
+            letters.iter().all(is_same)
+        })
     }
 }
 

@@ -47,11 +47,7 @@ mod tests {
     fn the_most_specific_network_decides_the_zone() {
         let texts = ["10.0.0.0/8=east", "10.1.2.3/16 = west", "fd00::/8=east"];
         let zones = NetworkZones::parse(texts.into_iter()).expect("networks");
-        let zone = |ip: &str| {
-            zones
-                .zone_of(ip.parse().expect("an address"))
-                .map(|zone| &**zone)
-        };
+        let zone = |ip: &str| zones.zone_of(ip.parse().expect("an address")).map(|zone| &**zone);
 
         assert_eq!(zone("10.1.9.9"), Some("west"));
         assert_eq!(zone("10.2.0.1"), Some("east"));

@@ -271,11 +271,7 @@ impl GrpcConnection {
         now: Instant,
         out: &mut impl GrpcOutput,
     ) -> Result<(), Http2Error> {
-        if self
-            .partial_block
-            .as_ref()
-            .is_some_and(|it| it.deadline <= now)
-        {
+        if self.partial_block.as_ref().is_some_and(|it| it.deadline <= now) {
             return Err(Http2Error::HeadersTimeout);
         }
         self.streams.now = now;
@@ -303,10 +299,10 @@ impl GrpcConnection {
 
     /// The memory of the incomplete messages and header block, if any.
     pub fn incomplete(&self) -> Option<HeldBytes> {
-        let block = self.partial_block.as_ref().map(|block| HeldBytes {
-            bytes: block.bytes.capacity(),
-            deadline: block.deadline,
-        });
+        let block = self
+            .partial_block
+            .as_ref()
+            .map(|block| HeldBytes { bytes: block.bytes.capacity(), deadline: block.deadline });
         let calls = self.streams.calls.iter().filter_map(Call::held);
         calls.chain(block).reduce(HeldBytes::merge)
     }
@@ -352,10 +348,7 @@ impl GrpcConnection {
     /// Appends the GOAWAY frame, which tells the client which calls were not processed, and frees
     /// all memory. A peer that has not shown that it speaks HTTP/2 gets no frame.
     pub fn go_away(&mut self, code: Http2ErrorCode, reason: &str, out: &mut Vec<u8>) {
-        if !matches!(
-            self.phase,
-            ConnectionPhase::AwaitingPreface | ConnectionPhase::Closed
-        ) {
+        if !matches!(self.phase, ConnectionPhase::AwaitingPreface | ConnectionPhase::Closed) {
             frame::write_go_away(self.streams.last_id, code, reason, out);
         }
         *self = Self::new(Rc::clone(&self.streams.memory));

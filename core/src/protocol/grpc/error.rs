@@ -49,10 +49,7 @@ pub enum Http2Error {
     #[error("invalid HTTP/2 header block")]
     Compression,
     /// A header block exceeds the limit.
-    #[error(
-        "HTTP/2 header block too large: limit is {} bytes",
-        limits::GRPC_HEAD_BYTES_MAX
-    )]
+    #[error("HTTP/2 header block too large: limit is {} bytes", limits::GRPC_HEAD_BYTES_MAX)]
     HeadersTooLarge,
     /// A header block was not completed in time.
     #[error("HTTP/2 header block not completed in time")]
@@ -108,10 +105,7 @@ pub enum CallError {
     #[error("only gRPC is served over HTTP/2: the content type must be application/grpc")]
     ContentType,
     /// The decoded headers exceed the limit.
-    #[error(
-        "request headers too large: limit is {} bytes",
-        limits::GRPC_HEAD_BYTES_MAX
-    )]
+    #[error("request headers too large: limit is {} bytes", limits::GRPC_HEAD_BYTES_MAX)]
     HeadersTooLarge,
     /// The path names no method of Nacos.
     #[error("unknown gRPC method")]
@@ -143,10 +137,7 @@ pub enum CallError {
     #[error("incomplete requests exceed this core's memory limit")]
     Memory,
     /// The responses that wait for this client exceed their limit.
-    #[error(
-        "unread gRPC responses: limit is {} bytes",
-        limits::SEND_QUEUE_CLOSE_BYTES
-    )]
+    #[error("unread gRPC responses: limit is {} bytes", limits::SEND_QUEUE_CLOSE_BYTES)]
     Unread,
 }
 

@@ -15,10 +15,7 @@ pub(super) struct FloodGuard {
 
 impl Default for FloodGuard {
     fn default() -> Self {
-        Self {
-            tokens: BURST,
-            refilled_at: Instant::default(),
-        }
+        Self { tokens: BURST, refilled_at: Instant::default() }
     }
 }
 

@@ -61,9 +61,7 @@ pub fn measure(bytes: &[u8]) -> Result<Measured, Http2Error> {
         };
     }
     let Some(&[l0, l1, l2]) = bytes.first_chunk() else {
-        return Ok(Measured::Incomplete {
-            needed: HEADER_BYTES,
-        });
+        return Ok(Measured::Incomplete { needed: HEADER_BYTES });
     };
     let payload = u32::from_be_bytes([0, l0, l1, l2]) as usize;
     if payload <= PAYLOAD_BYTES_MAX {
@@ -74,11 +72,7 @@ pub fn measure(bytes: &[u8]) -> Result<Measured, Http2Error> {
 }
 
 fn measured(len: usize, bytes: &[u8]) -> Measured {
-    if len <= bytes.len() {
-        Measured::Whole { len }
-    } else {
-        Measured::Incomplete { needed: len }
-    }
+    if len <= bytes.len() { Measured::Whole { len } } else { Measured::Incomplete { needed: len } }
 }
 
 /// A frame from a client.
@@ -140,9 +134,8 @@ pub(super) const SELF_DEPENDENCY: Http2Error = Http2Error::Protocol("stream depe
 impl<'a> Http2Frame<'a> {
     /// Parses a frame as delimited by [`measure`].
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, Http2Error> {
-        let (&[l0, _, _, kind, flags, stream @ ..], payload) = bytes
-            .split_first_chunk::<HEADER_BYTES>()
-            .ok_or(Http2Error::FrameSize)?;
+        let (&[l0, _, _, kind, flags, stream @ ..], payload) =
+            bytes.split_first_chunk::<HEADER_BYTES>().ok_or(Http2Error::FrameSize)?;
         if l0 == PREFACE[0] {
             return Err(Http2Error::Protocol("second connection preface"));
         }
@@ -174,13 +167,12 @@ impl<'a> Http2Frame<'a> {
             (SETTINGS, _) if !is_ack => Self::Settings(ClientSettings::parse(payload)?),
             (PING, _) if payload.len() == 8 && is_ack => Self::Ignored,
             (PING, _) if payload.len() == 8 => Self::Ping(payload),
-            (GO_AWAY, &[_, _, _, _, c0, c1, c2, c3, ..]) => Self::GoAway {
-                is_error: [c0, c1, c2, c3] != [0; 4],
-            },
-            (WINDOW_UPDATE, &[i0, i1, i2, i3]) => Self::WindowUpdate {
-                stream,
-                increment: read_31_bits([i0, i1, i2, i3]),
-            },
+            (GO_AWAY, &[_, _, _, _, c0, c1, c2, c3, ..]) => {
+                Self::GoAway { is_error: [c0, c1, c2, c3] != [0; 4] }
+            }
+            (WINDOW_UPDATE, &[i0, i1, i2, i3]) => {
+                Self::WindowUpdate { stream, increment: read_31_bits([i0, i1, i2, i3]) }
+            }
             (RESET | SETTINGS | PING | GO_AWAY | WINDOW_UPDATE, _) => {
                 return Err(Http2Error::FrameSize);
             }

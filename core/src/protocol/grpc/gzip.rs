@@ -68,10 +68,7 @@ impl ListCompressor {
         while self.source_bytes + source.len() > limits::GRPC_COMPRESS_BYTES_MAX {
             self.source_bytes -= self.finished.pop_front()?.source.len();
         }
-        let list = Rc::new(CompressedList {
-            source: source.clone(),
-            blocks: OnceCell::new(),
-        });
+        let list = Rc::new(CompressedList { source: source.clone(), blocks: OnceCell::new() });
         self.source_bytes += source.len();
         // Bounded by the loop above.
         self.waiting.push_back(Rc::clone(&list));
@@ -105,8 +102,7 @@ impl ListCompressor {
                 self.progress = Some(progress);
                 break;
             }
-            list.blocks
-                .get_or_init(|| written.ok().and_then(|()| progress.encoder.finish()));
+            list.blocks.get_or_init(|| written.ok().and_then(|()| progress.encoder.finish()));
             self.finished.extend(self.waiting.pop_front());
         }
         self.finished.len() > before
@@ -114,10 +110,6 @@ impl ListCompressor {
 
     /// Frees the finished lists.
     pub fn forget_finished(&mut self) {
-        self.source_bytes -= self
-            .finished
-            .drain(..)
-            .map(|it| it.source.len())
-            .sum::<usize>();
+        self.source_bytes -= self.finished.drain(..).map(|it| it.source.len()).sum::<usize>();
     }
 }

@@ -45,11 +45,7 @@ struct Entry<F> {
 
 impl<F: HpackField> Entry<F> {
     fn new(name: &[u8], value: &[u8]) -> Self {
-        Self {
-            field: F::new(name, value),
-            name_len: name.len(),
-            value_len: value.len(),
-        }
+        Self { field: F::new(name, value), name_len: name.len(), value_len: value.len() }
     }
 
     fn bytes(&self) -> usize {
@@ -59,11 +55,7 @@ impl<F: HpackField> Entry<F> {
 
 impl<F> Default for HpackDecoder<F> {
     fn default() -> Self {
-        Self {
-            entries: VecDeque::new(),
-            bytes: 0,
-            bytes_max: TABLE_BYTES_MAX,
-        }
+        Self { entries: VecDeque::new(), bytes: 0, bytes_max: TABLE_BYTES_MAX }
     }
 }
 
@@ -156,11 +148,7 @@ fn read_string<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Http2Error> {
     let is_huffman = block.first().is_some_and(|first| first & 0x80 != 0);
     let len = read_integer(7, block)?;
     let bytes = block.split_off(..len).ok_or(Http2Error::Compression)?;
-    if is_huffman {
-        huffman::decode(bytes).map(Cow::Owned)
-    } else {
-        Ok(Cow::Borrowed(bytes))
-    }
+    if is_huffman { huffman::decode(bytes).map(Cow::Owned) } else { Ok(Cow::Borrowed(bytes)) }
 }
 
 /// Decodes an integer that starts in the low bits of a byte and may continue in further bytes.

@@ -31,10 +31,7 @@ pub(super) type ListId = (usize, usize);
 impl GrpcMemory {
     /// For a core that compresses long pushes to the clients that accept gzip.
     pub fn with_compressor() -> Self {
-        Self {
-            compressor: Some(RefCell::default()),
-            ..Self::default()
-        }
+        Self { compressor: Some(RefCell::default()), ..Self::default() }
     }
 
     /// The compressor, which the driver advances in each turn.
@@ -150,10 +147,7 @@ pub struct HeldBytes {
 impl HeldBytes {
     /// The sum of both, with the earlier deadline.
     pub(super) fn merge(self, other: Self) -> Self {
-        Self {
-            bytes: self.bytes + other.bytes,
-            deadline: self.deadline.min(other.deadline),
-        }
+        Self { bytes: self.bytes + other.bytes, deadline: self.deadline.min(other.deadline) }
     }
 }
 

@@ -128,17 +128,13 @@ impl FieldValue {
                 }
             }
             (FieldName::Path, _) => Self::Invalid,
-            (FieldName::ContentType, _) => Self::ContentType {
-                is_grpc: is_grpc_type(value),
-            },
+            (FieldName::ContentType, _) => Self::ContentType { is_grpc: is_grpc_type(value) },
             (FieldName::ContentLength, _) => {
                 parse_length(value).map_or(Self::Invalid, Self::ContentLength)
             }
             (FieldName::Encoding, _) if value != b"identity" => Self::Compressed,
             (FieldName::AcceptEncoding, _)
-                if value
-                    .split(|&it| it == b',')
-                    .any(|it| it.trim_ascii() == b"gzip") =>
+                if value.split(|&it| it == b',').any(|it| it.trim_ascii() == b"gzip") =>
             {
                 Self::AcceptsGzip
             }

@@ -91,9 +91,9 @@ impl Sender {
         }
         self.queued_bytes += message.len();
         let compressing = match purpose {
-            Purpose::Push(_) if self.compresses_pushes => memory
-                .compressor()
-                .and_then(|mut it| it.request(&message.shared)),
+            Purpose::Push(_) if self.compresses_pushes => {
+                memory.compressor().and_then(|mut it| it.request(&message.shared))
+            }
             _ => None,
         };
         // Bounded by the calls, and by `GRPC_QUEUED_MESSAGES_MAX` for pushes.
@@ -116,10 +116,7 @@ impl Sender {
     }
 
     pub(super) fn queued_response_bytes(&self) -> usize {
-        let responses = self
-            .queue
-            .iter()
-            .filter(|it| !matches!(it.purpose, Purpose::Push(_)));
+        let responses = self.queue.iter().filter(|it| !matches!(it.purpose, Purpose::Push(_)));
         responses.map(QueuedMessage::content_bytes).sum()
     }
 
@@ -223,10 +220,7 @@ impl Sender {
     }
 
     pub(super) fn awaits_compression(&self) -> bool {
-        self.queue
-            .iter()
-            .flat_map(|it| &it.compressing)
-            .any(|it| !it.is_finished())
+        self.queue.iter().flat_map(|it| &it.compressing).any(|it| !it.is_finished())
     }
 
     /// Writes one frame of the message at `index`. Returns true if it was the last.
@@ -270,10 +264,8 @@ impl Sender {
 
     /// Frees the capacity that a burst has left.
     pub(super) fn shrink(&mut self) {
-        self.queue
-            .shrink_to(IDLE_CAPACITY.max(2 * self.queue.len()));
-        self.marks
-            .shrink_to(IDLE_CAPACITY.max(2 * self.marks.len()));
+        self.queue.shrink_to(IDLE_CAPACITY.max(2 * self.queue.len()));
+        self.marks.shrink_to(IDLE_CAPACITY.max(2 * self.marks.len()));
     }
 }
 

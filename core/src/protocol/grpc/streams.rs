@@ -290,8 +290,7 @@ impl Streams {
     }
 
     pub(super) fn enqueue(&mut self, purpose: Purpose, message: GrpcMessage) {
-        self.sender
-            .enqueue(self.now, purpose, message, &self.memory);
+        self.sender.enqueue(self.now, purpose, message, &self.memory);
     }
 
     /// The newest call, if it has sent only its headers. Some clients use Nagle's algorithm and
@@ -305,10 +304,7 @@ impl Streams {
     /// Writes the queued messages. Returns true if one made progress.
     pub(super) fn write(&mut self, out: &mut impl GrpcOutput) -> bool {
         // The response headers carry the TCP acknowledgement, which would otherwise be delayed.
-        if let Some(call) = self
-            .call_awaiting_headers()
-            .and_then(|id| self.calls.find(id))
-        {
+        if let Some(call) = self.call_awaiting_headers().and_then(|id| self.calls.find(id)) {
             self.sender.write_headers(call, out.own());
         }
         let stream = self.stream_id.filter(|_| !self.has_stream_ended);

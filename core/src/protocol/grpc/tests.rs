@@ -155,12 +155,7 @@ impl FrameClient {
     }
 
     fn set_initial_window(&mut self, bytes: u32) {
-        self.send(
-            SETTINGS,
-            0,
-            0,
-            &[&[0, 4][..], &bytes.to_be_bytes()].concat(),
-        );
+        self.send(SETTINGS, 0, 0, &[&[0, 4][..], &bytes.to_be_bytes()].concat());
         self.received();
     }
 
@@ -175,9 +170,7 @@ impl FrameClient {
     /// Reports all output as sent, and returns the numbers of the pushes in it.
     fn sent_pushes(&mut self) -> Vec<u32> {
         let marks = 0..std::mem::take(&mut self.out.marks);
-        marks
-            .filter_map(|_| self.server.on_sent(self.now))
-            .collect()
+        marks.filter_map(|_| self.server.on_sent(self.now)).collect()
     }
 
     /// Lets the server write, and returns its frames since the last call.
@@ -245,10 +238,7 @@ fn message(text: &[u8]) -> Vec<u8> {
 
 /// A response of `len` bytes, most of them shared.
 fn answer(len: usize) -> GrpcMessage {
-    GrpcMessage {
-        own: Bytes::from_static(b"own"),
-        shared: Bytes::from(vec![7; len - 3]),
-    }
+    GrpcMessage { own: Bytes::from_static(b"own"), shared: Bytes::from(vec![7; len - 3]) }
 }
 
 /// The frames of a call that fails at once with this gRPC status.

@@ -28,9 +28,7 @@ impl ParameterError {
     /// The error for a `value` that is not what is `expected`, such as "a number".
     pub fn invalid(name: &str, expected: impl Display, value: &str) -> Self {
         let value = shortened(value);
-        Self(format!(
-            "parameter {name} must be {expected}, not {value:?}"
-        ))
+        Self(format!("parameter {name} must be {expected}, not {value:?}"))
     }
 
     /// Does not repeat the value, which may be a password. An unusual name is not repeated either:
@@ -108,9 +106,7 @@ impl Parameters {
 pub fn is_form_type(content_type: Option<&[u8]>) -> bool {
     content_type.is_none_or(|given| {
         let media_type = given.split(|&byte| byte == b';').next().unwrap_or_default();
-        media_type
-            .trim_ascii()
-            .eq_ignore_ascii_case(FORM_TYPE.as_bytes())
+        media_type.trim_ascii().eq_ignore_ascii_case(FORM_TYPE.as_bytes())
     })
 }
 
@@ -205,10 +201,7 @@ mod tests {
         let parsed = Parameters::parse(b"a=x%23%40+y%2B&&flag&%62==%e4%bd%a0&a=").unwrap();
 
         let pairs: Vec<_> = parsed.pairs().collect();
-        assert_eq!(
-            pairs,
-            [("a", "x#@ y+"), ("flag", ""), ("b", "=你"), ("a", "")]
-        );
+        assert_eq!(pairs, [("a", "x#@ y+"), ("flag", ""), ("b", "=你"), ("a", "")]);
         assert_eq!(parsed.first("a"), Some("x#@ y+"));
         assert_eq!(parsed.single("b"), Ok(Some("=你")));
         assert_eq!(parsed.single("c"), Ok(None));

@@ -112,14 +112,8 @@ mod tests {
     #[test]
     fn all_spellings_of_an_address_are_equal() {
         for (canonical, others) in [
-            (
-                "[fe80::1]:80",
-                ["FE80:0:0:0:0:0:0:1:80", "a://[fe80::01]:80/b"],
-            ),
-            (
-                "10.0.0.7:80",
-                ["[::ffff:10.0.0.7]:80", "10.0.0.7:080?a=b:1"],
-            ),
+            ("[fe80::1]:80", ["FE80:0:0:0:0:0:0:1:80", "a://[fe80::01]:80/b"]),
+            ("10.0.0.7:80", ["[::ffff:10.0.0.7]:80", "10.0.0.7:080?a=b:1"]),
             ("db.example:80", ["DB.Example:80", "http://db.example:80/"]),
         ] {
             let address: InstanceAddress = canonical.parse().unwrap();

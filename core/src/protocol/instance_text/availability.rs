@@ -45,10 +45,7 @@ impl State {
 
 /// Whether a publisher lives by renewals: it has no socket, and is not a persistent instance.
 pub(crate) fn is_lease(publisher: &Publisher) -> bool {
-    let (connection, texts) = (
-        publisher.holder.connect_id,
-        publisher.boxes.texts().flatten(),
-    );
+    let (connection, texts) = (publisher.holder.connect_id, publisher.boxes.texts().flatten());
     let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
     connection.is_gateway() && !connection.is_grpc() && instances.all(|it| it.ephemeral)
 }

@@ -170,10 +170,7 @@ mod tests {
                 "bolt://A:1/p?z=%41+é&&weight=100&flag&old=1&same=a%2Fb&weight=7&",
                 "bolt://A:1/p?z=%41+é&&weight=2.5&flag&same=a%2Fb&",
             ),
-            (
-                "a:1?nacos.enabled=false&s%61me=x",
-                "a:1?same=a/b&weight=2.5",
-            ),
+            ("a:1?nacos.enabled=false&s%61me=x", "a:1?same=a/b&weight=2.5"),
         ] {
             assert_eq!(edited(&edits, before), after);
         }
@@ -205,11 +202,7 @@ mod tests {
         assert_eq!(instance.weight, 2.0);
         assert!(instance.enabled && instance.healthy);
         let metadata = BTreeMap::from(instance.metadata).into_iter();
-        assert!(
-            metadata
-                .map(|(key, it)| (key, Some(it)))
-                .eq(edits.metadata.clone())
-        );
+        assert!(metadata.map(|(key, it)| (key, Some(it))).eq(edits.metadata.clone()));
         assert!(text.len() <= "a:1?weight=2".len() + edits.metadata_bytes());
     }
 }

@@ -68,9 +68,7 @@ pub struct ConfigPublish {
 
 impl fmt::Debug for ConfigPublish {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConfigPublish")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
+        f.debug_struct("ConfigPublish").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -218,10 +216,7 @@ impl ConfigRequest {
             "ConfigBatchListenRequest" => ConfigAction::Listen(listened),
             _ => return Ok(None),
         };
-        Ok(Some(Self {
-            action,
-            unsupported,
-        }))
+        Ok(Some(Self { action, unsupported }))
     }
 }
 
@@ -230,10 +225,8 @@ impl ConfigFields {
         if body.is_empty() {
             return Ok(Self::default());
         }
-        serde_json::from_slice(body).map_err(|error| InvalidConfigRequest {
-            line: error.line(),
-            column: error.column(),
-        })
+        serde_json::from_slice(body)
+            .map_err(|error| InvalidConfigRequest { line: error.line(), column: error.column() })
     }
 }
 
@@ -281,14 +274,8 @@ mod tests {
                 r#"{"tag":"","additionMap":{"tag":" ","betaIps":null,"config_tags":"","encryptedDataKey":""}}"#,
                 None,
             ),
-            (
-                r#"{"tag":"a","additionMap":{"tag":""}}"#,
-                Some("gray releases with tags"),
-            ),
-            (
-                r#"{"tag":"","additionMap":{"tag":"a"}}"#,
-                Some("gray releases with tags"),
-            ),
+            (r#"{"tag":"a","additionMap":{"tag":""}}"#, Some("gray releases with tags")),
+            (r#"{"tag":"","additionMap":{"tag":"a"}}"#, Some("gray releases with tags")),
             (r#"{"additionMap":{"config_tags":"a"}}"#, None),
             (r#"{"additionMap":{"betaIps":"a"}}"#, Some("beta releases")),
             (r#"{"additionMap":{"encryptedDataKey":"a"}}"#, None),
@@ -318,9 +305,7 @@ mod tests {
 
         let request = decode("ConfigBatchListenRequest", &json).expect("a request");
 
-        let ConfigAction::Listen(listened) = request.action else {
-            panic!("{request}")
-        };
+        let ConfigAction::Listen(listened) = request.action else { panic!("{request}") };
         assert_eq!(listened.len(), limits::CONFIG_LISTENS_PER_CLIENT_MAX + 1);
     }
 }

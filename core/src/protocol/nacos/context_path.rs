@@ -22,9 +22,8 @@ impl ContextPath {
     pub fn resolve(&self, path: &str) -> Option<String> {
         let mut rest = segments(path);
         // Nacos 3 serves its console API, with the login, without a context path.
-        let is_console = ["console", "auth"]
-            .into_iter()
-            .any(|area| rest.clone().take(2).eq(["v3", area]));
+        let is_console =
+            ["console", "auth"].into_iter().any(|area| rest.clone().take(2).eq(["v3", area]));
         if !is_console && !segments(&self.0).all(|expected| rest.next() == Some(expected)) {
             return None;
         }

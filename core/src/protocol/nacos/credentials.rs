@@ -45,8 +45,7 @@ impl PresentedCredentials {
 
 impl fmt::Debug for PresentedCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PresentedCredentials")
-            .finish_non_exhaustive()
+        f.debug_struct("PresentedCredentials").finish_non_exhaustive()
     }
 }
 
@@ -89,10 +88,7 @@ mod tests {
         let as_pair = find(&[("username", "a"), ("password", "b:c")]);
 
         assert_eq!(as_field.token.as_ref(), Some(&token));
-        assert_eq!(
-            find(&[("Authorization", &format!("Bearer {token}"))]),
-            as_field
-        );
+        assert_eq!(find(&[("Authorization", &format!("Bearer {token}"))]), as_field);
         assert_eq!(find(&[("authorization", "Basic YTpiOmM=")]), as_pair);
     }
 

@@ -53,17 +53,12 @@ impl DatagramEncoder {
         if !(UNCOMPRESSED_BYTES_MAX..=limits::NACOS_UDP_LIST_BYTES_MAX).contains(&service.len()) {
             return encode_push(number, service);
         }
-        if let Some((_, blocks)) = self
-            .recent
-            .iter()
-            .find(|it| std::ptr::eq(&*it.0, &**service))
-        {
+        if let Some((_, blocks)) = self.recent.iter().find(|it| std::ptr::eq(&*it.0, &**service)) {
             return with_start(number, blocks.as_ref()?);
         }
         self.recent.truncate(limits::NACOS_UDP_LISTS_MAX - 1);
         // Bounded by the line above.
-        self.recent
-            .push_front((service.clone(), compress_rest(service)));
+        self.recent.push_front((service.clone(), compress_rest(service)));
         with_start(number, self.recent.front()?.1.as_ref()?)
     }
 }
@@ -118,13 +113,8 @@ mod tests {
         let long =
             encode_push(8, "x".repeat(100_000).as_bytes()).expect("it is short when compressed");
         let mut whole = String::new();
-        GzDecoder::new(&long[..])
-            .read_to_string(&mut whole)
-            .expect("gzip");
-        assert!(
-            whole.starts_with(r#"{"type":"dom","lastRefTime":8,"data":"xxx"#),
-            "{whole:.40}"
-        );
+        GzDecoder::new(&long[..]).read_to_string(&mut whole).expect("gzip");
+        assert!(whole.starts_with(r#"{"type":"dom","lastRefTime":8,"data":"xxx"#), "{whole:.40}");
 
         let noise = |n: u32| format!("{:08x}", crc32fast::hash(&n.to_le_bytes()));
         let noise: String = (0..50_000).map(noise).collect();
@@ -152,11 +142,7 @@ mod tests {
         assert_eq!(decode_acknowledgement(reply), Some(7));
         let as_text = br#"{"type":"push-ack","lastRefTime":"7"}"#;
         assert_eq!(decode_acknowledgement(as_text), Some(7));
-        for other in [
-            &b"{}"[..],
-            b"\xff",
-            br#"{"type":"dump-ack","lastRefTime":7}"#,
-        ] {
+        for other in [&b"{}"[..], b"\xff", br#"{"type":"dump-ack","lastRefTime":7}"#] {
             assert_eq!(decode_acknowledgement(other), None);
         }
     }

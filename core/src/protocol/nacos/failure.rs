@@ -98,10 +98,9 @@ impl Failure {
             (_, CallType::Subscribe) => ("SubscribeServiceResponse", no_list),
             (_, CallType::Query) => ("QueryServiceResponse", no_list),
             // The Python and Rust SDKs cannot read the error without these fields.
-            (_, CallType::ServiceList) => (
-                "ServiceListResponse",
-                json!({"count": 0, "serviceNames": []}),
-            ),
+            (_, CallType::ServiceList) => {
+                ("ServiceListResponse", json!({"count": 0, "serviceNames": []}))
+            }
         };
         failure(kind, request_id, self.code, message, &fields)
     }

@@ -19,8 +19,7 @@ impl Form {
     pub fn new<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let mut form = BTreeMap::new();
         for (name, value) in pairs {
-            form.entry(name.to_owned())
-                .or_insert_with(|| value.to_owned());
+            form.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }
         Self(form)
     }
@@ -41,10 +40,7 @@ impl Form {
             return Ok(Self::new(query.pairs()));
         }
         let mut form = BTreeMap::new();
-        for (name, value) in query
-            .into_pairs()
-            .chain(Parameters::parse(body)?.into_pairs())
-        {
+        for (name, value) in query.into_pairs().chain(Parameters::parse(body)?.into_pairs()) {
             form.entry(name).or_insert(value);
         }
         Ok(Self(form))
@@ -194,11 +190,7 @@ mod tests {
         assert_eq!(whole.instance, light.instance);
         assert_eq!([whole.is_full, light.is_full], [true, false]);
         assert!(NacosHeartbeat::from_form(&form(&[("beat", "{}")])).is_err());
-        let partial = [
-            ("beat", r#"{"port":"1"}"#),
-            ("ip", "a"),
-            ("cluster", "EAST"),
-        ];
+        let partial = [("beat", r#"{"port":"1"}"#), ("ip", "a"), ("cluster", "EAST")];
         assert_eq!(NacosHeartbeat::from_form(&form(&partial)), Ok(whole));
     }
 }

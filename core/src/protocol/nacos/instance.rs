@@ -99,8 +99,7 @@ impl<'a> InstanceText<'a> {
 
     #[cfg(test)]
     pub(crate) fn cluster(self) -> String {
-        self.field(CLUSTER)
-            .unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
+        self.field(CLUSTER).unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
     }
 
     /// The last value of a field, which is the one that counts.
@@ -250,13 +249,10 @@ impl Instance {
         if self.cluster != DEFAULT_CLUSTER {
             write_pair(&CLUSTER, &self.cluster)?;
         }
-        for (key, _) in [
-            (HEALTHY, self.healthy),
-            (ENABLED, self.enabled),
-            (EPHEMERAL, self.ephemeral),
-        ]
-        .into_iter()
-        .filter(|(_, is_true)| !is_true)
+        for (key, _) in
+            [(HEALTHY, self.healthy), (ENABLED, self.enabled), (EPHEMERAL, self.ephemeral)]
+                .into_iter()
+                .filter(|(_, is_true)| !is_true)
         {
             write_pair(&key, "false")?;
         }
@@ -274,12 +270,7 @@ impl Instance {
                 f.write_char('=')?;
                 f.write_str(value)?;
             } else {
-                write!(
-                    f,
-                    "{}={}",
-                    MetadataKey(key),
-                    utf8_percent_encode(value, ENCODED)
-                )?;
+                write!(f, "{}={}", MetadataKey(key), utf8_percent_encode(value, ENCODED))?;
             }
         }
         Ok(())
@@ -349,15 +340,7 @@ mod tests {
         let metadata: Vec<_> = provider.metadata.iter().collect();
         let expected = [("app", "shop"), ("v", ""), ("weight", "x")];
         assert_eq!(metadata, expected);
-        for text in [
-            "",
-            "one",
-            "host:",
-            ":80",
-            "a b:80",
-            "host:70000",
-            "{\"a\":1}",
-        ] {
+        for text in ["", "one", "host:", ":80", "a b:80", "host:70000", "{\"a\":1}"] {
             assert_eq!(Instance::parse(text), None, "{text}");
         }
     }
@@ -365,16 +348,8 @@ mod tests {
     #[test]
     fn parameters_create_and_update_an_instance() {
         let form = |pairs: &[(&str, &str)]| Form::new(pairs.iter().copied());
-        let plain = form(&[
-            ("ip", "10.0.0.7"),
-            ("port", "80"),
-            ("metadata", "a=1,b=x=y"),
-        ]);
-        let off = form(&[
-            ("enabled", "False"),
-            ("weight", "2"),
-            ("metadata", r#"{"a":2}"#),
-        ]);
+        let plain = form(&[("ip", "10.0.0.7"), ("port", "80"), ("metadata", "a=1,b=x=y")]);
+        let off = form(&[("enabled", "False"), ("weight", "2"), ("metadata", r#"{"a":2}"#)]);
 
         let mut instance = Instance::from_form(&plain).expect("an instance");
         assert_eq!(instance.to_string(), "10.0.0.7:80?a=1&b=x%3Dy");
@@ -409,10 +384,7 @@ mod tests {
 
     #[test]
     fn no_metadata_key_has_a_meaning_to_the_json_parser() {
-        for key in [
-            "$serde_json::private::RawValue",
-            "$serde_json::private::Number",
-        ] {
+        for key in ["$serde_json::private::RawValue", "$serde_json::private::Number"] {
             let nested = format!(r#"{{"{key}":"1"}}"#);
             let metadata = format!(r#"{{"{key}":"x","nested":{nested}}}"#);
             let expected = [(key, "x"), ("nested", &nested)];

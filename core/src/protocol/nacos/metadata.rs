@@ -20,9 +20,7 @@ pub(super) struct JsonMetadata(pub(super) MetadataMap);
 impl<'de> Deserialize<'de> for JsonMetadata {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer
-            .deserialize_map(MapVisitor {
-                limit: limits::NACOS_METADATA_ENTRIES_MAX,
-            })
+            .deserialize_map(MapVisitor { limit: limits::NACOS_METADATA_ENTRIES_MAX })
             .map(Self)
     }
 }
@@ -30,9 +28,7 @@ impl<'de> Deserialize<'de> for JsonMetadata {
 impl<'de> Deserialize<'de> for MetadataMap {
     /// For the lists of this server, whose Bolt publishers can have any number of entries.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(MapVisitor {
-            limit: usize::MAX / 2,
-        })
+        deserializer.deserialize_map(MapVisitor { limit: usize::MAX / 2 })
     }
 }
 

@@ -43,18 +43,13 @@ impl MetadataMap {
 
     /// The value of a key.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let span = self
-            .spans
-            .iter()
-            .find(|it| it.key(&self.text) == key.as_bytes())?;
+        let span = self.spans.iter().find(|it| it.key(&self.text) == key.as_bytes())?;
         Some(&self.text[span.value..span.end])
     }
 
     /// The keys with their values.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
-        self.spans
-            .iter()
-            .map(|it| (&self.text[it.start..it.value], &self.text[it.value..it.end]))
+        self.spans.iter().map(|it| (&self.text[it.start..it.value], &self.text[it.value..it.end]))
     }
 
     /// All keys and values in no order, without separators.
@@ -79,11 +74,7 @@ impl MetadataBuilder {
         }
         text.push_str(key);
         text.push_str(value);
-        spans.push(Span {
-            start,
-            value: start + key.len(),
-            end: text.len(),
-        });
+        spans.push(Span { start, value: start + key.len(), end: text.len() });
     }
 
     /// Whether there are more than `limit` distinct keys. It notices that at twice as many at the latest.
@@ -140,9 +131,7 @@ impl<K: AsRef<str>, V: AsRef<str>> FromIterator<(K, V)> for MetadataMap {
 
 impl From<MetadataMap> for BTreeMap<String, String> {
     fn from(map: MetadataMap) -> Self {
-        map.iter()
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect()
+        map.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 }
 
@@ -173,22 +162,14 @@ mod tests {
         let words = ["b", "", "ab", "é", "a", "服务", "B"];
         for count in 0..60 {
             let entries = (0..count).map(|it| (words[it * 3 % 7], words[it % 5]));
-            let (map, expected) = (
-                MetadataMap::from_iter(entries.clone()),
-                BTreeMap::from_iter(entries),
-            );
+            let (map, expected) =
+                (MetadataMap::from_iter(entries.clone()), BTreeMap::from_iter(entries));
 
-            assert!(
-                words
-                    .iter()
-                    .all(|it| map.get(it) == expected.get(it).copied())
-            );
+            assert!(words.iter().all(|it| map.get(it) == expected.get(it).copied()));
             assert!(map.iter().eq(expected));
             assert_eq!(
                 map.text().len(),
-                map.iter()
-                    .map(|(key, value)| key.len() + value.len())
-                    .sum::<usize>()
+                map.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
             );
         }
     }

@@ -102,10 +102,7 @@ mod tests {
         assert_eq!(boundary(b"Multipart/Form-Data; boundary=\"B\""), Some("B"));
         assert_eq!(boundary(b"text/plain; boundary=B"), None);
         assert_eq!(fields("B", BODY), Ok(vec![("a", "1\r\n2"), ("b", "")]));
-        assert_eq!(
-            ["f", "a"].map(|it| file("B", BODY, it)),
-            [Some(&b"\xff"[..]), None]
-        );
+        assert_eq!(["f", "a"].map(|it| file("B", BODY, it)), [Some(&b"\xff"[..]), None]);
     }
 
     #[test]

@@ -77,9 +77,7 @@ impl GrpcMessage {
 #[inline]
 pub(super) fn peek_type(message: &[u8]) -> &[u8] {
     let metadata = peek_field(2, message);
-    metadata
-        .and_then(|it| peek_field(3, it))
-        .unwrap_or_default()
+    metadata.and_then(|it| peek_field(3, it)).unwrap_or_default()
 }
 
 /// The first field with this tag. All fields of a payload have a length.

@@ -46,25 +46,11 @@ impl PersistentInstance {
 
     /// One of the ids for its service, host, port and cluster. Older releases use only number 0.
     pub fn id(&self, number: usize) -> DataInfoId {
-        let NacosService {
-            namespace,
-            group,
-            name,
-        } = &self.service;
-        let Instance {
-            ip, port, cluster, ..
-        } = &self.instance;
+        let NacosService { namespace, group, name } = &self.service;
+        let Instance { ip, port, cluster, .. } = &self.instance;
         // The default namespace and group can be named or omitted. Both must give the same id.
-        let namespace = if namespace == PUBLIC_NAMESPACE {
-            ""
-        } else {
-            namespace
-        };
-        let group = if group.is_empty() {
-            DEFAULT_GROUP
-        } else {
-            group
-        };
+        let namespace = if namespace == PUBLIC_NAMESPACE { "" } else { namespace };
+        let group = if group.is_empty() { DEFAULT_GROUP } else { group };
         let name = format!("{ip}#{port}#{cluster}#{group}{GROUP_SEPARATOR}{name}");
         // No host contains a slash.
         let name = match number {
@@ -91,9 +77,7 @@ impl PersistentInstance {
             instance: self.instance.to_string(),
             author,
         };
-        serde_json::to_string(&stored)
-            .expect("strings always serialize to JSON")
-            .into()
+        serde_json::to_string(&stored).expect("strings always serialize to JSON").into()
     }
 
     /// Decodes a stored value and its author. Returns `None` if it is not a persistent instance.

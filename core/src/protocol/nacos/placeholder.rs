@@ -20,9 +20,7 @@ pub fn name(instance: &Instance, repeat: usize) -> String {
 
 /// The registration id of a provider, if it is a placeholder.
 pub fn register_id(provider: &str) -> Option<RegisterId> {
-    provider
-        .starts_with(PREFIX)
-        .then(|| RegisterId::new(provider))
+    provider.starts_with(PREFIX).then(|| RegisterId::new(provider))
 }
 
 /// The provider name in the id of a placeholder, without the owner that may precede it.

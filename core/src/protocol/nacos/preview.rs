@@ -27,11 +27,7 @@ impl<'a> CallPreview<'a> {
     #[inline]
     pub fn of(message: &'a [u8]) -> Self {
         let name = peek_type(message);
-        Self {
-            message,
-            call_type: CallType::named(name),
-            is_persistent: name == PERSISTENT,
-        }
+        Self { message, call_type: CallType::named(name), is_persistent: name == PERSISTENT }
     }
 
     /// Whether it looks like a deregistration. Metadata can imitate that, which only changes its place in a queue.

@@ -59,9 +59,7 @@ impl TryFrom<RawInstance> for Instance {
         let ip = without_brackets(&sent);
         if !is_host(ip) {
             let start = &sent[..sent.floor_char_boundary(limits::NAME_BYTES_MAX)];
-            return Err(format!(
-                "invalid ip {start:?}: expected an IP address or host name"
-            ));
+            return Err(format!("invalid ip {start:?}: expected an IP address or host name"));
         }
         let flag = |value: Option<Scalar>, field| -> Result<bool, String> {
             let value = value.map_or(Ok(None), |it| it.boolean(field))?;
@@ -73,11 +71,7 @@ impl TryFrom<RawInstance> for Instance {
         Ok(Self {
             id: raw.instance_id.and_then(Scalar::text),
             has_brackets: ip.len() < sent.len(),
-            ip: if ip.len() < sent.len() {
-                ip.to_owned()
-            } else {
-                sent
-            },
+            ip: if ip.len() < sent.len() { ip.to_owned() } else { sent },
             port: raw.port.map_or(Ok(None), Scalar::port)?.unwrap_or_default(),
             weight: weight.unwrap_or(1.0).clamp(0.0, WEIGHT_MAX),
             healthy: flag(raw.healthy, "healthy")?,

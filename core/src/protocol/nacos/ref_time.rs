@@ -72,9 +72,9 @@ pub fn refreshed(ref_time: u64, wall_ms: u64) -> u64 {
     /// Above every time in milliseconds, and below every recent value of the legacy scale.
     const LEGACY_MIN: u64 = 1 << 46;
     let changed_ms = match ref_time {
-        LEGACY_MIN.. => DatumVersion::new(ref_time << OWNERSHIP_BITS)
-            .issued_ms()
-            .unwrap_or(wall_ms),
+        LEGACY_MIN.. => {
+            DatumVersion::new(ref_time << OWNERSHIP_BITS).issued_ms().unwrap_or(wall_ms)
+        }
         _ => ref_time,
     };
     ref_time.saturating_add(wall_ms.saturating_sub(changed_ms) / STEP_MS)
@@ -82,10 +82,7 @@ pub fn refreshed(ref_time: u64, wall_ms: u64) -> u64 {
 
 /// The value in an encoded service.
 pub fn read(service: &[u8]) -> Option<u64> {
-    str::from_utf8(&service[digits(service)?])
-        .ok()?
-        .parse()
-        .ok()
+    str::from_utf8(&service[digits(service)?]).ok()?.parse().ok()
 }
 
 /// Appends the start of an encoded service to `out`, with another value. Returns the rest, which has
@@ -103,9 +100,7 @@ pub fn replace(service: &Bytes, ref_time: u64, out: &mut Vec<u8>) -> Bytes {
 fn digits(service: &[u8]) -> Option<Range<usize>> {
     const FIELD: &[u8] = b",\"lastRefTime\":";
     let start = memchr::memmem::find(service, FIELD)? + FIELD.len();
-    let length = service[start..]
-        .iter()
-        .position(|it| !it.is_ascii_digit())?;
+    let length = service[start..].iter().position(|it| !it.is_ascii_digit())?;
     Some(start..start + length)
 }
 
@@ -116,10 +111,7 @@ mod tests {
     use crate::model::names::NodeId;
     use crate::model::version::{DegradedIssuer, VersionClock};
 
-    const NOW: Now = Now {
-        monotonic: Instant(0),
-        wall_ms: 1_800_000_000_000,
-    };
+    const NOW: Now = Now { monotonic: Instant(0), wall_ms: 1_800_000_000_000 };
 
     #[test]
     fn a_refreshed_list_ranks_above_itself_and_never_above_its_successor() {

@@ -224,10 +224,7 @@ impl NacosCall {
             return (CallType::Unknown, String::new());
         };
         let RequestId { request_id } = parse(&body).unwrap_or_default();
-        (
-            CallType::named(metadata.r#type.as_bytes()),
-            request_id.unwrap_or_default(),
-        )
+        (CallType::named(metadata.r#type.as_bytes()), request_id.unwrap_or_default())
     }
 }
 
@@ -254,10 +251,7 @@ impl NacosRequest {
                 let instance = instance.ok_or(NacosRequestError::InvalidField("instance"))?;
                 Self::Persist {
                     persistent: PersistentInstance {
-                        instance: Instance {
-                            ephemeral: false,
-                            ..instance
-                        },
+                        instance: Instance { ephemeral: false, ..instance },
                         service: fields.service()?,
                     },
                     is_removal: is_removal(&operation)?,
@@ -288,10 +282,7 @@ impl NacosRequest {
                 clusters: checked_name("cluster", fields.cluster.take())?,
                 service: fields.service()?,
             },
-            "ServiceListRequest" => Self::List {
-                page: fields.page(),
-                group: fields.group()?,
-            },
+            "ServiceListRequest" => Self::List { page: fields.page(), group: fields.group()? },
             other => return Err(NacosRequestError::UnknownType(other.to_owned())),
         })
     }
@@ -344,10 +335,7 @@ impl RequestFields {
         }
         match name.trim() {
             "" => Err(NacosRequestError::InvalidField("serviceName")),
-            _ => Ok(NacosService {
-                name,
-                ..self.group()?
-            }),
+            _ => Ok(NacosService { name, ..self.group()? }),
         }
     }
 
@@ -356,10 +344,7 @@ impl RequestFields {
             let number = received.and_then(|number| usize::try_from(number).ok());
             number.filter(|&number| number > 0).unwrap_or(default)
         };
-        ServicePage {
-            number: number(self.page_no, 1),
-            size: number(self.page_size, PAGE_SIZE),
-        }
+        ServicePage { number: number(self.page_no, 1), size: number(self.page_size, PAGE_SIZE) }
     }
 
     pub(in crate::protocol) fn group(self) -> Result<NacosService, NacosRequestError> {
@@ -433,22 +418,14 @@ mod tests {
 
         let call = decode_call("SubscribeServiceRequest", json).expect("a request");
 
-        let NacosRequest::Subscribe {
-            service,
-            clusters,
-            subscribes: true,
-        } = call.request
-        else {
+        let NacosRequest::Subscribe { service, clusters, subscribes: true } = call.request else {
             panic!("{call:?}")
         };
         assert_eq!((call.request_id.as_str(), clusters.as_str()), ("", ""));
         let mut names = Interner::new(Seed(1));
         let usual = DataInfoId::new("shop", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);
         assert_eq!(service.data_info_id(&mut names), usual);
-        let public = NacosService {
-            namespace: "public".to_owned(),
-            ..service
-        };
+        let public = NacosService { namespace: "public".to_owned(), ..service };
         assert_eq!(public.data_info_id(&mut names), usual);
     }
 
@@ -459,12 +436,7 @@ mod tests {
 
         let call = decode_call("InstanceRequest", json).expect("a request");
 
-        let NacosRequest::Publish {
-            instances,
-            operation,
-            ..
-        } = call.request
-        else {
+        let NacosRequest::Publish { instances, operation, .. } = call.request else {
             panic!("{call:?}")
         };
         assert!(instances.is_empty());
@@ -485,11 +457,7 @@ mod tests {
                 r#"{"serviceName":"a","type":"remove","instance":{"ip":"a"}}"#,
                 400,
             ),
-            (
-                "BatchInstanceRequest",
-                r#"{"serviceName":"a","type":"remove"}"#,
-                400,
-            ),
+            ("BatchInstanceRequest", r#"{"serviceName":"a","type":"remove"}"#, 400),
             ("LockOperationRequest", "{}", 302),
             ("", "", 302),
         ];
@@ -498,12 +466,7 @@ mod tests {
             let fault = decode_call(kind, json).expect_err(json);
             assert_eq!(fault.code(), code, "{fault}");
         }
-        assert_eq!(
-            NacosCall::decode(b"\xff\xff")
-                .expect_err("no message")
-                .code(),
-            500
-        );
+        assert_eq!(NacosCall::decode(b"\xff\xff").expect_err("no message").code(), 500);
     }
 
     #[test]
@@ -567,12 +530,6 @@ mod tests {
 
         let request_id = "7".to_owned();
         let is_accepted = true;
-        assert_eq!(
-            received,
-            Ok(NacosStreamMessage::Response {
-                request_id,
-                is_accepted
-            })
-        );
+        assert_eq!(received, Ok(NacosStreamMessage::Response { request_id, is_accepted }));
     }
 }

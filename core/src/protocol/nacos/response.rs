@@ -76,10 +76,7 @@ impl NacosResponse {
                 success("ServerCheckResponse", id, &more)
             }
             Self::HealthCheck => success("HealthCheckResponse", id, &()),
-            Self::Published {
-                operation,
-                is_batch,
-            } => {
+            Self::Published { operation, is_batch } => {
                 let kind = match is_batch {
                     true => "BatchInstanceResponse",
                     false => "InstanceResponse",
@@ -98,11 +95,7 @@ impl NacosResponse {
                 let more = json!({"count": count, "serviceNames": names});
                 success("ServiceListResponse", id, &more)
             }
-            Self::Redated {
-                is_query,
-                service,
-                ref_time,
-            } => {
+            Self::Redated { is_query, service, ref_time } => {
                 let kind = match is_query {
                     true => "QueryServiceResponse",
                     false => "SubscribeServiceResponse",
@@ -261,10 +254,7 @@ mod tests {
 
         assert_eq!(body(&success("Kind", "\"", &())), accepted);
         assert_eq!(body(&success("Kind", "\"", &json!({}))), accepted);
-        assert_eq!(
-            body(&failure("Kind", "1", 403, "a\\", &json!({"more": {}}))),
-            refused
-        );
+        assert_eq!(body(&failure("Kind", "1", 403, "a\\", &json!({"more": {}}))), refused);
     }
 
     #[test]
@@ -274,9 +264,6 @@ mod tests {
         let more = json!({"serviceInfo": []});
         let expected = json!({"headers": {}, "requestId": "4294967295", "module": "naming", "serviceInfo": []});
         assert_eq!(body(&push), expected);
-        assert_eq!(
-            body(&server_request("Kind", "4294967295", "naming", &more)),
-            expected
-        );
+        assert_eq!(body(&server_request("Kind", "4294967295", "naming", &more)), expected);
     }
 }

@@ -80,10 +80,7 @@ mod tests {
         let dubbo = "providers:com.example.Echo$Inner:1.0:a/b";
 
         assert_eq!(check("", "", dubbo, "[::1]:80"), Ok(()));
-        assert_eq!(
-            check("a_b-1", "a:b.c", "a@b", "a:1?nacos.cluster=a-1"),
-            Ok(())
-        );
+        assert_eq!(check("a_b-1", "a:b.c", "a@b", "a:1?nacos.cluster=a-1"), Ok(()));
     }
 
     #[test]

@@ -134,11 +134,8 @@ impl ListPlace {
     pub(crate) fn drop_replaced<'a, T>(listed: &mut Vec<T>, place: impl Fn(&T) -> &'a Self) {
         if listed.iter().any(|it| place(it).is_placeholder) {
             let address = |it: &T| (&place(it).host, place(it).port);
-            let own: BTreeSet<_> = listed
-                .iter()
-                .filter(|it| !place(it).is_placeholder)
-                .map(address)
-                .collect();
+            let own: BTreeSet<_> =
+                listed.iter().filter(|it| !place(it).is_placeholder).map(address).collect();
             listed.retain(|it| !place(it).is_placeholder || !own.contains(&address(it)));
         }
     }
@@ -236,14 +233,8 @@ mod tests {
         let service = DataInfoId::new("shop", "", "G");
         let last_ref_time = 10;
         let (threshold, visibility) = set;
-        let mut json = encode(
-            &service,
-            &filter,
-            threshold,
-            visibility,
-            last_ref_time,
-            publishers.iter(),
-        );
+        let mut json =
+            encode(&service, &filter, threshold, visibility, last_ref_time, publishers.iter());
         assert_eq!(json.pop(), Some(b'}'), "the end of what it is in");
         let info: Value = serde_json::from_slice(&json).expect("JSON");
         assert_eq!(info["clusters"], clusters);
@@ -273,9 +264,8 @@ mod tests {
     fn a_newer_registration_does_not_hide_that_of_another_key() {
         let of_key = |key, stamp, text| {
             let mut publisher = publisher(stamp, &[text]);
-            publisher.register_id = publisher
-                .register_id
-                .scoped_to(Some(RegistrationOwner::new(key, None)));
+            publisher.register_id =
+                publisher.register_id.scoped_to(Some(RegistrationOwner::new(key, None)));
             publisher
         };
         let publishers = [
@@ -307,13 +297,7 @@ mod tests {
             publisher(2, &[&format!("c:1{unhealthy}"), "d:1?nacos.enabled=false"]),
         ];
         let count = |protect_threshold| {
-            visible_with(
-                (protect_threshold, Visibility::default()),
-                "",
-                true,
-                &publishers,
-            )
-            .len()
+            visible_with((protect_threshold, Visibility::default()), "", true, &publishers).len()
         };
 
         // One of three is healthy.
@@ -326,18 +310,12 @@ mod tests {
         of_nacos.register_id = RegisterId::new("a#1#DEFAULT");
         let publishers = [of_nacos, publisher(2, &["b:1"])];
         let seen = |is_isolated, clusters_are_zones| {
-            let visibility = Visibility {
-                is_isolated,
-                clusters_are_zones,
-            };
+            let visibility = Visibility { is_isolated, clusters_are_zones };
             visible_with((0.0, visibility), "", false, &publishers)
         };
 
         assert_eq!(seen(true, false), ["a#1#DEFAULT#G@@shop"]);
-        assert_eq!(
-            seen(false, true),
-            ["a#1#DEFAULT#G@@shop", "b#1#zone#G@@shop"]
-        );
+        assert_eq!(seen(false, true), ["a#1#DEFAULT#G@@shop", "b#1#zone#G@@shop"]);
     }
 
     #[test]
@@ -358,15 +336,7 @@ mod tests {
         let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
         let visibility = Visibility::default();
         let full = standalone(
-            &encode(
-                &service,
-                &filter,
-                0.0,
-                visibility,
-                last_ref_time,
-                publishers.iter(),
-            )
-            .into(),
+            &encode(&service, &filter, 0.0, visibility, last_ref_time, publishers.iter()).into(),
         );
         let empty = standalone(&encode_empty(&service, &filter, last_ref_time).into());
 

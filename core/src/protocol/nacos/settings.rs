@@ -102,9 +102,9 @@ impl InstanceCheck {
                 "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
                 checker.path
             )),
-            other => Err(format!(
-                "unsupported healthChecker type {other:?}: expected TCP, HTTP or NONE"
-            )),
+            other => {
+                Err(format!("unsupported healthChecker type {other:?}: expected TCP, HTTP or NONE"))
+            }
         }
     }
 }
@@ -128,9 +128,7 @@ impl ServiceSettings {
 
     /// The value to store.
     pub fn value(&self) -> Arc<str> {
-        serde_json::to_string(self)
-            .expect("strings and numbers always serialize to JSON")
-            .into()
+        serde_json::to_string(self).expect("strings and numbers always serialize to JSON").into()
     }
 }
 
@@ -166,10 +164,7 @@ mod tests {
             ("metadata", "{"),
             ("healthChecker", r#"{"type":"MYSQL"}"#),
             // This path would inject a header line.
-            (
-                "healthChecker",
-                r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#,
-            ),
+            ("healthChecker", r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#),
             ("healthChecker", r#"{"type":"HTTP"}"#),
         ] {
             assert!(parse(&[wrong]).is_err(), "{wrong:?}");

@@ -26,14 +26,9 @@ pub fn forwarded_client<'a>(
     let mut lines = lines.rev().peekable();
     lines.peek()?;
     let entries = lines.flat_map(|line| line.rsplit(|&byte| byte == b','));
-    let entries = entries
-        .take(limits::FORWARDED_HOPS_MAX)
-        .map(<[u8]>::trim_ascii);
+    let entries = entries.take(limits::FORWARDED_HOPS_MAX).map(<[u8]>::trim_ascii);
     let mut client = proxy;
-    for hop in entries
-        .filter(|it| !it.is_empty())
-        .map_while(|it| parse_entry(it, proxy.port()))
-    {
+    for hop in entries.filter(|it| !it.is_empty()).map_while(|it| parse_entry(it, proxy.port())) {
         client = hop;
         if !trusted.contains(hop.ip()) {
             break;

@@ -52,10 +52,7 @@ pub struct ProxyHeaderReader {
 
 impl Default for ProxyHeaderReader {
     fn default() -> Self {
-        Self {
-            start: [0; V1_BYTES_MAX],
-            taken: 0,
-        }
+        Self { start: [0; V1_BYTES_MAX], taken: 0 }
     }
 }
 
@@ -99,31 +96,20 @@ fn parse_v1(start: &[u8]) -> Result<Option<Header>, ProxyHeaderError> {
         return Ok(None);
     }
     let line = end.and_then(|end| start[..end].strip_suffix(b"\r"));
-    let line = line.ok_or(ProxyHeaderError(
-        "the line does not end with CRLF within 107 bytes",
-    ))?;
+    let line = line.ok_or(ProxyHeaderError("the line does not end with CRLF within 107 bytes"))?;
     let client = if line.starts_with(b"PROXY UNKNOWN") {
         None
     } else {
         let source = v1_source(line).ok_or(ProxyHeaderError::ADDRESSES)?;
         client_address(source.ip(), source.port())
     };
-    Ok(Some(Header {
-        len: line.len() + 2,
-        client,
-    }))
+    Ok(Some(Header { len: line.len() + 2, client }))
 }
 
 fn v1_source(line: &[u8]) -> Option<SocketAddr> {
     let mut words = str::from_utf8(line).ok()?.split(' ').skip(1);
-    let [
-        family,
-        source,
-        destination,
-        source_port,
-        destination_port,
-        excess,
-    ] = std::array::from_fn(|_| words.next());
+    let [family, source, destination, source_port, destination_port, excess] =
+        std::array::from_fn(|_| words.next());
     let address = |ip: &str, port: &str| {
         let port = port.parse().ok().filter(|_| !port.starts_with('+'))?;
         Some(SocketAddr::new(ip.parse().ok()?, port))

@@ -19,11 +19,7 @@ const FAILURE: &[u8] = b"o\x90FN";
 /// Decodes the response to a push. All known clients send one of two bodies, which are recognized
 /// without parsing.
 pub fn acknowledgement(response: &Frame<'_>) -> Acknowledgement {
-    if response.kind
-        != (Kind::Response {
-            status: Status::Success,
-        })
-    {
+    if response.kind != (Kind::Response { status: Status::Success }) {
         return Acknowledgement::Failed;
     }
     match response.content.strip_prefix(&DEFINITION) {
@@ -65,40 +61,21 @@ mod tests {
 
     fn result(success: bool, message: Option<&'static str>) -> Vec<u8> {
         let mut content = Vec::new();
-        PushResult {
-            success,
-            message: message.map(Into::into),
-        }
-        .encode(&mut content);
+        PushResult { success, message: message.map(Into::into) }.encode(&mut content);
         content
     }
 
     #[test]
     fn success_means_delivered_with_or_without_a_message() {
-        assert_eq!(
-            of(Status::Success, &result(true, None)),
-            Acknowledgement::Delivered
-        );
-        assert_eq!(
-            of(Status::Success, &result(true, Some(LONG))),
-            Acknowledgement::Delivered
-        );
+        assert_eq!(of(Status::Success, &result(true, None)), Acknowledgement::Delivered);
+        assert_eq!(of(Status::Success, &result(true, Some(LONG))), Acknowledgement::Delivered);
     }
 
     #[test]
     fn failure_and_error_status_and_rubbish_mean_failed() {
-        assert_eq!(
-            of(Status::Success, &result(false, None)),
-            Acknowledgement::Failed
-        );
-        assert_eq!(
-            of(Status::Success, &result(false, Some(""))),
-            Acknowledgement::Failed
-        );
-        assert_eq!(
-            of(Status::ServerException, &result(true, None)),
-            Acknowledgement::Failed
-        );
+        assert_eq!(of(Status::Success, &result(false, None)), Acknowledgement::Failed);
+        assert_eq!(of(Status::Success, &result(false, Some(""))), Acknowledgement::Failed);
+        assert_eq!(of(Status::ServerException, &result(true, None)), Acknowledgement::Failed);
         assert_eq!(of(Status::Success, b"rubbish"), Acknowledgement::Failed);
         assert_eq!(of(Status::Success, b""), Acknowledgement::Failed);
     }

@@ -120,10 +120,7 @@ pub(super) const ATTRIBUTES: &str = "attributes";
 impl<'a> BaseRegister<'a> {
     /// Returns the value of a message without any fields.
     pub(super) fn empty() -> Self {
-        Self {
-            event_type: EventType::from_wire(None),
-            ..Self::default()
-        }
+        Self { event_type: EventType::from_wire(None), ..Self::default() }
     }
 
     /// Returns the fields that a session uses.
@@ -236,9 +233,6 @@ pub(super) const fn with_base<'f, const N: usize>(
         fields[at] = tail[next];
         (at, next) = (at + 1, next + 1);
     }
-    assert!(
-        at + 1 == N,
-        "the array must hold all fields and the attributes"
-    );
+    assert!(at + 1 == N, "the array must hold all fields and the attributes");
     fields
 }

@@ -53,20 +53,10 @@ fn read_up_to(limit: usize, reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxe
             return Ok(Boxes::default());
         };
         if let Some(size) = list.left().filter(|&size| size > limit) {
-            return Err(MessageError::OverLimit {
-                field: "dataList",
-                size,
-                limit,
-            });
+            return Err(MessageError::OverLimit { field: "dataList", size, limit });
         }
-        let mut collector = BoxCollector {
-            body,
-            limit,
-            bytes: Vec::new(),
-            run: 0..0,
-            count: 0,
-            data_at: None,
-        };
+        let mut collector =
+            BoxCollector { body, limit, bytes: Vec::new(), run: 0..0, count: 0, data_at: None };
         while reader.has_item(&mut list)? {
             reader.follow(|reader| collector.read_box(reader))?;
         }
@@ -106,17 +96,13 @@ impl BoxCollector<'_> {
         let begin = end - text.map_or(1, |text| text.raw().len()) - OBJECT.len();
         let is_stored_form = class.field_count() == 1
             && data_at.is_some()
-            && self
-                .body
-                .get(begin..)
-                .is_some_and(|box_| box_.starts_with(&OBJECT));
+            && self.body.get(begin..).is_some_and(|box_| box_.starts_with(&OBJECT));
         if is_stored_form {
             self.add_range(begin..end);
         } else {
             self.add_range(0..0);
             self.bytes.extend(OBJECT);
-            self.bytes
-                .extend_from_slice(text.map_or(b"N", |text| text.raw()));
+            self.bytes.extend_from_slice(text.map_or(b"N", |text| text.raw()));
         }
         Ok(())
     }
@@ -163,10 +149,8 @@ pub(super) fn read_data<'a>(
 /// Returns the index of the string field. If several fields have that name, the last one wins, as
 /// in Java.
 fn data_field(class: Class<'_>) -> Option<usize> {
-    let texts = class
-        .fields()
-        .enumerate()
-        .filter(|(_, name)| name.payload() == FIELDS[0].as_bytes());
+    let texts =
+        class.fields().enumerate().filter(|(_, name)| name.payload() == FIELDS[0].as_bytes());
     texts.map(|(index, _)| index).last()
 }
 
@@ -204,9 +188,8 @@ pub(super) fn write_list<'a>(
 
 /// Returns the number of bytes that [`write_list`] appends.
 pub(super) fn list_len<'a>(boxes: impl Iterator<Item = &'a Boxes>, is_defined: &mut bool) -> usize {
-    let (count, bytes) = boxes.fold((0, 0), |(count, bytes), boxes| {
-        (count + boxes.count(), bytes + boxes.bytes().len())
-    });
+    let (count, bytes) = boxes
+        .fold((0, 0), |(count, bytes), boxes| (count + boxes.count(), bytes + boxes.bytes().len()));
     let is_first = count > 0 && !std::mem::replace(is_defined, true);
     let definition = if is_first { DEFINITION.len() } else { 0 };
     let head = if count <= usize::from(u8::MAX) { 3 } else { 6 };

@@ -80,10 +80,7 @@ mod tests {
     fn every_truncation_is_an_error() {
         let (_, bytes) = cancel();
         for len in 0..bytes.len() {
-            assert!(
-                CancelAddressRequest::decode(&bytes[..len]).is_err(),
-                "{len}"
-            );
+            assert!(CancelAddressRequest::decode(&bytes[..len]).is_err(), "{len}");
         }
     }
 }

@@ -72,10 +72,7 @@ mod tests {
 
     #[test]
     fn round_trip() {
-        assert_eq!(
-            ConfiguratorRegister::decode(CONFIGURE).unwrap(),
-            configure()
-        );
+        assert_eq!(ConfiguratorRegister::decode(CONFIGURE).unwrap(), configure());
     }
 
     #[test]
@@ -86,10 +83,7 @@ mod tests {
     #[test]
     fn every_truncation_is_an_error() {
         for len in 0..CONFIGURE.len() {
-            assert!(
-                ConfiguratorRegister::decode(&CONFIGURE[..len]).is_err(),
-                "{len}"
-            );
+            assert!(ConfiguratorRegister::decode(&CONFIGURE[..len]).is_err(), "{len}");
         }
     }
 }

@@ -74,11 +74,7 @@ impl<'a> Credentials<'a> {
     /// Appends the credentials to an encoded registration, by filling its last field, an empty map.
     pub fn append_to(&self, out: &mut Vec<u8>) {
         let end = out.pop();
-        debug_assert_eq!(
-            end,
-            Some(b'z'),
-            "the attributes must end with a map terminator"
-        );
+        debug_assert_eq!(end, Some(b'z'), "the attributes must end with a map terminator");
         let mut writer = Writer::new(out);
         for (name, value) in [
             ("!AccessKey", &*self.access_key),
@@ -122,12 +118,7 @@ mod tests {
             content: &content,
         };
         let credentials = Credentials::of(&frame)?;
-        let Credentials {
-            access_key,
-            instance_id,
-            timestamp,
-            signature,
-        } = credentials;
+        let Credentials { access_key, instance_id, timestamp, signature } = credentials;
         Some([access_key, instance_id, timestamp, signature].map(Cow::into_owned))
     }
 

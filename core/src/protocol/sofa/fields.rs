@@ -60,11 +60,7 @@ pub(super) fn read_name<'a>(
 }
 
 fn name<'a>(text: Text<'a>, field: &'static str) -> Result<Cow<'a, str>, MessageError> {
-    let over_limit = |size| MessageError::OverLimit {
-        field,
-        size,
-        limit: NAME_BYTES_MAX,
-    };
+    let over_limit = |size| MessageError::OverLimit { field, size, limit: NAME_BYTES_MAX };
     if text.units() > NAME_BYTES_MAX {
         return Err(over_limit(text.units()));
     }
@@ -81,8 +77,7 @@ pub(super) fn read_text<'a>(
     field: &'static str,
 ) -> Result<Option<Cow<'a, str>>, MessageError> {
     let text = reader.text()?.map(|text| text.to_str());
-    text.transpose()
-        .map_err(|_| MessageError::NotText { field })
+    text.transpose().map_err(|_| MessageError::NotText { field })
 }
 
 /// Reads a string of any length as an owned value.

@@ -31,14 +31,8 @@ const FIELDS: &[&str] = &[
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
 const SEGMENT_CLASS: &str = "com.alipay.sofa.registry.core.model.MultiSegmentData";
-const SEGMENT_FIELDS: &[&str] = &[
-    "segment",
-    "encoding",
-    "version",
-    "zipData",
-    "unzipData",
-    "dataCount",
-];
+const SEGMENT_FIELDS: &[&str] =
+    &["segment", "encoding", "version", "zipData", "unzipData", "dataCount"];
 const SEGMENT_DEFINITION: [u8; definition_len(SEGMENT_CLASS, SEGMENT_FIELDS)] =
     definition(SEGMENT_CLASS, SEGMENT_FIELDS);
 

@@ -93,11 +93,7 @@ fn check_size(declared: Option<usize>) -> Result<usize, MessageError> {
     let size = declared.ok_or(MessageError::NotPacked)?;
     let limit = limits::LIST_COMPRESS_BYTES_MAX;
     if size > limit {
-        return Err(MessageError::OverLimit {
-            field: "data",
-            size,
-            limit,
-        });
+        return Err(MessageError::OverLimit { field: "data", size, limit });
     }
     Ok(size)
 }

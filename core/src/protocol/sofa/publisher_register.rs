@@ -20,10 +20,7 @@ const OBJECT: [u8; 2] = [b'o', 0x90];
 /// An empty map.
 const NO_ATTRIBUTES: &[u8] = b"Mz";
 /// The definitions that all versions of the Java client send.
-static EXPECTED: [Definition; 2] = [
-    Definition::new(&DEFINITION, CLASS, &FIELDS),
-    boxes::EXPECTED,
-];
+static EXPECTED: [Definition; 2] = [Definition::new(&DEFINITION, CLASS, &FIELDS), boxes::EXPECTED];
 
 /// A registration of a publisher.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,20 +49,14 @@ impl<'a> PlainPublisherRegister<'a> {
         skim.consume(&OBJECT)?;
         let registration = RegistrationFields::skim(&mut skim)?;
         let boxes = boxes::skim(&mut skim)?;
-        skim.0.is_empty().then_some(Self {
-            registration,
-            boxes,
-        })
+        skim.0.is_empty().then_some(Self { registration, boxes })
     }
 }
 
 impl<'a> PublisherRegister<'a> {
     /// Returns the value of a message without any fields.
     pub fn empty() -> Self {
-        Self {
-            base: BaseRegister::empty(),
-            boxes: Boxes::default(),
-        }
+        Self { base: BaseRegister::empty(), boxes: Boxes::default() }
     }
 
     /// Reads the content of a frame.
@@ -160,22 +151,12 @@ mod tests {
 
     fn republish() -> PublisherRegister<'static> {
         let boxes = ["10.0.0.1:12200", "10.0.0.2:12200"].into_iter().collect();
-        PublisherRegister {
-            base: base(),
-            boxes,
-        }
+        PublisherRegister { base: base(), boxes }
     }
 
     fn unpublish() -> PublisherRegister<'static> {
-        let base = BaseRegister {
-            event_type: EventType::Unregister,
-            version: Some(3),
-            ..base()
-        };
-        PublisherRegister {
-            base,
-            boxes: Boxes::default(),
-        }
+        let base = BaseRegister { event_type: EventType::Unregister, version: Some(3), ..base() };
+        PublisherRegister { base, boxes: Boxes::default() }
     }
 
     #[test]
@@ -228,10 +209,7 @@ mod tests {
     #[test]
     fn every_truncation_is_an_error() {
         for len in 0..REPUBLISH.len() {
-            assert!(
-                PublisherRegister::decode(&REPUBLISH[..len]).is_err(),
-                "{len}"
-            );
+            assert!(PublisherRegister::decode(&REPUBLISH[..len]).is_err(), "{len}");
         }
     }
 

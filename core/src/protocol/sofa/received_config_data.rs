@@ -14,14 +14,8 @@ use crate::model::names::{DataInfoId, RegisterId};
 /// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.ReceivedConfigData";
 
-const FIELDS: &[&str] = &[
-    "dataId",
-    "group",
-    "instanceId",
-    "version",
-    "configuratorRegistIds",
-    "dataBox",
-];
+const FIELDS: &[&str] =
+    &["dataId", "group", "instanceId", "version", "configuratorRegistIds", "dataBox"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
 /// Appends everything before the box.
@@ -131,10 +125,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let typed = b"Vt\x00\x23java.util.Collections$SingletonListn\x01";
-        let at = VALUE
-            .windows(typed.len())
-            .position(|bytes| bytes == typed)
-            .unwrap();
+        let at = VALUE.windows(typed.len()).position(|bytes| bytes == typed).unwrap();
         let untyped = [&VALUE[..at], b"Vn\x01", &VALUE[at + typed.len()..]].concat();
 
         assert_eq!(encoded(Some("cfg-value")), untyped);
@@ -146,22 +137,13 @@ mod tests {
 
         assert_eq!(push.value.as_deref(), Some("cfg-value"));
         assert_eq!(push.version, Some(1_795_322_735_985));
-        assert_eq!(
-            push.configurator_regist_ids,
-            ["26c65512-a81e-4814-ac7b-c1e22179bd3e"]
-        );
-        assert_eq!(
-            ReceivedConfigData::decode(&encoded(Some("cfg-value"))).unwrap(),
-            push
-        );
+        assert_eq!(push.configurator_regist_ids, ["26c65512-a81e-4814-ac7b-c1e22179bd3e"]);
+        assert_eq!(ReceivedConfigData::decode(&encoded(Some("cfg-value"))).unwrap(), push);
     }
 
     #[test]
     fn no_value_is_no_box() {
-        assert_eq!(
-            ReceivedConfigData::decode(&encoded(None)).unwrap().value,
-            None
-        );
+        assert_eq!(ReceivedConfigData::decode(&encoded(None)).unwrap().value, None);
     }
 
     #[test]

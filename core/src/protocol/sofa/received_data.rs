@@ -257,11 +257,7 @@ mod tests {
         };
         let mut out = Vec::new();
         write_prefix(&mut out, &prefix, [register_id].iter());
-        out.extend(encode_body(
-            zones
-                .iter()
-                .map(|(zone, boxes)| (*zone, std::iter::once(*boxes))),
-        ));
+        out.extend(encode_body(zones.iter().map(|(zone, boxes)| (*zone, std::iter::once(*boxes)))));
         out
     }
 
@@ -271,15 +267,9 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
+        assert_eq!(encoded(8160894549557248, &[("DEFAULT_ZONE", &two_boxes())]), TWO_BOXES);
         assert_eq!(
-            encoded(8160894549557248, &[("DEFAULT_ZONE", &two_boxes())]),
-            TWO_BOXES
-        );
-        assert_eq!(
-            encoded(
-                8_160_894_713_397_248,
-                &[("DEFAULT_ZONE", &Boxes::default())]
-            ),
+            encoded(8_160_894_713_397_248, &[("DEFAULT_ZONE", &Boxes::default())]),
             EMPTY_ZONE
         );
     }
@@ -295,10 +285,7 @@ mod tests {
         assert_eq!(push.scope, "dataCenter");
         assert_eq!(push.version, Some(8160894549557248));
         assert_eq!(push.local_zone, "DEFAULT_ZONE");
-        assert_eq!(
-            push.subscriber_regist_ids,
-            ["1935ae4c-63bf-47d0-b359-6d4f97c00492"]
-        );
+        assert_eq!(push.subscriber_regist_ids, ["1935ae4c-63bf-47d0-b359-6d4f97c00492"]);
         assert_eq!(push.data, [("DEFAULT_ZONE".to_owned(), two_boxes())]);
     }
 

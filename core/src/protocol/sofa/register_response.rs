@@ -107,10 +107,7 @@ pub fn write_retry(out: &mut Vec<u8>, request: &Frame<'_>, reason: &str) {
     if matches!(request.kind, Kind::OneWay { .. }) {
         return;
     }
-    let response = RegisterResponse {
-        message: Some(reason.into()),
-        ..RegisterResponse::default()
-    };
+    let response = RegisterResponse { message: Some(reason.into()), ..RegisterResponse::default() };
     Head::answer(request, Status::Success, CLASS).write(out, |out| response.encode(out));
 }
 
@@ -160,10 +157,7 @@ mod tests {
             write_success(&RegisterId::new(id), 1, message, &mut out);
 
             let regist_id = Some(id.into());
-            let expected = RegisterResponse {
-                regist_id,
-                ..accepted()
-            };
+            let expected = RegisterResponse { regist_id, ..accepted() };
             assert_eq!(out, encoded(&expected));
         }
     }

@@ -111,10 +111,7 @@ mod tests {
                 error.to_string(),
                 "No user processor found for request: com.example.Unknown"
             );
-            assert_eq!(
-                error.consequence(),
-                Consequence::Answer(Status::ServerException)
-            );
+            assert_eq!(error.consequence(), Consequence::Answer(Status::ServerException));
         }
     }
 
@@ -123,10 +120,7 @@ mod tests {
         let error = error(11, publisher_register::CLASS, b"");
 
         assert_eq!(error, MessageError::UnknownCodec { codec: 11 });
-        assert_eq!(
-            error.consequence(),
-            Consequence::Answer(Status::ServerDeserialException)
-        );
+        assert_eq!(error.consequence(), Consequence::Answer(Status::ServerDeserialException));
     }
 
     #[test]
@@ -142,9 +136,7 @@ mod tests {
         assert_eq!(error(1, class, b"N"), MessageError::NoBody);
         assert_eq!(
             error(1, class, b"O\x93a.B\x90o\x90"),
-            MessageError::WrongClass {
-                class: "a.B".into()
-            }
+            MessageError::WrongClass { class: "a.B".into() }
         );
     }
 

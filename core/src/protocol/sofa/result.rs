@@ -55,10 +55,7 @@ pub fn write_refusal(out: &mut Vec<u8>, request: &Frame<'_>, reason: &str) {
     if matches!(request.kind, Kind::OneWay { .. }) {
         return;
     }
-    let result = PushResult {
-        success: false,
-        message: Some(Cow::Borrowed(reason)),
-    };
+    let result = PushResult { success: false, message: Some(Cow::Borrowed(reason)) };
     Head::answer(request, Status::Success, CLASS).write(out, |out| result.encode(out));
 }
 
@@ -77,10 +74,7 @@ mod tests {
     }
 
     fn delivered() -> PushResult<'static> {
-        PushResult {
-            success: true,
-            message: None,
-        }
+        PushResult { success: true, message: None }
     }
 
     #[test]

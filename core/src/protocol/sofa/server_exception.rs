@@ -73,9 +73,7 @@ mod tests {
 
         encode(&mut out, "it failed");
 
-        let Ok(Value::Object { class, fields }) = Value::decode(&out) else {
-            panic!("no object")
-        };
+        let Ok(Value::Object { class, fields }) = Value::decode(&out) else { panic!("no object") };
         assert_eq!(class.name(), CLASS.as_bytes());
         assert!(matches!(&fields[0], Value::Text(text) if text.to_str().unwrap() == "it failed"));
         assert!(matches!(fields[1], Value::Reference(0)));
@@ -87,9 +85,7 @@ mod tests {
     #[test]
     fn a_one_way_request_gets_no_answer() {
         let request = b"\x01\x02\x00\x01\x01\x00\x00\x00\x09\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00";
-        let Ok(Decoded::Frame { frame, .. }) = decode(request) else {
-            panic!("no frame")
-        };
+        let Ok(Decoded::Frame { frame, .. }) = decode(request) else { panic!("no frame") };
         let mut out = Vec::new();
 
         write_response(&mut out, &frame, Status::ServerException, &"it failed");

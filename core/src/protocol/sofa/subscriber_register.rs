@@ -147,11 +147,7 @@ mod tests {
         let register = SubscriberRegister::decode(SUBSCRIBE_6).unwrap();
 
         assert_eq!(
-            (
-                register.scope,
-                register.accept_encoding,
-                register.accept_multi
-            ),
+            (register.scope, register.accept_encoding, register.accept_multi),
             (Scope::DataCenter, None, false)
         );
         assert_eq!(
@@ -163,10 +159,7 @@ mod tests {
     #[test]
     fn every_truncation_is_an_error() {
         for len in 0..SUBSCRIBE_6.len() {
-            assert!(
-                SubscriberRegister::decode(&SUBSCRIBE_6[..len]).is_err(),
-                "{len}"
-            );
+            assert!(SubscriberRegister::decode(&SUBSCRIBE_6[..len]).is_err(), "{len}");
         }
     }
 }

@@ -52,13 +52,7 @@ impl SyncConfigResponse {
     /// Appends the content as the Java server writes it.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let segments = self.available_segments.iter().map(String::as_str);
-        write(
-            out,
-            self.retry_interval_ms,
-            self.success,
-            self.message.as_deref(),
-            segments,
-        );
+        write(out, self.retry_interval_ms, self.success, self.message.as_deref(), segments);
     }
 }
 

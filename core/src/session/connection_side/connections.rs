@@ -224,10 +224,7 @@ impl ConnectionTable {
         clients: &ClientSelector,
     ) -> impl Iterator<Item = &ClientConnection> {
         let candidates = (!clients.is_empty()).then(|| self.iter());
-        candidates
-            .into_iter()
-            .flatten()
-            .filter(|it| it.belongs_to(clients))
+        candidates.into_iter().flatten().filter(|it| it.belongs_to(clients))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &ClientConnection> {

@@ -57,9 +57,6 @@ mod tests {
     #[test]
     fn an_absent_index_takes_no_room() {
         assert_eq!(size_of::<Option<GroupIndex>>(), size_of::<u32>());
-        assert_eq!(
-            [0, 7].map(|position| GroupIndex::of(position).position()),
-            [0, 7]
-        );
+        assert_eq!([0, 7].map(|position| GroupIndex::of(position).position()), [0, 7]);
     }
 }

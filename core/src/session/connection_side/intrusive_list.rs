@@ -28,11 +28,7 @@ pub(super) struct IntrusiveList<I> {
 
 impl<I> Default for ListLinks<I> {
     fn default() -> Self {
-        Self {
-            is_listed: false,
-            previous: None,
-            next: None,
-        }
+        Self { is_listed: false, previous: None, next: None }
     }
 }
 
@@ -45,11 +41,7 @@ impl<I: Copy> ListLinks<I> {
 
 impl<I> Default for IntrusiveList<I> {
     fn default() -> Self {
-        Self {
-            first: None,
-            last: None,
-            len: 0,
-        }
+        Self { first: None, last: None, len: 0 }
     }
 }
 
@@ -76,11 +68,7 @@ impl<I: TableIndex> IntrusiveList<I> {
         if link.is_listed {
             return;
         }
-        *link = ListLinks {
-            is_listed: true,
-            previous: self.last,
-            next: None,
-        };
+        *link = ListLinks { is_listed: true, previous: self.last, next: None };
         match self.last.replace(index) {
             Some(last) => table[last.position()].link().next = Some(index),
             None => self.first = Some(index),

@@ -21,11 +21,7 @@ pub(super) struct PagedSlab<T> {
 
 impl<T> Default for PagedSlab<T> {
     fn default() -> Self {
-        Self {
-            pages: Vec::new(),
-            with_room: Vec::new(),
-            len: 0,
-        }
+        Self { pages: Vec::new(), with_room: Vec::new(), len: 0 }
     }
 }
 
@@ -65,18 +61,14 @@ impl<T> PagedSlab<T> {
     }
 
     pub(super) fn get(&self, position: usize) -> Option<&T> {
-        self.pages
-            .get(position / PAGE_ENTRIES)?
-            .get(position % PAGE_ENTRIES)
+        self.pages.get(position / PAGE_ENTRIES)?.get(position % PAGE_ENTRIES)
     }
 
     /// Scans the table from `start`, including vacant positions.
     pub(super) fn scan_from(&self, start: u64) -> impl Iterator<Item = (u64, Option<&T>)> {
         let start = usize::try_from(start).unwrap_or(usize::MAX);
         let pages = self.pages.split_last();
-        let end = pages.map_or(0, |(last, before)| {
-            before.len() * PAGE_ENTRIES + last.capacity()
-        });
+        let end = pages.map_or(0, |(last, before)| before.len() * PAGE_ENTRIES + last.capacity());
         (start..end).map(|position| (position as u64, self.get(position)))
     }
 
@@ -132,14 +124,8 @@ mod tests {
             .for_each(|position| assert_eq!(table.remove(position), position));
 
         assert_eq!(table.pages[1].capacity(), 0);
-        assert_eq!(
-            (table.len(), table.iter().count()),
-            (PAGE_ENTRIES + 1, PAGE_ENTRIES + 1)
-        );
-        assert_eq!(
-            table.iter().last(),
-            Some((2 * PAGE_ENTRIES, &(2 * PAGE_ENTRIES)))
-        );
+        assert_eq!((table.len(), table.iter().count()), (PAGE_ENTRIES + 1, PAGE_ENTRIES + 1));
+        assert_eq!(table.iter().last(), Some((2 * PAGE_ENTRIES, &(2 * PAGE_ENTRIES))));
         assert_eq!(table.insert(0), PAGE_ENTRIES);
     }
 }

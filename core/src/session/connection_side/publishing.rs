@@ -68,11 +68,7 @@ impl ConnectionSide {
             registered_ms: now.wall_ms,
             boxes,
         });
-        let message = ToHome::Register {
-            origin,
-            data_info_id: info.data_info_id,
-            publisher,
-        };
+        let message = ToHome::Register { origin, data_info_id: info.data_info_id, publisher };
         Ok(self.charge(context, home, origin.credit, message))
     }
 
@@ -89,15 +85,8 @@ impl ConnectionSide {
         if self.connections.get(index).is_disabled {
             return None;
         }
-        let mut check = self
-            .on_publish(now, context, index, origin, info, boxes)
-            .ok()?;
-        if let ToHome::Register {
-            origin,
-            data_info_id,
-            publisher,
-        } = check.message
-        {
+        let mut check = self.on_publish(now, context, index, origin, info, boxes).ok()?;
+        if let ToHome::Register { origin, data_info_id, publisher } = check.message {
             check.message = ToHome::CheckLease(origin, data_info_id, publisher);
         }
         Some(check)
@@ -150,9 +139,5 @@ impl ConnectionSide {
 }
 
 fn precedence(info: &RegistrationInfo, stamp: u64) -> Precedence {
-    Precedence {
-        version: info.version,
-        stamp,
-        timestamp: info.timestamp,
-    }
+    Precedence { version: info.version, stamp, timestamp: info.timestamp }
 }

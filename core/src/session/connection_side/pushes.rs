@@ -59,10 +59,7 @@ use super::paged_slab::PagedSlab;
 #[derive(Debug)]
 pub(in crate::session) enum PushAction {
     /// Send this push on this connection.
-    Push {
-        connect_id: ConnectId,
-        request_id: u32,
-    },
+    Push { connect_id: ConnectId, request_id: u32 },
     /// The topic has its first subscriber.
     Watch(TopicKey),
     /// The topic's last subscriber left.
@@ -213,10 +210,7 @@ impl PushScheduler {
     /// The topics of blocked subscribers.
     pub(super) fn empty_topics(&self) -> Vec<TopicKey> {
         let topics = self.topics.iter().map(|(_, topic)| &topic.key);
-        topics
-            .filter(|key| key.projection == Projection::Empty)
-            .cloned()
-            .collect()
+        topics.filter(|key| key.projection == Projection::Empty).cloned().collect()
     }
 
     /// Removes the groups and unacknowledged pushes of a closed connection.
@@ -414,9 +408,7 @@ impl PushScheduler {
         {
             return Some(group);
         }
-        it.ready
-            .pop(&mut self.groups)
-            .or_else(|| it.next_of_fanout())
+        it.ready.pop(&mut self.groups).or_else(|| it.next_of_fanout())
     }
 
     /// Sends the push that a group is due, unless something holds it back.
@@ -457,10 +449,7 @@ impl PushScheduler {
         }
         if self.in_flight.is_full() {
             group.retry_at = now + limits::PUSH_RETRY_MIN;
-            self.timers.push(Reverse((
-                now + limits::PUSH_RETRY_MIN,
-                PushTimer::Retry(index),
-            )));
+            self.timers.push(Reverse((now + limits::PUSH_RETRY_MIN, PushTimer::Retry(index))));
             return VisitOutcome::Done;
         }
         let target = PushTarget {
@@ -482,17 +471,11 @@ impl PushScheduler {
         stats: &mut Stats,
         actions: &mut Vec<PushAction>,
     ) {
-        let PushTarget {
-            group: index,
-            is_change,
-            ..
-        } = target;
+        let PushTarget { group: index, is_change, .. } = target;
         let group = &mut self.groups[index.position()];
         let connection = connections.get_mut(group.connection);
         let unacknowledged = &mut connection.unacknowledged;
-        let request_id = self
-            .in_flight
-            .insert(target, unacknowledged, &mut group.pushes);
+        let request_id = self.in_flight.insert(target, unacknowledged, &mut group.pushes);
         group.begin_push(request_id, is_change);
         if connection.is_blocked {
             // This push will probably be cancelled, so the others would never get their turn.
@@ -502,10 +485,7 @@ impl PushScheduler {
         topic.in_flight += 1;
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
-        actions.push(PushAction::Push {
-            connect_id: connection.connect_id,
-            request_id,
-        });
+        actions.push(PushAction::Push { connect_id: connection.connect_id, request_id });
         if !is_change && !connection.is_blocked && group.due_push(topic.released).is_some() {
             self.enqueue(index);
         }

@@ -102,11 +102,7 @@ impl ConnectionQueries<'_> {
         for (key, group) in self.pushes.groups_from(0).filter_map(|(_, entry)| entry) {
             let kind = usize::from(key.projection == topic::Projection::Config);
             let is_counted = key.projection.center().is_none();
-            found[kind] += if is_counted {
-                group.subscribers.len() as u64
-            } else {
-                0
-            };
+            found[kind] += if is_counted { group.subscribers.len() as u64 } else { 0 };
         }
         found
     }
@@ -138,11 +134,7 @@ impl ConnectionQueries<'_> {
             if !selection.includes_peer(peer) {
                 continue;
             }
-            let skipped = if position == start {
-                skipped as usize
-            } else {
-                0
-            };
+            let skipped = if position == start { skipped as usize } else { 0 };
             for (offset, subscriber) in group.subscribers.iter().enumerate().skip(skipped) {
                 if page.is_full() {
                     let offset = offset as u64;
@@ -223,12 +215,8 @@ impl ConnectionQueries<'_> {
         connection: &ClientConnection,
         transport_info: &impl Fn(ConnectId) -> TransportInfo,
     ) -> ConnectionRow {
-        let TransportInfo {
-            protocol,
-            traffic,
-            last_received_ms,
-            client_info,
-        } = transport_info(connection.connect_id);
+        let TransportInfo { protocol, traffic, last_received_ms, client_info } =
+            transport_info(connection.connect_id);
         let protocol = match (protocol, connection.framing.map(|it| it.protocol)) {
             (Some(it @ (gateway::Protocol::V1 | gateway::Protocol::Dns)), _) => it.as_str(),
             _ if connection.connect_id.is_gateway() => "nacos",

@@ -40,11 +40,7 @@ impl SubscriptionRequest {
         registers: bool,
     ) -> Self {
         let group = GroupKey::new(connection, &info, projection, scope);
-        Self {
-            group,
-            info,
-            registers,
-        }
+        Self { group, info, registers }
     }
 
     /// The service, if the request starts a subscription whose client may ignore lower versions.
@@ -76,14 +72,7 @@ impl SubscriptionHandler<'_> {
         group: GroupKey,
         info: RegistrationInfo,
     ) -> Result<(), ServiceRefusal> {
-        let RegistrationInfo {
-            data_info_id,
-            register_id,
-            version,
-            timestamp,
-            app,
-            ..
-        } = info;
+        let RegistrationInfo { data_info_id, register_id, version, timestamp, app, .. } = info;
         let denied = |refusal| Err(ServiceRefusal::new(data_info_id, refusal));
         let index = group.connection;
         let is_known = self.pushes.contains(&group, &register_id);
@@ -122,11 +111,8 @@ impl SubscriptionHandler<'_> {
     pub(in crate::session) fn follow_centers(&mut self) {
         for index in self.indexes(self.connections.iter()) {
             for (group, subscribers) in self.groups_of(index) {
-                let is_removed = group
-                    .topic
-                    .projection
-                    .center()
-                    .is_some_and(|it| !self.centers.contains(it));
+                let is_removed =
+                    group.topic.projection.center().is_some_and(|it| !self.centers.contains(it));
                 for subscriber in subscribers {
                     if is_removed {
                         self.leave(group.clone(), &subscriber.register_id);
@@ -166,10 +152,7 @@ impl SubscriptionHandler<'_> {
             for (group, subscribers) in
                 groups.filter(|(it, _)| it.topic.projection.center().is_none())
             {
-                for subscriber in subscribers
-                    .iter()
-                    .filter(|it| clients.matches(peer, &it.app))
-                {
+                for subscriber in subscribers.iter().filter(|it| clients.matches(peer, &it.app)) {
                     self.unsubscribe(group.clone(), &subscriber.register_id);
                 }
             }
@@ -182,10 +165,7 @@ impl SubscriptionHandler<'_> {
         &mut self,
         revocation: &Revocation,
     ) -> Vec<(ConnectionIndex, Vec<LostRegistration>)> {
-        let bolt = self
-            .connections
-            .iter()
-            .filter(|it| !it.connect_id.is_gateway());
+        let bolt = self.connections.iter().filter(|it| !it.connect_id.is_gateway());
         let mut revoked = Vec::new();
         for index in self.indexes(bolt) {
             let (connect_id, mut lost) = (self.connections.get(index).connect_id, Vec::new());
@@ -218,8 +198,7 @@ impl SubscriptionHandler<'_> {
         version: DatumVersion,
     ) {
         let body = received_data::encode_body(std::iter::empty::<(&str, std::iter::Empty<_>)>());
-        self.pushes
-            .on_body(now.monotonic, key, version, Bytes::from(body));
+        self.pushes.on_body(now.monotonic, key, version, Bytes::from(body));
     }
 
     /// Sets the body that configurators receive to the current configuration value.
@@ -235,12 +214,8 @@ impl SubscriptionHandler<'_> {
             crate::auth::public_value(&data_info_id, provided.value.as_ref()?)
         });
         let body = Bytes::from(received_config_data::encode_body(value.as_deref()));
-        let key = TopicKey {
-            data_info_id,
-            projection: Projection::Config,
-        };
-        self.pushes
-            .on_body(now.monotonic, &key, DatumVersion::new(version), body);
+        let key = TopicKey { data_info_id, projection: Projection::Config };
+        self.pushes.on_body(now.monotonic, &key, DatumVersion::new(version), body);
     }
 
     /// Joins the group, and one group for each other center that the subscriber sees. If any join is
@@ -288,13 +263,11 @@ impl SubscriptionHandler<'_> {
     }
 
     fn join(&mut self, group: GroupKey, subscriber: SubscriberState) -> JoinOutcome {
-        self.pushes
-            .join(self.connections, group, subscriber, self.actions)
+        self.pushes.join(self.connections, group, subscriber, self.actions)
     }
 
     fn leave(&mut self, group: GroupKey, register_id: &RegisterId) -> bool {
-        self.pushes
-            .leave(self.connections, group, register_id, self.actions)
+        self.pushes.leave(self.connections, group, register_id, self.actions)
     }
 
     fn groups_of(&self, index: ConnectionIndex) -> Vec<(GroupKey, Vec<SubscriberState>)> {
@@ -305,18 +278,14 @@ impl SubscriptionHandler<'_> {
         &self,
         connections: impl Iterator<Item = &'c ClientConnection>,
     ) -> Vec<ConnectionIndex> {
-        connections
-            .filter_map(|it| self.connections.find(it.connect_id))
-            .collect()
+        connections.filter_map(|it| self.connections.find(it.connect_id)).collect()
     }
 }
 
 /// Whether the group's subscribers also receive the lists of other data centers.
 fn sees_centers(group: &GroupKey) -> bool {
-    let sees_all_zones = matches!(
-        group.topic.projection,
-        Projection::All | Projection::Compressed(None, _)
-    );
+    let sees_all_zones =
+        matches!(group.topic.projection, Projection::All | Projection::Compressed(None, _));
     group.scope == Scope::Global && sees_all_zones
 }
 
@@ -326,8 +295,5 @@ fn in_center(group: &GroupKey, center: &Name) -> GroupKey {
         data_info_id: group.topic.data_info_id.clone(),
         projection: Projection::Center(Name::clone(center)),
     };
-    GroupKey {
-        topic,
-        ..group.clone()
-    }
+    GroupKey { topic, ..group.clone() }
 }

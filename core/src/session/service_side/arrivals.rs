@@ -64,10 +64,7 @@ impl Arrivals {
 
     /// Records a new subscriber.
     pub(super) fn on_arrival(&mut self, now: Instant, id: DataInfoId) {
-        let arrival = Arrival {
-            at: now,
-            renewed: None,
-        };
+        let arrival = Arrival { at: now, renewed: None };
         // Bounded by the watched services, and by those that were watched at their last check.
         if self.services.insert(id.clone(), arrival).is_none() {
             self.due.insert((now + limits::RENEWAL_DELAY, id));

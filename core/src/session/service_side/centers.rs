@@ -67,10 +67,7 @@ impl RemoteCenters {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.watched
-            .values()
-            .filter_map(Interests::next_timeout)
-            .min()
+        self.watched.values().filter_map(Interests::next_timeout).min()
     }
 
     /// The size of the cached bodies.
@@ -101,20 +98,14 @@ impl RemoteCenters {
 /// Represents each zone of a remote list as one publisher, because a zone changes as a whole.
 pub(super) fn zone_publishers(now: Now, zones: Vec<(String, Boxes)>) -> Vec<Arc<Publisher>> {
     let zones = zones.into_iter();
-    zones
-        .map(|(zone, boxes)| Arc::new(publisher(now, &zone, boxes)))
-        .collect()
+    zones.map(|(zone, boxes)| Arc::new(publisher(now, &zone, boxes))).collect()
 }
 
 fn publisher(now: Now, zone: &str, boxes: Boxes) -> Publisher {
     Publisher {
         register_id: RegisterId::new(zone),
         holder: Holder::UNKNOWN,
-        precedence: Precedence {
-            version: 1,
-            timestamp: 0,
-            stamp: 0,
-        },
+        precedence: Precedence { version: 1, timestamp: 0, stamp: 0 },
         address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into(),
         zone: Name::from(zone),
         app: Name::from(""),

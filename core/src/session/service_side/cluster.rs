@@ -109,11 +109,7 @@ impl SessionCluster {
 
     /// Tombstones need no timer of their own, because digests are due often enough.
     pub(super) fn next_timeout(&self) -> Instant {
-        if self.resyncs_due.is_empty() {
-            self.digests_due
-        } else {
-            Instant::default()
-        }
+        if self.resyncs_due.is_empty() { self.digests_due } else { Instant::default() }
     }
 
     /// How long a request about a service stays unanswered before it counts as lost.
@@ -162,10 +158,7 @@ impl SessionClusterHandler<'_> {
         } else {
             self.resync_all()
         };
-        Some(InstalledTable {
-            restarted,
-            released,
-        })
+        Some(InstalledTable { restarted, released })
     }
 
     /// Resyncs every slot of this core, and returns these slots.
@@ -236,13 +229,7 @@ impl SessionClusterHandler<'_> {
 
     /// Sends a message to the owner of its service, and keeps a tombstone of each removal.
     pub(super) fn send_to_owner(&mut self, mut message: ToData) {
-        if let ToData::Remove {
-            data_info_id,
-            register_id,
-            removal,
-            ..
-        } = &mut message
-        {
+        if let ToData::Remove { data_info_id, register_id, removal, .. } = &mut message {
             let slot = self.context.identity.slot(data_info_id);
             self.cluster.removed_in.insert(slot);
             let removed = &mut self.cluster.removed;
@@ -260,18 +247,10 @@ impl SessionClusterHandler<'_> {
             _ => {}
         }
         let slot = self.context.identity.slot(message.data_info_id());
-        if let ToData::Put {
-            data_info_id,
-            token,
-            publisher,
-        } = &mut message
-        {
+        if let ToData::Put { data_info_id, token, publisher } = &mut message {
             let (me, row) = (self.context.identity.me.node, self.cluster.table.row(slot));
             if row.has_replica_on(me) && self.context.protocols.supports(row.owner, 5) {
-                *token = self
-                    .cluster
-                    .retained
-                    .retain(*token, data_info_id, publisher);
+                *token = self.cluster.retained.retain(*token, data_info_id, publisher);
             }
         }
         self.send(slot, PeerPayload::ToData(message));
@@ -296,11 +275,7 @@ impl SessionClusterHandler<'_> {
 
     /// Asks for copies of a list that its owner has not sent.
     pub(super) fn request_copies(&mut self, id: &DataInfoId, fallback: Fallback) {
-        let SessionCluster {
-            table,
-            list_requests,
-            ..
-        } = &mut *self.cluster;
+        let SessionCluster { table, list_requests, .. } = &mut *self.cluster;
         let slot = table.slot_of(id);
         let row = table.row(slot);
         for node in row.holders() {
@@ -463,9 +438,7 @@ impl SessionClusterHandler<'_> {
     /// Selects the slots whose home is this core.
     fn local_slots(&self, slots: impl Iterator<Item = Slot>) -> BTreeSet<Slot> {
         let cores = self.context.identity.cores;
-        slots
-            .filter(|slot| self.context.is_local(slot.core(cores)))
-            .collect()
+        slots.filter(|slot| self.context.is_local(slot.core(cores))).collect()
     }
 
     /// Sends all registrations and recent removals of these slots to their owners.
@@ -507,14 +480,8 @@ impl SessionClusterHandler<'_> {
             // The owner may lack the registrations of sessions that have died.
             self.interests.visible_lists(hashes())
         };
-        let removed = visible
-            .iter()
-            .flat_map(|list| self.cluster.departed.removals_for(list));
-        Resync {
-            claims,
-            removed: removed.collect(),
-            visible,
-        }
+        let removed = visible.iter().flat_map(|list| self.cluster.departed.removals_for(list));
+        Resync { claims, removed: removed.collect(), visible }
     }
 
     /// Sends to the owner of a slot, on this node or another. Sends nothing while the table does not
@@ -528,10 +495,9 @@ impl SessionClusterHandler<'_> {
         let row = table.row(slot);
         self.out.push(match content {
             PeerPayload::ToData(message) if row.owner == me => Effect::ToData { message },
-            PeerPayload::Resync(resync) if row.owner == me => Effect::Resync {
-                slot,
-                resync: Box::new(resync),
-            },
+            PeerPayload::Resync(resync) if row.owner == me => {
+                Effect::Resync { slot, resync: Box::new(resync) }
+            }
             content => Effect::ToNode {
                 node: row.owner,
                 message: Box::new(PeerMessage {

@@ -112,19 +112,12 @@ impl DegradedMode {
     pub(super) fn on_request(&mut self, message: &ToData) {
         let id = message.data_info_id();
         match message {
-            ToData::Put {
-                publisher, token, ..
-            } => {
+            ToData::Put { publisher, token, .. } => {
                 let service = self.schedule(id);
                 service.list.on_registered(publisher);
                 service.waiting.push(*token);
             }
-            ToData::Remove {
-                register_id,
-                removal,
-                token,
-                ..
-            } => {
+            ToData::Remove { register_id, removal, token, .. } => {
                 let service = self.schedule(id);
                 service.list.on_removed(register_id, removal);
                 service.waiting.push(*token);
@@ -213,10 +206,7 @@ impl DegradedHandler<'_> {
             && let Some((_, id)) = self.mode.due.pop_first()
             && let Some(mut service) = self.mode.services.remove(&id)
         {
-            let is_needed = match self
-                .mode
-                .slots
-                .issuer(&id, self.identity, self.shard.is_frozen())
+            let is_needed = match self.mode.slots.issuer(&id, self.identity, self.shard.is_frozen())
             {
                 Some(issuer) => {
                     self.rebuild(&id, &mut service, issuer);
@@ -236,9 +226,7 @@ impl DegradedHandler<'_> {
     /// a service is not needed any more.
     fn scan(&mut self) {
         let may_show = !self.are_lists_withheld();
-        let DegradedMode {
-            slots, services, ..
-        } = &mut *self.mode;
+        let DegradedMode { slots, services, .. } = &mut *self.mode;
         let mut changed = Vec::new();
         services.retain(|id, service| {
             let is_watched = self.interests.is_watched(id);
@@ -267,12 +255,9 @@ impl DegradedHandler<'_> {
         self.update_base(id, &mut service.list);
         let mut claims = self.shard.persistent_updates(id, service.list.base());
         claims.extend(self.registrations.listable(id).cloned());
-        let merged = service
-            .list
-            .merge(claims, self.identity, id, self.shard.list_bytes_max());
+        let merged = service.list.merge(claims, self.identity, id, self.shard.list_bytes_max());
         for token in std::mem::take(&mut service.waiting) {
-            self.registrations
-                .answer_unless(token, &merged.omitted, self.registration_actions);
+            self.registrations.answer_unless(token, &merged.omitted, self.registration_actions);
         }
         service.answered_at = None;
         service.merges_until = self.now.monotonic + list::merge_interval(&merged.publishers);
@@ -288,11 +273,7 @@ impl DegradedHandler<'_> {
         match datum.filter(|it| it.version() > DatumVersion::UNKNOWN) {
             Some(datum) => list.offer(ListSource::Shard, datum.version(), datum.publishers()),
             None if self.shard.has_whole_slot(id) => {
-                list.offer(
-                    ListSource::Shard,
-                    DatumVersion::UNKNOWN,
-                    &Publishers::default(),
-                );
+                list.offer(ListSource::Shard, DatumVersion::UNKNOWN, &Publishers::default());
             }
             None => {}
         }
@@ -333,8 +314,7 @@ impl DegradedHandler<'_> {
         } else {
             issuer.unedited(previous)
         };
-        self.interests
-            .set_overlay(id, version, publishers, is_partial);
+        self.interests.set_overlay(id, version, publishers, is_partial);
     }
 
     /// The version that an edited list must exceed. While versions are ahead of the clock, each
@@ -360,8 +340,7 @@ impl DegradedHandler<'_> {
         let Some((_, view)) = self.view(id).filter(|&(it, _)| it >= overlay.version) else {
             if is_answered {
                 // The request carries the overlay's version, which the owner then exceeds.
-                self.interests
-                    .send_interest(now, id.clone(), self.interest_actions);
+                self.interests.send_interest(now, id.clone(), self.interest_actions);
                 service.merges_until = now + limits::DEGRADED_MERGE_INTERVAL;
             }
             return false;
@@ -383,8 +362,6 @@ impl DegradedHandler<'_> {
 
     /// The owner's list as this session last received it.
     fn view(&self, id: &DataInfoId) -> Option<(DatumVersion, &Publishers)> {
-        self.interests
-            .version(id)
-            .zip(self.interests.publishers(id))
+        self.interests.version(id).zip(self.interests.publishers(id))
     }
 }

@@ -118,9 +118,7 @@ impl Interests {
 
     /// Whether a list of a service was encoded for Nacos clients.
     pub(super) fn has_nacos_lists(&self, id: &DataInfoId) -> bool {
-        self.watched
-            .get(id)
-            .is_some_and(|it| it.ref_times.has_encoded())
+        self.watched.get(id).is_some_and(|it| it.ref_times.has_encoded())
     }
 
     /// The watched services in ring order, starting at `first`.
@@ -141,9 +139,7 @@ impl Interests {
                 publishers: view.publishers(),
             })
         });
-        lists
-            .filter(|it| it.version > DatumVersion::UNKNOWN)
-            .collect()
+        lists.filter(|it| it.version > DatumVersion::UNKNOWN).collect()
     }
 
     /// The publishers in the view, if the service is watched and has one.
@@ -238,15 +234,8 @@ impl Interests {
         if is_unknown {
             self.index.add(&data_info_id);
         }
-        let watched = self
-            .watched
-            .entry(data_info_id.clone())
-            .or_insert_with(WatchedService::new);
-        watched
-            .interested
-            .entry(projection.clone())
-            .or_default()
-            .insert(core);
+        let watched = self.watched.entry(data_info_id.clone()).or_insert_with(WatchedService::new);
+        watched.interested.entry(projection.clone()).or_default().insert(core);
         self.idle.remove(&data_info_id, watched);
         watched.waiting.insert((projection, core));
         // An empty partial list is only for the subscribers that saw its last publisher.
@@ -299,9 +288,7 @@ impl Interests {
             self.next_sample_at = now.monotonic + limits::NOTICE_SAMPLE_INTERVAL;
             watched.noticed_at.get_or_insert(now.monotonic);
             let delay_ms = now.wall_ms.saturating_sub(issued_ms);
-            stats
-                .push_change_to_notice
-                .record(delay_ms.saturating_mul(1_000_000));
+            stats.push_change_to_notice.record(delay_ms.saturating_mul(1_000_000));
         }
     }
 
@@ -352,11 +339,7 @@ impl Interests {
             return;
         };
         watched.is_awaiting_owner = false;
-        if watched
-            .view
-            .as_ref()
-            .is_some_and(|view| view.version >= version)
-        {
+        if watched.view.as_ref().is_some_and(|view| view.version >= version) {
             return;
         }
         let view = DatumView::new(version, publishers);
@@ -402,10 +385,7 @@ impl Interests {
         let postponed = self.postponed.first().map(|&(at, _)| at);
         let held = self.held.first().map(|&(at, _)| at);
         let resumed = self.resumed.first().map(|&(at, _)| at);
-        [unanswered, idle, postponed, held, resumed]
-            .into_iter()
-            .flatten()
-            .min()
+        [unanswered, idle, postponed, held, resumed].into_iter().flatten().min()
     }
 
     /// Sends the bodies and retries that are due. `is_degraded` selects the services whose owner
@@ -440,13 +420,9 @@ impl Interests {
         if !watched.is_awaiting_owner {
             watched.is_awaiting_owner = true;
             // Bounded by the watched services: each has at most one pending request.
-            self.unanswered
-                .push_back((now + limits::RESEND_AFTER, data_info_id.clone()));
+            self.unanswered.push_back((now + limits::RESEND_AFTER, data_info_id.clone()));
         }
-        let interest = ToData::Interest {
-            data_info_id: data_info_id.clone(),
-            have,
-        };
+        let interest = ToData::Interest { data_info_id: data_info_id.clone(), have };
         actions.push(InterestAction::ToOwner(interest));
     }
 
@@ -467,8 +443,7 @@ impl Interests {
             {
                 if is_degraded(&data_info_id) {
                     // Bounded by the previous length: the request was just taken from this queue.
-                    self.unanswered
-                        .push_back((now + limits::RESEND_AFTER, data_info_id));
+                    self.unanswered.push_back((now + limits::RESEND_AFTER, data_info_id));
                     continue;
                 }
                 watched.is_awaiting_owner = false;

@@ -104,11 +104,8 @@ mod tests {
     use super::*;
 
     const OWNER: NodeId = NodeId(2);
-    const LIST: ListRequest = ListRequest {
-        owner: OWNER,
-        above: None,
-        timeout: Duration::from_secs(10),
-    };
+    const LIST: ListRequest =
+        ListRequest { owner: OWNER, above: None, timeout: Duration::from_secs(10) };
 
     fn at(seconds: u64) -> Instant {
         Instant(0) + Duration::from_secs(seconds)

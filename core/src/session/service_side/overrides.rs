@@ -53,8 +53,7 @@ impl HomeOverrides {
         let entry = self.services.entry(service.clone());
         let overrides = entry.or_insert_with(|| ServiceOverrides::new(service.clone()));
         overrides.set(address, stored);
-        self.changed
-            .insert(service.clone(), overrides.metadata_bytes());
+        self.changed.insert(service.clone(), overrides.metadata_bytes());
         if overrides.is_empty() {
             self.services.remove(service);
             self.ends.forget(service);
@@ -92,10 +91,7 @@ impl HomeOverrides {
             return;
         }
         for (data_info_id, bytes) in std::mem::take(&mut self.changed) {
-            out.push(Effect::ReserveInList {
-                data_info_id,
-                bytes,
-            });
+            out.push(Effect::ReserveInList { data_info_id, bytes });
         }
         if self.next_review <= now {
             self.next_review = now + limits::OVERRIDE_REVIEW_INTERVAL;
@@ -141,10 +137,9 @@ fn may_publish(guard: &Guard, author: &Author, service: &DataInfoId) -> bool {
     let principal = match author {
         Author::Operator => return true,
         Author::Anonymous => None,
-        Author::Key { name, generation } => Some(Principal {
-            name: name.clone(),
-            generation: *generation,
-        }),
+        Author::Key { name, generation } => {
+            Some(Principal { name: name.clone(), generation: *generation })
+        }
     };
     guard.allows(principal.as_ref(), Permission::Publish, service)
 }

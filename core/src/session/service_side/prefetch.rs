@@ -24,21 +24,15 @@ pub(super) fn registrations_of(events: &[Event], registrations: &SessionRegistra
 /// The registration that this event will change, if any.
 fn prefetch_target(event: &Event) -> Option<PrefetchTarget<'_>> {
     match event {
-        Event::Request {
-            request: ClientRequest::Publisher { info, .. },
-            ..
-        } => Some(PrefetchTarget {
-            data_info_id: &info.data_info_id,
-            register_id: &info.register_id,
-            from_core: None,
-        }),
+        Event::Request { request: ClientRequest::Publisher { info, .. }, .. } => {
+            Some(PrefetchTarget {
+                data_info_id: &info.data_info_id,
+                register_id: &info.register_id,
+                from_core: None,
+            })
+        }
         Event::FromCore {
-            message:
-                CoreMessage::ToHome(ToHome::Register {
-                    data_info_id,
-                    publisher,
-                    ..
-                }),
+            message: CoreMessage::ToHome(ToHome::Register { data_info_id, publisher, .. }),
             ..
         } => Some(PrefetchTarget {
             data_info_id,

@@ -23,10 +23,7 @@ impl ServiceHandler<'_> {
     ) {
         // The socket's core may not have learned of the current incarnation yet.
         Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
-        debug_assert!(
-            self.context
-                .is_local(self.context.identity.home(&data_info_id))
-        );
+        debug_assert!(self.context.is_local(self.context.identity.home(&data_info_id)));
         let pending = PendingResponse::new(
             origin,
             publisher.register_id.clone(),
@@ -35,11 +32,7 @@ impl ServiceHandler<'_> {
         let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
         let registrations = &mut self.side.registrations;
         match registrations.register(pending, &mut data_info_id, &publisher, stats, actions) {
-            Some(token) => self.send_to_owner(ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            }),
+            Some(token) => self.send_to_owner(ToData::Put { data_info_id, publisher, token }),
             None => self.perform_registration_actions(),
         }
     }
@@ -53,9 +46,7 @@ impl ServiceHandler<'_> {
         let side = &mut *self.side;
         // The owner of a degraded slot cannot answer.
         if !side.degraded.slots.contains(&service)
-            && !side
-                .registrations
-                .check_lease(&service, &lease, &mut side.registration_actions)
+            && !side.registrations.check_lease(&service, &lease, &mut side.registration_actions)
         {
             return self.on_register(origin, service, lease);
         }
@@ -70,10 +61,7 @@ impl ServiceHandler<'_> {
         register_id: RegisterId,
         precedence: Precedence,
     ) {
-        debug_assert!(
-            self.context
-                .is_local(self.context.identity.home(&data_info_id))
-        );
+        debug_assert!(self.context.is_local(self.context.identity.home(&data_info_id)));
         let pending = PendingResponse::new(origin, register_id.clone(), precedence.version);
         let holder = self.context.holder(origin.connect_id);
         let registrations = &mut self.side.registrations;
@@ -82,14 +70,7 @@ impl ServiceHandler<'_> {
             let publisher = registrations.find(&data_info_id, &register_id).cloned();
             (data_info_id.clone(), register_id.clone(), publisher)
         });
-        registrations.unregister(
-            pending,
-            data_info_id,
-            register_id,
-            holder,
-            precedence,
-            actions,
-        );
+        registrations.unregister(pending, data_info_id, register_id, holder, precedence, actions);
         if let Some((service, id, publisher)) = overridden
             && registrations.find(&service, &id).is_none()
         {
@@ -106,10 +87,8 @@ impl ServiceHandler<'_> {
         id: RegisterId,
         cause: Cause,
     ) {
-        let (pending, holder) = (
-            PendingResponse::new(origin, id, 0),
-            self.context.holder(origin.connect_id),
-        );
+        let (pending, holder) =
+            (PendingResponse::new(origin, id, 0), self.context.holder(origin.connect_id));
         let actions = &mut self.side.registration_actions;
         self.side.registrations.withdraw(
             self.now.wall_ms,
@@ -136,8 +115,7 @@ impl ServiceHandler<'_> {
     pub(super) fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
         let side = &mut *self.side;
         let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
-        side.degraded
-            .on_closed(connect_id, closed_by, registrations);
+        side.degraded.on_closed(connect_id, closed_by, registrations);
         registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
         self.perform_registration_actions();
     }
@@ -177,13 +155,9 @@ impl ServiceHandler<'_> {
             }
             return;
         }
-        let (registrations, actions) = (
-            &mut self.side.registrations,
-            &mut self.side.registration_actions,
-        );
-        let has_ended = registrations
-            .end_graces(service, id, Some(through), actions)
-            .is_some();
+        let (registrations, actions) =
+            (&mut self.side.registrations, &mut self.side.registration_actions);
+        let has_ended = registrations.end_graces(service, id, Some(through), actions).is_some();
         if (has_ended || through == Precedence::UNCLAIMED)
             && registrations.find(service, id).is_none()
         {
@@ -194,17 +168,11 @@ impl ServiceHandler<'_> {
 
     pub(super) fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
         let actions = &mut self.side.registration_actions;
-        let publishers = self
-            .side
-            .registrations
-            .drop_publishers(connect_id, clients, actions);
+        let publishers = self.side.registrations.drop_publishers(connect_id, clients, actions);
         self.perform_registration_actions();
         self.send_to_socket(
             connect_id.core,
-            ToSocket::PublishersDropped {
-                connect_id,
-                publishers,
-            },
+            ToSocket::PublishersDropped { connect_id, publishers },
         );
     }
 }

@@ -25,10 +25,9 @@ impl ServiceQueries<'_> {
     /// Returns `None` if the query is not for this side.
     pub(in crate::session) fn answer(&self, query: &Query) -> Option<QueryResult> {
         Some(match query {
-            Query::Publishers {
-                selection: services,
-                after,
-            } => QueryResult::Publishers(self.publishers(services, after)),
+            Query::Publishers { selection: services, after } => {
+                QueryResult::Publishers(self.publishers(services, after))
+            }
             Query::DataInfoIds { after } => QueryResult::DataInfoIds(self.data_info_ids(after)),
             Query::Topics { services } => QueryResult::Topics(self.topics(services)),
             _ => return None,
@@ -72,10 +71,7 @@ impl ServiceQueries<'_> {
     ) -> Option<PageCursor> {
         for (position, publisher) in self.registrations.scan_from(id, start) {
             if page.is_full() {
-                return Some(PageCursor::Service {
-                    data_info_id: id.clone(),
-                    position,
-                });
+                return Some(PageCursor::Service { data_info_id: id.clone(), position });
             }
             page.count_scanned();
             if let Some(publisher) = publisher.filter(|it| of.includes_peer(it.address.into())) {
@@ -94,18 +90,13 @@ impl ServiceQueries<'_> {
         let published = self.registrations.services_from(first);
         for id in merged(published, self.interests.services_from(first)) {
             if page.is_full() {
-                return page.finish(Some(PageCursor::Service {
-                    data_info_id: id.clone(),
-                    position: 0,
-                }));
+                return page
+                    .finish(Some(PageCursor::Service { data_info_id: id.clone(), position: 0 }));
             }
             page.count_scanned();
             let publishers = self.registrations.count_of(id) as u64;
             if publishers > 0 || self.has_subscribers(id) {
-                page.add(DataInfoIdRow {
-                    data_info_id: id.clone(),
-                    publishers,
-                });
+                page.add(DataInfoIdRow { data_info_id: id.clone(), publishers });
             }
         }
         page.finish(None)
@@ -113,13 +104,8 @@ impl ServiceQueries<'_> {
 
     /// A service stays watched after a lookup, and DNS follows the JSON list of any name.
     fn has_subscribers(&self, id: &DataInfoId) -> bool {
-        let exists = self
-            .interests
-            .publishers(id)
-            .is_some_and(|it| !it.is_empty());
-        self.interests
-            .projections_of(id)
-            .any(|it| exists || *it != Projection::Json)
+        let exists = self.interests.publishers(id).is_some_and(|it| !it.is_empty());
+        self.interests.projections_of(id).any(|it| exists || *it != Projection::Json)
     }
 
     fn topics(&self, of: &[DataInfoId]) -> Vec<TopicKey> {
@@ -138,10 +124,7 @@ impl ServiceQueries<'_> {
 /// The service, and the position within it, at which a scan continues.
 fn resume_point(after: &PageCursor) -> (Option<&DataInfoId>, u64) {
     match after {
-        PageCursor::Service {
-            data_info_id,
-            position: start,
-        } => (Some(data_info_id), *start),
+        PageCursor::Service { data_info_id, position: start } => (Some(data_info_id), *start),
         _ => (None, 0),
     }
 }

@@ -92,11 +92,7 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_barrier(&mut self, core: CoreId, barrier: Barrier) {
-        let Barrier {
-            number,
-            service,
-            kind,
-        } = barrier;
+        let Barrier { number, service, kind } = barrier;
         let now = self.now.monotonic;
         self.side.reads.used_since.get_or_insert(now);
         if let BarrierKind::Read(read) = &kind
@@ -111,16 +107,11 @@ impl ServiceHandler<'_> {
             && !self.side.degraded.slots.contains(&service);
         let written = match &kind {
             BarrierKind::Lookup(lookup) => {
-                let written = self
-                    .side
-                    .reads
-                    .written_version(now, &service)
-                    .filter(|_| follows_owner);
+                let written =
+                    self.side.reads.written_version(now, &service).filter(|_| follows_owner);
                 let list = written.and_then(|it| {
                     let floor = self.floor(&service, Some(it));
-                    self.side
-                        .interests
-                        .look_up(now, core, &service, &lookup.projection, floor)
+                    self.side.interests.look_up(now, core, &service, &lookup.projection, floor)
                 });
                 let result = BarrierResult::LookedUp(list);
                 return self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
@@ -132,38 +123,19 @@ impl ServiceHandler<'_> {
                 Some(DatumVersion::UNKNOWN)
             }
         };
-        if written.is_some()
-            || self
-                .cluster()
-                .is_some_and(|it| !it.owner_supports(&service, 6))
-        {
+        if written.is_some() || self.cluster().is_some_and(|it| !it.owner_supports(&service, 6)) {
             return self.pass_barrier(core, number, kind, &service, written);
         }
         let reads = &mut self.side.reads;
         reads.last_token += 1;
         let (token, until) = (Token(reads.last_token), now + limits::READ_BARRIER_TIMEOUT);
-        reads.requests.insert(
-            token,
-            VersionRequest {
-                until,
-                core,
-                number,
-                kind,
-            },
-        );
-        self.send_to_owner(ToData::Version {
-            data_info_id: service,
-            token,
-        });
+        reads.requests.insert(token, VersionRequest { until, core, number, kind });
+        self.send_to_owner(ToData::Version { data_info_id: service, token });
     }
 
     /// Takes a replica's copy as the view, unless a list has arrived meanwhile.
     pub(super) fn on_copy(&mut self, list: VisibleList) {
-        let VisibleList {
-            data_info_id: service,
-            version,
-            publishers,
-        } = list;
+        let VisibleList { data_info_id: service, version, publishers } = list;
         let side = &mut *self.side;
         if !side.interests.is_watched(&service) || side.interests.version(&service).is_some() {
             return;
@@ -183,10 +155,7 @@ impl ServiceHandler<'_> {
 
     pub(super) fn on_version(&mut self, service: &DataInfoId, token: Token, version: DatumVersion) {
         let reads = &mut self.side.reads;
-        let Some(VersionRequest {
-            core, number, kind, ..
-        }) = reads.requests.remove(&token)
-        else {
+        let Some(VersionRequest { core, number, kind, .. }) = reads.requests.remove(&token) else {
             return;
         };
         if let Some(write) = reads.writes.get_mut(service).filter(|it| it.after < token) {
@@ -200,9 +169,7 @@ impl ServiceHandler<'_> {
         // The cached body of a long list can be older than the view.
         let shown = self.side.interests.shown(service).map(|it| it.version);
         let overridden = self.side.refreshes.outdated(self.now.monotonic, service);
-        let version = written
-            .max(shown)
-            .max(overridden.map(DatumVersion::successor));
+        let version = written.max(shown).max(overridden.map(DatumVersion::successor));
         version.unwrap_or(DatumVersion::UNKNOWN)
     }
 
@@ -216,14 +183,8 @@ impl ServiceHandler<'_> {
     ) {
         let floor = self.floor(service, written);
         if let BarrierKind::Read(read) = kind {
-            let waiting = WaitingRead {
-                core,
-                number,
-                floor,
-            };
-            self.side
-                .interests
-                .on_read(self.now.monotonic, service, &read, waiting);
+            let waiting = WaitingRead { core, number, floor };
+            self.side.interests.on_read(self.now.monotonic, service, &read, waiting);
         }
         let result = BarrierResult::Floor(floor);
         self.send_to_socket(core, ToSocket::BarrierPassed { number, result });

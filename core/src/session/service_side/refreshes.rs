@@ -75,10 +75,7 @@ impl Refreshes {
         let refresh = self.services.entry(service.clone()).or_insert_with(|| {
             let due_at = now + limits::RESEND_AFTER;
             self.due.insert((due_at, service.clone()));
-            Refresh {
-                due_at,
-                ..Refresh::default()
-            }
+            Refresh { due_at, ..Refresh::default() }
         });
         refresh.outdated = refresh.outdated.max(Some(version));
     }

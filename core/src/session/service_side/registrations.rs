@@ -135,9 +135,7 @@ impl SessionRegistrations {
 
     /// The number of publishers of a service on this node.
     pub(super) fn count_of(&self, data_info_id: &DataInfoId) -> usize {
-        self.ledger
-            .service(data_info_id)
-            .map_or(0, ServiceRegistrations::len)
+        self.ledger.service(data_info_id).map_or(0, ServiceRegistrations::len)
     }
 
     /// The services with registrations in ring order, starting at `first`.
@@ -163,9 +161,7 @@ impl SessionRegistrations {
     /// The number of publishers in a grace period.
     pub(super) fn in_grace(&self) -> usize {
         let closed = self.graces.running();
-        closed
-            .map(|connect_id| self.ledger.claim_count(connect_id))
-            .sum()
+        closed.map(|connect_id| self.ledger.claim_count(connect_id)).sum()
     }
 
     /// Prefetches the memory that [`Self::register`] will need.
@@ -191,11 +187,7 @@ impl SessionRegistrations {
                 return None;
             }
         };
-        let ClaimOutcome {
-            is_active,
-            count_change,
-            previous,
-        } = outcome;
+        let ClaimOutcome { is_active, count_change, previous } = outcome;
         pending.count_change = count_change;
         if !is_active {
             stats.registrations_stale += 1;
@@ -206,8 +198,7 @@ impl SessionRegistrations {
                 Some(_) => {
                     // This change is never sent, like one that a later change has overtaken.
                     let (id, change) = (publisher.register_id.clone(), ChangeKind::Put(None));
-                    self.changes
-                        .insert(token, data_info_id, id, change, Some(pending));
+                    self.changes.insert(token, data_info_id, id, change, Some(pending));
                 }
                 None => actions.push(pending.accepted()),
             }
@@ -260,10 +251,8 @@ impl SessionRegistrations {
             self.ledger.remove_all_claims(&data_info_id, &register_id);
         } else {
             // The claim of a newer connection stays. Only this connection's claim is removed.
-            self.ledger
-                .withdraw(connect_id, &data_info_id, &register_id);
-            self.ledger
-                .unindex_claim(connect_id, &data_info_id, &register_id);
+            self.ledger.withdraw(connect_id, &data_info_id, &register_id);
+            self.ledger.unindex_claim(connect_id, &data_info_id, &register_id);
         }
         if self.ledger.claim_count(connect_id) < claims {
             pending.count_change = CountChange::Removed;
@@ -272,12 +261,7 @@ impl SessionRegistrations {
             actions.push(pending.accepted());
             return;
         }
-        let removal = Removal {
-            holder,
-            precedence,
-            may_return: false,
-            successor: None,
-        };
+        let removal = Removal { holder, precedence, may_return: false, successor: None };
         self.send_removal(data_info_id, register_id, removal, Some(pending), actions);
     }
 
@@ -291,10 +275,7 @@ impl SessionRegistrations {
         self.has_confirmed = true;
         // A rejected predecessor passes its rollback target to this change, so that must still exist.
         if refused.is_some()
-            && let Some(last) = self
-                .changes
-                .find(token)
-                .and_then(|it| it.predecessor.take())
+            && let Some(last) = self.changes.find(token).and_then(|it| it.predecessor.take())
         {
             self.on_merged(last, refused, actions);
         }
@@ -340,9 +321,7 @@ impl SessionRegistrations {
         if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
             match change.next.and_then(|next| self.changes.find(next)) {
                 Some(next) => next.inherit(previous, pending.count_change),
-                None => self
-                    .ledger
-                    .roll_back(&data_info_id, &register_id, token, previous),
+                None => self.ledger.roll_back(&data_info_id, &register_id, token, previous),
             }
             actions.push(pending.refused(data_info_id, bound.into()));
             return;
@@ -350,13 +329,9 @@ impl SessionRegistrations {
         // The client was already answered and will not retry. So the change is resent as after a
         // timeout, until the owner has room.
         let retry_token = self.changes.next_token();
-        if self
-            .ledger
-            .replace_token(&data_info_id, &register_id, token, retry_token)
-        {
+        if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
             let change = ChangeKind::Put(None);
-            self.changes
-                .insert(retry_token, &data_info_id, register_id, change, None);
+            self.changes.insert(retry_token, &data_info_id, register_id, change, None);
             if let Some(retry) = self.changes.find(retry_token) {
                 retry.is_retry = true;
             }
@@ -372,9 +347,7 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        let is_active = self
-            .ledger
-            .record_refused(&data_info_id, &register_id, token);
+        let is_active = self.ledger.record_refused(&data_info_id, &register_id, token);
         match change.pending {
             Some(pending) => {
                 let refusal = RefusalReason::Superseded { by: removed };
@@ -409,17 +382,9 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         let token = self.changes.next_token();
-        let raised = self
-            .ledger
-            .raise_above(&data_info_id, &register_id, removed, token);
+        let raised = self.ledger.raise_above(&data_info_id, &register_id, removed, token);
         if let Some(publisher) = raised {
-            self.changes.insert(
-                token,
-                &data_info_id,
-                register_id,
-                ChangeKind::Put(None),
-                None,
-            );
+            self.changes.insert(token, &data_info_id, register_id, ChangeKind::Put(None), None);
             actions.push(RegistrationAction::ToOwner(ToData::Put {
                 data_info_id,
                 publisher,
@@ -466,9 +431,7 @@ impl SessionRegistrations {
     /// Counts the publishers of these clients that are in a grace period.
     pub(super) fn in_grace_of(&self, clients: &ClientSelector) -> usize {
         let closed = self.graces.running();
-        closed
-            .map(|connect_id| self.ledger.claims_for(connect_id, clients).count())
-            .sum()
+        closed.map(|connect_id| self.ledger.claims_for(connect_id, clients).count()).sum()
     }
 
     /// Removes the publishers that a connection holds for these clients. Returns their number.
@@ -482,8 +445,7 @@ impl SessionRegistrations {
         let claims: Vec<_> = claims.cloned().collect();
         let count = claims.len();
         for (register_id, data_info_id) in claims {
-            self.ledger
-                .unindex_claim(connect_id, &data_info_id, &register_id);
+            self.ledger.unindex_claim(connect_id, &data_info_id, &register_id);
             let ending = Cause::Operator.into();
             self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }
@@ -498,10 +460,7 @@ impl SessionRegistrations {
 
     /// The service and the age of each change whose confirmation is overdue.
     pub(super) fn late_changes(&self) -> impl Iterator<Item = (&DataInfoId, Duration)> {
-        let late = self
-            .changes
-            .iter()
-            .filter(|it| it.timeouts > 0 && !it.is_retry);
+        let late = self.changes.iter().filter(|it| it.timeouts > 0 && !it.is_retry);
         late.map(|it| (&it.data_info_id, limits::RESEND_AFTER * it.timeouts))
     }
 
@@ -556,13 +515,8 @@ impl SessionRegistrations {
         ending: ClaimEnding,
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
-        let WithdrawnClaim {
-            holder,
-            precedence,
-            successor,
-        } = self
-            .ledger
-            .withdraw(connect_id, &data_info_id, &register_id)?;
+        let WithdrawnClaim { holder, precedence, successor } =
+            self.ledger.withdraw(connect_id, &data_info_id, &register_id)?;
         actions.extend(ending.explain(&data_info_id, &register_id));
         let removal = Removal {
             holder,
@@ -626,8 +580,7 @@ impl SessionRegistrations {
         if removal.successor.is_some() {
             self.ledger.record_sent(&data_info_id, &register_id, token);
         }
-        self.changes
-            .insert(token, &data_info_id, register_id.clone(), change, pending);
+        self.changes.insert(token, &data_info_id, register_id.clone(), change, pending);
         actions.push(RegistrationAction::ToOwner(ToData::Remove {
             data_info_id,
             register_id,

@@ -69,9 +69,7 @@ mod tests {
     use super::*;
 
     fn ids(numbers: impl Iterator<Item = usize>) -> Vec<DataInfoId> {
-        numbers
-            .map(|number| DataInfoId::new(&format!("service-{number}"), "", ""))
-            .collect()
+        numbers.map(|number| DataInfoId::new(&format!("service-{number}"), "", "")).collect()
     }
 
     fn index_of(ids: &[DataInfoId]) -> ServiceIndex {
@@ -111,9 +109,8 @@ mod tests {
         let (even, third) = (ids((0..60).step_by(2)), ids((0..60).step_by(3)));
         let (even, third) = (index_of(&even), index_of(&third));
 
-        let both: Vec<_> = merged(even.starting_at(None), third.starting_at(None))
-            .cloned()
-            .collect();
+        let both: Vec<_> =
+            merged(even.starting_at(None), third.starting_at(None)).cloned().collect();
 
         let mut expected = ids((0..60).filter(|number| number % 2 == 0 || number % 3 == 0));
         expected.sort_unstable();

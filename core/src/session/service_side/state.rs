@@ -81,20 +81,11 @@ impl ServiceSide {
         connection_side: &'a mut ConnectionSide,
         out: &'a mut Vec<Effect>,
     ) -> ServiceHandler<'a> {
-        ServiceHandler {
-            now,
-            side: self,
-            context,
-            connection_side,
-            out,
-        }
+        ServiceHandler { now, side: self, context, connection_side, out }
     }
 
     pub(in crate::session) fn queries(&self) -> ServiceQueries<'_> {
-        ServiceQueries {
-            registrations: &self.registrations,
-            interests: &self.interests,
-        }
+        ServiceQueries { registrations: &self.registrations, interests: &self.interests }
     }
 
     pub(in crate::session) fn prefetch(&self, events: &[Event]) {
@@ -116,11 +107,7 @@ impl ServiceSide {
     pub(in crate::session) fn lagging_peer(&self, me: NodeId) -> Option<LaggingPeer<'_>> {
         let table = &self.cluster.as_ref()?.table;
         let late = self.registrations.late_changes();
-        LaggingPeer::find(
-            table,
-            me,
-            late.map(|(service, age)| (table.slot_of(service), age)),
-        )
+        LaggingPeer::find(table, me, late.map(|(service, age)| (table.slot_of(service), age)))
     }
 
     pub(in crate::session) fn drain(&mut self) {
@@ -172,11 +159,7 @@ impl ServiceSide {
         if !self.has_override_timers() {
             return next;
         }
-        let parts = [
-            next,
-            self.overrides.next_timeout(),
-            self.refreshes.next_timeout(),
-        ];
+        let parts = [next, self.overrides.next_timeout(), self.refreshes.next_timeout()];
         parts.into_iter().flatten().min()
     }
 
@@ -198,8 +181,7 @@ impl ServiceSide {
     ) {
         self.degraded.on_owner_message(service);
         if let Some(publisher) = deregistered {
-            self.overrides
-                .on_deregistered(service, &publisher.register_id, deregistered);
+            self.overrides.on_deregistered(service, &publisher.register_id, deregistered);
         }
     }
 

@@ -21,10 +21,7 @@ fn open(node: &mut TestSessionNode, core: u16, port: u16) -> ConnectId {
 
 /// The registration of this application, with its name as the id.
 fn registration_of(app: &str, id: &str, version: i64) -> RegistrationInfo {
-    RegistrationInfo {
-        app: app.into(),
-        ..registration_info(id, app, version, ZONE)
-    }
+    RegistrationInfo { app: app.into(), ..registration_info(id, app, version, ZONE) }
 }
 
 fn publish(node: &mut TestSessionNode, on: ConnectId, app: &str, id: &str, version: i64) {
@@ -49,11 +46,7 @@ fn subscribe(node: &mut TestSessionNode, on: ConnectId, app: &str, id: &str) {
 }
 
 fn disable(node: &mut TestSessionNode, app: &str, publishers: bool, subscribers: bool) {
-    let client = OffClient {
-        ip: SHARED.into(),
-        publishers,
-        subscribers,
-    };
+    let client = OffClient { ip: SHARED.into(), publishers, subscribers };
     let app = Some(app.into());
     let off = MetaCommand::AppsOff(vec![OffApp { app, client }]);
     node.send_to_all(|| Event::Meta(off.clone()));
@@ -230,10 +223,7 @@ fn an_application_can_be_made_to_register_again() {
     publish(&mut node, pay, "pay", "s", 1);
     publish(&mut node, shop, "shop", "s", 1);
     let clients = ClientSelector::by_apps([(SHARED.into(), "pay".into())]);
-    assert_eq!(
-        [0, 1].map(|core| node.session(core).count_affected(&clients, true)),
-        [1, 0]
-    );
+    assert_eq!([0, 1].map(|core| node.session(core).count_affected(&clients, true)), [1, 0]);
 
     node.send_to_all(|| Event::AdminCommand(AdminCommand::DropRegistrations(clients.clone())));
     assert_eq!(node.stored("s"), ["shop"]);

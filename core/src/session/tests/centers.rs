@@ -26,16 +26,9 @@ fn command(node: &TestSessionNode, center: &str, exists: bool) -> MetaCommand {
     let version = stored.map_or(1, |stored| stored.version + 1);
     let data_info_id = Center::id(center);
     if exists {
-        MetaCommand::Put {
-            data_info_id,
-            version,
-            value: "10.1.0.1:9600".into(),
-        }
+        MetaCommand::Put { data_info_id, version, value: "10.1.0.1:9600".into() }
     } else {
-        MetaCommand::Remove {
-            data_info_id,
-            version,
-        }
+        MetaCommand::Remove { data_info_id, version }
     }
 }
 
@@ -110,21 +103,14 @@ fn a_subscriber_of_scope_global_gets_a_list_of_each_center_and_others_get_their_
         assert!(third.iter().all(|push| push.version > version));
         assert_eq!(third.len(), 2);
         assert_eq!(node.stats().subscribers, 2);
-        assert_eq!(
-            (0..node.engines.len())
-                .map(|core| node.recount(core)[0])
-                .sum::<u64>(),
-            2
-        );
+        assert_eq!((0..node.engines.len()).map(|core| node.recount(core)[0]).sum::<u64>(), 2);
     }
 }
 
 #[test]
 fn a_list_for_which_there_is_no_memory_changes_nothing_until_there_is() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(4 << 20),
-        ..SessionOptions::default()
-    };
+    let options =
+        SessionOptions { memory: MemoryBudget::new(4 << 20), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     name(&mut node, "west", true);
     let all = node.open(0);

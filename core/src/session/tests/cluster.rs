@@ -30,10 +30,7 @@ const OWNER: NodeId = NodeId(2);
 const NEXT: NodeId = NodeId(3);
 const INCARNATION: Incarnation = Incarnation(7);
 const ID: &str = "pub";
-const NOW: Now = Now {
-    monotonic: Instant(1_000_000_000),
-    wall_ms: 1_800_000_000_000,
-};
+const NOW: Now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
 
 /// A session with one client, and all messages that it sent to owners.
 struct ClusterFixture {
@@ -49,11 +46,7 @@ struct ClusterFixture {
 impl ClusterFixture {
     /// The client subscribes to a service that another node owns, and publishes it.
     fn publishing() -> Self {
-        Self::publishing_on(ConnectId {
-            core: CoreId(0),
-            slot: 1,
-            generation: 0,
-        })
+        Self::publishing_on(ConnectId { core: CoreId(0), slot: 1, generation: 0 })
     }
 
     fn publishing_on(client: ConnectId) -> Self {
@@ -64,10 +57,7 @@ impl ClusterFixture {
             client,
             sent: Vec::new(),
             row: SlotRow::owned_by(OWNER),
-            epoch: TableVersion {
-                generation: 0,
-                number: 1,
-            },
+            epoch: TableVersion { generation: 0, number: 1 },
             incarnation: INCARNATION,
             now: NOW,
         };
@@ -101,18 +91,10 @@ impl ClusterFixture {
             state: NodeState::Working,
             has_previous_data: true,
         };
-        let session = |node| SessionNode {
-            node,
-            incarnation: self.incarnation,
-        };
+        let session = |node| SessionNode { node, incarnation: self.incarnation };
         let all = [HERE, OWNER, NEXT];
         let rows = vec![self.row.clone(); 2];
-        Arc::new(SlotTable::new(
-            self.epoch,
-            all.map(node).into(),
-            all.map(session).into(),
-            rows,
-        ))
+        Arc::new(SlotTable::new(self.epoch, all.map(node).into(), all.map(session).into(), rows))
     }
 
     fn request(&mut self, request: ClientRequest) {
@@ -150,19 +132,16 @@ impl ClusterFixture {
             slot: self.table().slot_of(&service("s")),
             content: PeerPayload::ToSession(message),
         };
-        self.handle(Event::FromNode {
-            node: self.row.owner,
-            message: Box::new(peer_message),
-        });
+        self.handle(Event::FromNode { node: self.row.owner, message: Box::new(peer_message) });
     }
 
     /// The latest change of the publisher that was sent to the owner.
     fn put(&self) -> (Token, Arc<Publisher>) {
         let mut sent = self.sent.iter().rev();
         let put = sent.find_map(|(_, content)| match content {
-            PeerPayload::ToData(ToData::Put {
-                token, publisher, ..
-            }) => Some((*token, Arc::clone(publisher))),
+            PeerPayload::ToData(ToData::Put { token, publisher, .. }) => {
+                Some((*token, Arc::clone(publisher)))
+            }
             _ => None,
         });
         put.expect("the owner was told")
@@ -170,10 +149,7 @@ impl ClusterFixture {
 
     fn confirm(&mut self) {
         let (token, _) = self.put();
-        self.reply(ToSession::Done {
-            token,
-            refused: None,
-        });
+        self.reply(ToSession::Done { token, refused: None });
     }
 
     /// The publisher appears in the view, and then disappears.
@@ -309,10 +285,7 @@ fn a_table_with_another_slot_count_is_ignored() {
         info: registration_info("s", ID, 2, ZONE),
         boxes: Some(["y"].into_iter().collect()),
     });
-    assert!(matches!(
-        fixture.sent[..],
-        [(OWNER, PeerPayload::ToData(_))]
-    ));
+    assert!(matches!(fixture.sent[..], [(OWNER, PeerPayload::ToData(_))]));
 }
 
 #[test]
@@ -344,11 +317,9 @@ fn after_a_reconnect_the_owner_gets_the_registrations_before_the_interests() {
 
 #[test]
 fn a_new_owner_gets_the_registrations_before_the_interests() {
-    for (is_clean, protocol, first) in [
-        (false, 5, "resync"),
-        (true, 4, "resync"),
-        (true, 5, "digest"),
-    ] {
+    for (is_clean, protocol, first) in
+        [(false, 5, "resync"), (true, 4, "resync"), (true, 5, "digest")]
+    {
         let mut fixture = ClusterFixture::publishing();
         fixture.row.is_clean_takeover = is_clean;
         fixture.session.set_peer_protocol(NEXT, protocol);
@@ -367,11 +338,7 @@ fn nothing_is_sent_about_an_unused_slot_unless_its_owner_waits() {
     fixture.sent.clear();
 
     fixture.hand_over(Some(OWNER));
-    assert_eq!(
-        fixture.sent.len(),
-        2,
-        "a digest and an interest in the used slot"
-    );
+    assert_eq!(fixture.sent.len(), 2, "a digest and an interest in the used slot");
 
     fixture.row.handoff_from = None;
     fixture.follow();

@@ -31,9 +31,7 @@ fn a_long_list_is_encoded_once_and_compressed_for_clients_that_accept_it() {
         let mut pushed = Vec::new();
 
         let formats = [None, Some(Zstd), Some(Snappy)];
-        for (core, compression) in [0, 1]
-            .into_iter()
-            .flat_map(|core| formats.map(|it| (core, it)))
+        for (core, compression) in [0, 1].into_iter().flat_map(|core| formats.map(|it| (core, it)))
         {
             let client = node.open(core);
             subscribe(&mut node, client, scope, compression);

@@ -82,10 +82,7 @@ fn a_stalled_core_does_not_delay_requests_to_other_cores() {
     }
 
     assert_eq!(node.stored(&other), ["here"]);
-    assert!(
-        node.resumed.is_empty(),
-        "who waits for the silent core waits on"
-    );
+    assert!(node.resumed.is_empty(), "who waits for the silent core waits on");
 }
 
 #[test]
@@ -121,9 +118,7 @@ fn closed_connections_do_not_use_up_resumptions() {
     let remote = node.service_at(1);
     let busy = node.open(0);
     exhaust(&mut node, busy, &remote);
-    let ended: Vec<_> = (0..limits::CREDITS_PER_CORE + 10)
-        .map(|_| node.open(0))
-        .collect();
+    let ended: Vec<_> = (0..limits::CREDITS_PER_CORE + 10).map(|_| node.open(0)).collect();
     for &client in &ended {
         assert!(!node.engines[0].admit(client, &service(&remote)));
     }
@@ -146,9 +141,7 @@ fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
     let busy = node.open(0);
     node.subscribe(busy, &remote, "first");
     exhaust(&mut node, busy, &remote);
-    let waiting: Vec<_> = (0..3 * limits::CREDITS_PER_CORE)
-        .map(|_| node.open(0))
-        .collect();
+    let waiting: Vec<_> = (0..3 * limits::CREDITS_PER_CORE).map(|_| node.open(0)).collect();
     for &client in &waiting {
         assert!(!node.engines[0].admit(client, &service(&remote)));
     }
@@ -190,10 +183,7 @@ fn a_congested_core_gets_the_latest_body_afterwards() {
     let client = node.open(0);
     node.subscribe(client, &remote, "sub");
     node.settle();
-    let congested = |is_full| Event::Congested {
-        core: CoreId(0),
-        is_full,
-    };
+    let congested = |is_full| Event::Congested { core: CoreId(0), is_full };
     node.send(1, congested(true));
     node.publish(client, &remote, 1, "one");
     node.publish(client, &remote, 2, "two");
@@ -214,10 +204,7 @@ fn a_core_that_unwatched_while_congested_gets_nothing() {
     let client = node.open(0);
     node.subscribe(client, &remote, "sub");
     node.settle();
-    let congested = |is_full| Event::Congested {
-        core: CoreId(0),
-        is_full,
-    };
+    let congested = |is_full| Event::Congested { core: CoreId(0), is_full };
     node.send(1, congested(true));
     node.publish(client, &remote, 1, "one");
     node.unsubscribe(client, &remote, "sub");

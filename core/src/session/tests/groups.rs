@@ -48,15 +48,8 @@ fn resubscribing_skips_the_backoff() {
     node.subscribe(client, "s", "second");
 
     let pushes = node.sent();
-    let pushed: Vec<_> = pushes
-        .iter()
-        .map(|push| push.register_ids.as_slice())
-        .collect();
-    assert_eq!(
-        pushed,
-        [["first"], ["second"]],
-        "each gets a first push of its own"
-    );
+    let pushed: Vec<_> = pushes.iter().map(|push| push.register_ids.as_slice()).collect();
+    assert_eq!(pushed, [["first"], ["second"]], "each gets a first push of its own");
 }
 
 #[test]
@@ -74,11 +67,7 @@ fn a_registration_in_another_scope_or_zone_moves() {
 
     let pushes = node.delivered();
     let scopes: Vec<_> = pushes.iter().map(|push| push.scope.as_str()).collect();
-    assert_eq!(
-        scopes,
-        ["global"],
-        "one list, and no other alternates with it"
-    );
+    assert_eq!(scopes, ["global"], "one list, and no other alternates with it");
     assert!(node.sent().is_empty());
     assert_eq!(node.stats().subscribers, 1);
 }

@@ -25,9 +25,7 @@ impl TestSessionNode {
         for engine in &mut node.engines {
             let data = Data::new(Seed(2), DatumVersion::UNKNOWN, Journal::off());
             *engine.data_mut() = data.with_protection(protection);
-            engine
-                .data_mut()
-                .record_history(Recorder::new(pool.clone()));
+            engine.data_mut().record_history(Recorder::new(pool.clone()));
         }
         node
     }
@@ -53,18 +51,10 @@ fn drop_all(node: &mut TestSessionNode) {
 fn each_removal_has_its_cause_with_and_without_a_hold() {
     type Ending = fn(&mut TestSessionNode, ConnectId);
     let endings: [(Cause, Ending); 6] = [
-        (Cause::Deregistered, |node, client| {
-            node.unpublish(client, "s", 2)
-        }),
-        (Cause::ConnectionClosed, |node, client| {
-            node.close(client, ClosedBy::Client)
-        }),
-        (Cause::HeartbeatTimeout, |node, client| {
-            node.close(client, ClosedBy::IdleTimeout)
-        }),
-        (Cause::GraceExpired, |node, client| {
-            node.close(client, ClosedBy::Server)
-        }),
+        (Cause::Deregistered, |node, client| node.unpublish(client, "s", 2)),
+        (Cause::ConnectionClosed, |node, client| node.close(client, ClosedBy::Client)),
+        (Cause::HeartbeatTimeout, |node, client| node.close(client, ClosedBy::IdleTimeout)),
+        (Cause::GraceExpired, |node, client| node.close(client, ClosedBy::Server)),
         (Cause::Operator, |node, _| drop_all(node)),
         (Cause::Moved, |node, client| {
             let info = registration_info("s", "pub", 1, ZONE);
@@ -100,10 +90,7 @@ fn a_reconnect_leaves_no_entry_and_no_cause_for_a_later_removal() {
     node.close(new, ClosedBy::Client);
     node.advance(limits::GRACE);
 
-    assert_eq!(
-        node.take_changes(),
-        [(Change::Removed, Cause::ConnectionClosed)]
-    );
+    assert_eq!(node.take_changes(), [(Change::Removed, Cause::ConnectionClosed)]);
 }
 
 #[test]
@@ -120,10 +107,7 @@ fn a_restored_publisher_leaves_with_its_cause() {
     let client = replaced.open(0);
     replaced.publish(client, "s", 1, "a:1");
 
-    assert_eq!(
-        expired.take_changes(),
-        [(Change::Removed, Cause::GraceExpired)]
-    );
+    assert_eq!(expired.take_changes(), [(Change::Removed, Cause::GraceExpired)]);
     assert_eq!(dropped.take_changes(), [(Change::Removed, Cause::Operator)]);
     let restarted = (Change::Removed, Cause::ClientRestarted);
     assert_eq!(replaced.take_changes()[1..], [restarted]);
@@ -141,10 +125,7 @@ fn a_front_end_explains_one_update() {
     node.publish(client, "s", 2, "a:1?nacos.healthy=false");
     node.publish(client, "s", 3, "a:1?weight=2");
 
-    let expected = [
-        (Change::Unhealthy, Cause::ProbeFailed),
-        (Change::Updated, Cause::Registered),
-    ];
+    let expected = [(Change::Unhealthy, Cause::ProbeFailed), (Change::Updated, Cause::Registered)];
     assert_eq!(node.take_changes(), expected);
 }
 
@@ -152,17 +133,12 @@ fn a_front_end_explains_one_update() {
 fn a_subscriber_shows_the_version_that_it_acknowledged_and_when() {
     let mut node = TestSessionNode::new(1);
     let acknowledged = |node: &TestSessionNode| {
-        let query = Query::Subscribers {
-            selection: Selection::All,
-            after: PageCursor::Start,
-        };
+        let query = Query::Subscribers { selection: Selection::All, after: PageCursor::Start };
         let answer = node.session(0).query(&query, |_| TransportInfo::default());
         let Some(QueryResult::Subscribers(page)) = answer else {
             panic!("{answer:?}");
         };
-        page.rows[0]
-            .acknowledged
-            .map(|it| (it.version.wire(), it.at_ms))
+        page.rows[0].acknowledged.map(|it| (it.version.wire(), it.at_ms))
     };
     let client = node.open(0);
     node.publish(client, "s", 1, "a:1");

@@ -9,8 +9,7 @@ use crate::session::{ClosedBy, SessionOptions};
 
 fn interests_sent(node: &TestSessionNode) -> usize {
     let sent = node.to_owners.iter();
-    sent.filter(|message| matches!(message, ToData::Interest { .. }))
-        .count()
+    sent.filter(|message| matches!(message, ToData::Interest { .. })).count()
 }
 
 #[test]
@@ -78,10 +77,8 @@ fn a_subscriber_after_the_interest_was_dropped_gets_the_newest() {
 
 #[test]
 fn a_new_subscriber_does_not_wait_for_a_postponed_change() {
-    let options = SessionOptions {
-        push_interval_min: Duration::from_secs(5),
-        ..SessionOptions::default()
-    };
+    let options =
+        SessionOptions { push_interval_min: Duration::from_secs(5), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let (early, late) = (node.open(0), node.open(0));
     node.subscribe(early, "s", "early");
@@ -123,23 +120,10 @@ fn the_only_subscriber_comes_and_goes_without_another_encoding() {
 fn a_deploy_costs_each_subscriber_few_lists_and_delays_no_change_for_long() {
     let mut node = TestSessionNode::new(2);
     let (client, other, zoned) = (node.open(0), node.open(1), node.open(1));
-    node.publish_as(
-        "long",
-        "z",
-        client,
-        "s",
-        1,
-        &"x".repeat(limits::PACED_LIST_BYTES_MIN),
-    );
+    node.publish_as("long", "z", client, "s", 1, &"x".repeat(limits::PACED_LIST_BYTES_MIN));
     node.subscribe(client, "s", "sub");
     node.subscribe(other, "s", "sub");
-    node.subscribe_in(
-        crate::model::names::Scope::Zone,
-        super::node::ZONE,
-        zoned,
-        "s",
-        "sub",
-    );
+    node.subscribe_in(crate::model::names::Scope::Zone, super::node::ZONE, zoned, "s", "sub");
     node.settle();
 
     for version in 1..=100 {
@@ -180,10 +164,7 @@ fn without_pacing_a_long_list_that_changes_all_the_time_is_encoded_now_and_then(
 
     let encoded = node.stats().bodies_encoded - encoded;
     assert!((9..=12).contains(&encoded), "{encoded}");
-    assert_eq!(
-        node.sent().last().map(|push| push.version),
-        Some(node.version("s"))
-    );
+    assert_eq!(node.sent().last().map(|push| push.version), Some(node.version("s")));
 }
 
 #[test]
@@ -236,14 +217,7 @@ fn the_number_of_idle_interests_is_bounded() {
 fn a_first_list_is_not_paced_while_another_push_is_unacknowledged() {
     let mut node = TestSessionNode::new(1);
     let (slow, late) = (node.open(0), node.open(0));
-    node.publish_as(
-        "long",
-        "z",
-        slow,
-        "s",
-        1,
-        &"x".repeat(limits::PACED_LIST_BYTES_MIN),
-    );
+    node.publish_as("long", "z", slow, "s", 1, &"x".repeat(limits::PACED_LIST_BYTES_MIN));
     node.subscribe(slow, "s", "sub");
     node.settle();
     node.publish(slow, "s", 1, "released");

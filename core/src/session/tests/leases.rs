@@ -12,10 +12,7 @@ use crate::session::request::ClientRequest;
 
 fn check(node: &mut TestSessionNode, client: ConnectId, service: &str) {
     let info = registration_info(service, "pub", 1, ZONE);
-    node.request(
-        client,
-        ClientRequest::CheckLease(info, ["here"].into_iter().collect()),
-    );
+    node.request(client, ClientRequest::CheckLease(info, ["here"].into_iter().collect()));
     node.advance(Duration::ZERO);
 }
 

@@ -130,24 +130,14 @@ impl TestSessionNode {
         rules: &SessionOptions,
         list_bytes_max: usize,
     ) -> Self {
-        let now = Now {
-            monotonic: Instant(1_000_000_000),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
         let engine = |core| {
-            let me = NodeCore {
-                node: NodeId(1),
-                core: CoreId(core),
-            };
+            let me = NodeCore { node: NodeId(1), core: CoreId(core) };
             let session =
                 Session::with_options(SessionIdentity::new(me, 77, cores), Seed(1), rules.clone());
             let data = Data::new(Seed(2), DatumVersion::UNKNOWN, Journal::off());
             let data = data.with_limits(list_bytes_max, Arc::clone(&rules.memory));
-            let options = EngineOptions {
-                me,
-                cores,
-                seed: Seed(3),
-            };
+            let options = EngineOptions { me, cores, seed: Seed(3) };
             Engine::new(options, now, session, data, OwnerFaults::default())
         };
         Self {
@@ -181,11 +171,7 @@ impl TestSessionNode {
         let publishers = texts.iter().enumerate().map(|(number, text)| Publisher {
             register_id: RegisterId::new(&number.to_string()),
             holder: Holder::RESTORED,
-            precedence: Precedence {
-                version: 1,
-                timestamp: 5,
-                stamp: 1,
-            },
+            precedence: Precedence { version: 1, timestamp: 5, stamp: 1 },
             zone: ZONE.into(),
             app: "app".into(),
             address: SocketAddr::from(([10, 0, 0, 1], 4000)).into(),
@@ -211,11 +197,7 @@ impl TestSessionNode {
 
     pub(super) fn open_from(&mut self, core: u16, peer: &str) -> ConnectId {
         self.slots += 1;
-        let connect_id = ConnectId {
-            core: CoreId(core),
-            slot: self.slots,
-            generation: 0,
-        };
+        let connect_id = ConnectId { core: CoreId(core), slot: self.slots, generation: 0 };
         let opened = Event::Opened {
             connect_id,
             stamp: u64::from(self.slots),
@@ -227,10 +209,7 @@ impl TestSessionNode {
     }
 
     pub(super) fn close(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
-        let closed = Event::Closed {
-            connect_id,
-            closed_by,
-        };
+        let closed = Event::Closed { connect_id, closed_by };
         self.send(connect_id.core.0, closed);
         self.run();
     }
@@ -391,10 +370,7 @@ impl TestSessionNode {
                 && let Some((from, to, message)) = self.channels.remove(next)
             {
                 is_quiet = false;
-                let message = Event::FromCore {
-                    core: from,
-                    message,
-                };
+                let message = Event::FromCore { core: from, message };
                 self.send(to.0, message);
             }
             for core in 0..self.core_count() {
@@ -438,18 +414,13 @@ impl TestSessionNode {
             return Vec::new();
         };
         let publishers = datum.publishers().iter();
-        publishers
-            .flat_map(|publisher| texts(&publisher.boxes))
-            .collect()
+        publishers.flat_map(|publisher| texts(&publisher.boxes)).collect()
     }
 
     pub(super) fn version(&self, id: &str) -> i64 {
         let id = service(id);
         let owner = self.session(0).home(&id);
-        let datum = self.engines[owner.index()]
-            .data()
-            .datum(&id)
-            .expect("a datum");
+        let datum = self.engines[owner.index()].data().datum(&id).expect("a datum");
         datum.version().wire()
     }
 
@@ -507,10 +478,7 @@ impl TestSessionNode {
 
     /// Opens a connection in the slot of a closed one.
     pub(super) fn reopen(&mut self, ended: ConnectId) -> ConnectId {
-        let connect_id = ConnectId {
-            generation: ended.generation + 1,
-            ..ended
-        };
+        let connect_id = ConnectId { generation: ended.generation + 1, ..ended };
         let opened = Event::Opened {
             connect_id,
             stamp: 1_000_000,
@@ -552,35 +520,28 @@ impl TestSessionNode {
         self.dropped_clients.extend(output.taken_offline.concat());
         self.ended_overrides.extend(output.ended_overrides);
         for (to, message) in output.cores {
-            self.bodies_sent += usize::from(matches!(
-                message,
-                CoreMessage::ToSocket(ToSocket::Body { .. })
-            ));
+            self.bodies_sent +=
+                usize::from(matches!(message, CoreMessage::ToSocket(ToSocket::Body { .. })));
             self.channels.push_back((CoreId(core), to, message));
         }
         for effect in output.federation {
             match effect {
-                FederationEffect::Follow {
-                    center,
-                    data_info_id,
-                } => self.followed.insert((center, data_info_id)),
-                FederationEffect::Unfollow {
-                    center,
-                    data_info_id,
-                } => self.followed.remove(&(center, data_info_id)),
+                FederationEffect::Follow { center, data_info_id } => {
+                    self.followed.insert((center, data_info_id))
+                }
+                FederationEffect::Unfollow { center, data_info_id } => {
+                    self.followed.remove(&(center, data_info_id))
+                }
             };
         }
         for effect in output.clients {
             match effect {
-                ClientEffect::Response {
-                    connect_id,
-                    response,
-                    ..
-                } => self.responses.push((connect_id, response)),
-                ClientEffect::Push {
-                    connect_id,
-                    request_id,
-                } => self.push(core, connect_id, request_id),
+                ClientEffect::Response { connect_id, response, .. } => {
+                    self.responses.push((connect_id, response))
+                }
+                ClientEffect::Push { connect_id, request_id } => {
+                    self.push(core, connect_id, request_id)
+                }
                 ClientEffect::Resume(connect_id) => self.resumed.push(connect_id),
                 ClientEffect::Close(connect_id) => self.closed.push(connect_id),
             }
@@ -610,10 +571,7 @@ impl TestSessionNode {
         self.push_bytes = bytes.len();
         self.pushes.push(read(connect_id, &bytes));
         if !self.kernel_is_stuck {
-            let sent = Event::Sent {
-                connect_id,
-                request_id,
-            };
+            let sent = Event::Sent { connect_id, request_id };
             self.send(core, sent);
         }
     }
@@ -648,18 +606,14 @@ pub(super) fn read(connect_id: ConnectId, bytes: &[u8]) -> DecodedPush {
         scope: push.scope.into_owned(),
         segment: push.segment.into_owned(),
         register_ids: register_ids.map(String::from).collect(),
-        zones: zones
-            .map(|(zone, boxes)| (zone.clone(), texts(boxes)))
-            .collect(),
+        zones: zones.map(|(zone, boxes)| (zone.clone(), texts(boxes))).collect(),
         value: None,
     }
 }
 
 fn texts(boxes: &Boxes) -> Vec<String> {
     let texts = boxes.texts().flatten();
-    texts
-        .map(|text| text.to_str().expect("plain text").into_owned())
-        .collect()
+    texts.map(|text| text.to_str().expect("plain text").into_owned()).collect()
 }
 
 pub(super) fn service(name: &str) -> DataInfoId {
@@ -670,12 +624,7 @@ pub(super) fn service(name: &str) -> DataInfoId {
 pub(super) fn request_event(on: ConnectId, request: ClientRequest) -> Event {
     Event::Request {
         connect_id: on,
-        reply_to: ReplyTo {
-            protocol: Protocol::V1,
-            codec: 1,
-            request_id: 9,
-            one_way: false,
-        },
+        reply_to: ReplyTo { protocol: Protocol::V1, codec: 1, request_id: 9, one_way: false },
         request,
     }
 }

@@ -12,20 +12,13 @@ use crate::query::AdminCommand;
 use crate::session::{ClosedBy, Event};
 
 fn put(node: &mut TestSessionNode, version: i64, value: &str) {
-    let command = MetaCommand::Put {
-        data_info_id: service("config"),
-        version,
-        value: value.into(),
-    };
+    let command =
+        MetaCommand::Put { data_info_id: service("config"), version, value: value.into() };
     node.send_to_all(|| Event::Meta(command.clone()));
 }
 
 fn stop_pushes(node: &mut TestSessionNode, on: bool, version: i64) {
-    let command = MetaCommand::SetSwitch {
-        switch: Switch::StopPush,
-        on,
-        version,
-    };
+    let command = MetaCommand::SetSwitch { switch: Switch::StopPush, on, version };
     node.send_to_all(|| Event::Meta(command.clone()));
 }
 
@@ -35,10 +28,7 @@ fn blacklist(node: &mut TestSessionNode, publishers: &[&str], subscribers: &[&st
         ips.collect()
     };
     let command = MetaCommand::Blacklist {
-        blacklist: Blacklist {
-            publishers: parse(publishers),
-            subscribers: parse(subscribers),
-        },
+        blacklist: Blacklist { publishers: parse(publishers), subscribers: parse(subscribers) },
         text: "{}".into(),
         version,
     };
@@ -55,10 +45,7 @@ fn a_configurator_gets_the_value_its_changes_and_its_removal() {
 
     put(&mut node, 6, "two");
     let second = node.delivered();
-    let remove = MetaCommand::Remove {
-        data_info_id: service("config"),
-        version: 6,
-    };
+    let remove = MetaCommand::Remove { data_info_id: service("config"), version: 6 };
     node.send_to_all(|| Event::Meta(remove.clone()));
     let third = node.delivered();
 
@@ -67,11 +54,7 @@ fn a_configurator_gets_the_value_its_changes_and_its_removal() {
         .flatten()
         .map(|push| (push.version, push.value))
         .collect();
-    let expected = [
-        (5, Some("one".to_owned())),
-        (6, Some("two".to_owned())),
-        (7, None),
-    ];
+    let expected = [(5, Some("one".to_owned())), (6, Some("two".to_owned())), (7, None)];
     assert_eq!(pushed, expected);
 }
 
@@ -123,11 +106,7 @@ fn resuming_pushes_skips_unchanged_services() {
     stop_pushes(&mut node, true, 1);
     node.publish(client, "changes", 1, "one");
 
-    let go_on = MetaCommand::SetSwitch {
-        switch: Switch::StopPush,
-        on: false,
-        version: 2,
-    };
+    let go_on = MetaCommand::SetSwitch { switch: Switch::StopPush, on: false, version: 2 };
     node.send(0, Event::Meta(go_on));
 
     assert_eq!(node.stats().queue_behind, 1);
@@ -232,11 +211,7 @@ fn a_list_after_the_blacklist_is_newer_than_the_empty_one_from_another_core() {
 fn a_list_after_client_on_is_newer_than_the_empty_one_of_the_same_millisecond() {
     let mut node = TestSessionNode::new(1);
     let ip = "10.1.1.1".parse().expect("an address");
-    let off = OffClient {
-        ip,
-        publishers: false,
-        subscribers: true,
-    };
+    let off = OffClient { ip, publishers: false, subscribers: true };
     node.send_to_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
     let client = node.open_from(0, "10.1.1.1:7");
     node.subscribe(client, "s", "sub");
@@ -281,10 +256,7 @@ fn a_blacklisted_subscriber_gets_an_empty_list() {
 #[test]
 fn a_newly_blacklisted_subscriber_gets_an_empty_list_with_a_higher_version() {
     let mut node = TestSessionNode::new(1);
-    let (one, two) = (
-        node.open_from(0, "10.1.1.1:7"),
-        node.open_from(0, "10.1.1.2:7"),
-    );
+    let (one, two) = (node.open_from(0, "10.1.1.1:7"), node.open_from(0, "10.1.1.2:7"));
     node.subscribe(one, "s", "one");
     node.subscribe(two, "s", "two");
     blacklist(&mut node, &[], &["10.1.1.1"], 1);
@@ -327,11 +299,7 @@ fn a_disabled_client_is_ignored_until_it_is_enabled() {
     node.subscribe(client, "s", "sub");
     node.settle();
     let ip = "10.1.1.1".parse().expect("an address");
-    let off = OffClient {
-        ip,
-        publishers: true,
-        subscribers: true,
-    };
+    let off = OffClient { ip, publishers: true, subscribers: true };
 
     node.send_to_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
     node.publish(client, "s", 2, "here");
@@ -409,9 +377,7 @@ fn dropping_a_client_ends_its_grace_period() {
     };
     let peer = "10.1.1.1:7".parse().expect("an address");
     let connection = || {
-        Event::AdminCommand(AdminCommand::DropRegistrations(
-            ClientSelector::by_connections([peer]),
-        ))
+        Event::AdminCommand(AdminCommand::DropRegistrations(ClientSelector::by_connections([peer])))
     };
     let commands: [&dyn Fn() -> Event; 2] = [&off, &connection];
     for command in commands {
@@ -443,11 +409,7 @@ fn replacing_the_settings_applies_only_the_differences() {
     for (version, value) in [(5, "one"), (6, "two")] {
         let data_info_id = service("config");
         let value = value.into();
-        let put = MetaCommand::Put {
-            data_info_id,
-            version,
-            value,
-        };
+        let put = MetaCommand::Put { data_info_id, version, value };
         state.apply(put).expect("it is newer");
     }
 

@@ -74,11 +74,7 @@ fn every_scope_gets_a_change_with_a_higher_version() {
 
             let pushes = node.delivered();
             assert_eq!(pushes.len(), 3, "{pushes:?}");
-            assert!(
-                pushes
-                    .iter()
-                    .all(|it| it.texts() == expected && it.version > version)
-            );
+            assert!(pushes.iter().all(|it| it.texts() == expected && it.version > version));
             version = pushes[0].version;
         }
         assert_eq!(node.stored("s"), ["a:1", "b:1?x=%41"]);
@@ -120,10 +116,7 @@ fn unhealthy_instances_are_left_out_until_the_threshold_is_set() {
     node.publish(client, "s", 2, "a:1?nacos.healthy=false");
     assert_eq!(node.delivered()[0].texts(), ["b:1?x=%41"]);
 
-    let settings = ServiceSettings {
-        protect_threshold: 0.5,
-        ..ServiceSettings::default()
-    };
+    let settings = ServiceSettings { protect_threshold: 0.5, ..ServiceSettings::default() };
     let put = MetaCommand::Put {
         data_info_id: ServiceSettings::id(&service("s")),
         version: 1,
@@ -159,17 +152,11 @@ fn a_burst_of_changes_is_pushed_in_a_few_lists() {
 #[test]
 fn only_an_explicit_deregistration_ends_an_override_at_once() {
     let info = || registration_info("s", "pub", 2, ZONE);
-    let unregister = || ClientRequest::Publisher {
-        info: info(),
-        boxes: None,
-    };
+    let unregister = || ClientRequest::Publisher { info: info(), boxes: None };
     for cores in [1, 2] {
         for (request, expected) in [
             (Some(unregister()), &[EndReason::Deregistered][..]),
-            (
-                Some(ClientRequest::Deregister(info())),
-                &[EndReason::Deregistered],
-            ),
+            (Some(ClientRequest::Deregister(info())), &[EndReason::Deregistered]),
             (Some(ClientRequest::Withdraw(info(), Cause::Moved)), &[]),
             (None, &[]),
         ] {
@@ -195,10 +182,7 @@ fn an_outdated_connection_does_not_end_the_override_of_its_successor() {
     apply(&mut node, &offline("a:1"));
 
     node.unpublish(old, "s", 1);
-    node.request(
-        old,
-        ClientRequest::Deregister(registration_info("s", "pub", 1, ZONE)),
-    );
+    node.request(old, ClientRequest::Deregister(registration_info("s", "pub", 1, ZONE)));
     node.advance(SOON);
 
     assert_eq!(end_reasons(&node), []);
@@ -239,10 +223,7 @@ fn the_minute_begins_when_the_grace_period_of_a_restart_ends() {
 
 #[test]
 fn a_node_that_waits_for_its_cluster_ends_no_override() {
-    let options = SessionOptions {
-        is_cluster_node: true,
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { is_cluster_node: true, ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
 
     apply(&mut node, &offline("a:1"));
@@ -296,16 +277,10 @@ fn the_metadata_of_overrides_takes_room_in_the_list() {
 
 #[test]
 fn metadata_that_repeated_addresses_multiply_beyond_the_limit_is_left_out() {
-    let options = SessionOptions {
-        list_bytes_max: 10_000,
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { list_bytes_max: 10_000, ..SessionOptions::default() };
     let mut node = TestSessionNode::with_list_limit(1, &options, options.list_bytes_max);
     let client = node.open(0);
-    let edits = format!(
-        r#"{{"weight":2,"metadata":{{"k":"{}"}}}}"#,
-        "x".repeat(4_000)
-    );
+    let edits = format!(r#"{{"weight":2,"metadata":{{"k":"{}"}}}}"#, "x".repeat(4_000));
     apply(&mut node, &put_override("a:1", 1, r#""operator""#, &edits));
     for id in ["one", "two", "three"] {
         node.publish_as(id, ZONE, client, "s", 1, "a:1");

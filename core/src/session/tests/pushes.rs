@@ -156,15 +156,9 @@ fn one_push_serves_all_subscribers_of_a_connection_that_see_the_same() {
 
     let mut pushes = node.delivered();
     pushes.sort_by(|a, b| a.scope.cmp(&b.scope));
-    let served: Vec<_> = pushes
-        .iter()
-        .map(|push| (push.scope.as_str(), push.register_ids.join(",")))
-        .collect();
-    let expected = [
-        ("dataCenter", "center"),
-        ("global", "global"),
-        ("zone", "zone-1,zone-2"),
-    ];
+    let served: Vec<_> =
+        pushes.iter().map(|push| (push.scope.as_str(), push.register_ids.join(","))).collect();
+    let expected = [("dataCenter", "center"), ("global", "global"), ("zone", "zone-1,zone-2")];
     assert_eq!(served, expected.map(|(scope, ids)| (scope, ids.to_owned())));
 }
 
@@ -280,10 +274,7 @@ fn a_publisher_that_moves_to_another_zone_changes_both() {
     let pushes = node.delivered();
     assert_eq!(pushes.len(), 2);
     for push in pushes {
-        assert_eq!(
-            push.zones.contains_key("zone-b"),
-            push.register_ids == ["b"]
-        );
+        assert_eq!(push.zones.contains_key("zone-b"), push.register_ids == ["b"]);
         assert!(!push.zones.contains_key("zone-a"));
     }
 }
@@ -347,20 +338,12 @@ fn a_fan_out_over_a_shrinking_list_skips_no_group() {
     for client in leaving {
         let closed_by = ClosedBy::Client;
         let connect_id = *client;
-        node.send(
-            0,
-            Event::Closed {
-                connect_id,
-                closed_by,
-            },
-        );
+        node.send(0, Event::Closed { connect_id, closed_by });
     }
     node.run();
     node.settle_recording();
 
-    let pushed = staying
-        .iter()
-        .filter(|client| node.last_pushed_to(**client) == Some("two"));
+    let pushed = staying.iter().filter(|client| node.last_pushed_to(**client) == Some("two"));
     assert_eq!(pushed.count(), staying.len());
 }
 

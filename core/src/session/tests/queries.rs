@@ -22,11 +22,8 @@ fn run_query(node: &TestSessionNode, query: &Query) -> QueryResult {
 
 /// The numbers of subscribers and configurators: the running totals, and the result of a scan.
 fn subscriber_counts(node: &TestSessionNode) -> [[u64; 2]; 2] {
-    let QueryResult::Counts(CoreCounts {
-        subscribers,
-        configurators,
-        ..
-    }) = run_query(node, &Query::Counts)
+    let QueryResult::Counts(CoreCounts { subscribers, configurators, .. }) =
+        run_query(node, &Query::Counts)
     else {
         panic!("counts are answered with counts");
     };
@@ -44,22 +41,14 @@ fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
         node.subscribe(client, "t", "three");
         node.configure(client, "c", "four");
     }
-    assert_eq!(
-        subscriber_counts(&node),
-        [[9, 3]; 2],
-        "after they have come"
-    );
+    assert_eq!(subscriber_counts(&node), [[9, 3]; 2], "after they have come");
 
     node.unsubscribe(clients[0], "s", "one");
     node.unsubscribe(clients[0], "s", "one");
     assert_eq!(subscriber_counts(&node), [[8, 3]; 2], "after one has left");
 
     node.close(clients[1], ClosedBy::Client);
-    assert_eq!(
-        subscriber_counts(&node),
-        [[5, 2]; 2],
-        "after a connection has ended"
-    );
+    assert_eq!(subscriber_counts(&node), [[5, 2]; 2], "after a connection has ended");
 
     let off = node.session(0).peer(clients[2]).expect("a connection");
     node.send_to_all(|| {
@@ -67,18 +56,10 @@ fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
             ClientSelector::by_connections([off]),
         ))
     });
-    assert_eq!(
-        subscriber_counts(&node),
-        [[2, 1]; 2],
-        "after one was taken off"
-    );
+    assert_eq!(subscriber_counts(&node), [[2, 1]; 2], "after one was taken off");
 
     node.configure(clients[2], "c", "four");
-    assert_eq!(
-        subscriber_counts(&node),
-        [[2, 2]; 2],
-        "after it has come again"
-    );
+    assert_eq!(subscriber_counts(&node), [[2, 2]; 2], "after it has come again");
 }
 
 /// Queries the first core page by page, and returns the pages. Runs `meanwhile` between pages.
@@ -125,13 +106,7 @@ const LISTINGS: [fn(Selection, PageCursor) -> Query; 2] = [
 fn names(pages: &[Vec<SharedPublisher>]) -> Vec<String> {
     let rows = pages.iter().flatten();
     let mut names: Vec<_> = rows
-        .map(|row| {
-            format!(
-                "{} {}",
-                row.data_info_id.data_id(),
-                row.publisher.register_id
-            )
-        })
+        .map(|row| format!("{} {}", row.data_info_id.data_id(), row.publisher.register_id))
         .collect();
     names.sort_unstable();
     names
@@ -161,19 +136,12 @@ fn a_stable_publisher_is_listed_once_while_others_change() {
             }
         });
 
-        let stayed = names(&returned)
-            .into_iter()
-            .filter(|name| name.starts_with("stays"));
-        let mut expected: Vec<_> = (0..700)
-            .map(|number| format!("stays-{} pub-{number}", number % 70))
-            .collect();
+        let stayed = names(&returned).into_iter().filter(|name| name.starts_with("stays"));
+        let mut expected: Vec<_> =
+            (0..700).map(|number| format!("stays-{} pub-{number}", number % 70)).collect();
         expected.sort_unstable();
         assert_eq!(stayed.collect::<Vec<_>>(), expected);
-        assert!(
-            returned
-                .iter()
-                .all(|rows| rows.len() <= limits::QUERY_ROWS_MAX)
-        );
+        assert!(returned.iter().all(|rows| rows.len() <= limits::QUERY_ROWS_MAX));
     }
 }
 
@@ -194,11 +162,7 @@ fn a_service_with_many_publishers_is_paged() {
             let mut expected: Vec<_> = (0..1_000).map(|number| format!("s pub-{number}")).collect();
             expected.sort_unstable();
             assert_eq!(names(&returned), expected);
-            assert!(
-                returned
-                    .iter()
-                    .all(|rows| rows.len() <= limits::QUERY_ROWS_MAX)
-            );
+            assert!(returned.iter().all(|rows| rows.len() <= limits::QUERY_ROWS_MAX));
         }
     }
 }
@@ -211,10 +175,7 @@ fn no_publisher_is_missed_when_the_table_grows_between_pages() {
         node.publish_as(&format!("pub-{number}"), ZONE, client, "s", 1, "here");
     }
 
-    let query = |after| Query::Publishers {
-        selection: Selection::DataInfoId(service("s")),
-        after,
-    };
+    let query = |after| Query::Publishers { selection: Selection::DataInfoId(service("s")), after };
     let returned = fetch_pages(&mut node, query, publishers, |node, page| {
         if page == 1 {
             for number in 600..1_200 {
@@ -246,11 +207,7 @@ fn a_page_scans_a_bounded_number_of_entries() {
             let returned = fetch_pages(&mut node, query, publishers, |_, _| {});
 
             assert_eq!(returned.iter().map(Vec::len).sum::<usize>(), rows);
-            assert!(
-                returned.len() > 9_000 / limits::QUERY_SCAN_ENTRIES_MAX,
-                "{}",
-                returned.len()
-            );
+            assert!(returned.len() > 9_000 / limits::QUERY_SCAN_ENTRIES_MAX, "{}", returned.len());
         }
     }
 }
@@ -334,8 +291,7 @@ fn every_subscribed_service_is_listed_with_its_client_count() {
     let services: Vec<_> = (0..600).map(|number| format!("s{number}")).collect();
     for (index, name) in services.iter().enumerate() {
         let some = &clients[..1 + index % 3];
-        some.iter()
-            .for_each(|&client| node.subscribe(client, name, "one"));
+        some.iter().for_each(|&client| node.subscribe(client, name, "one"));
     }
     node.configure(clients[0], "c", "one");
 
@@ -346,10 +302,8 @@ fn every_subscribed_service_is_listed_with_its_client_count() {
     };
     let rows = fetch_pages(&mut node, query, page_of, |_, _| {}).concat();
 
-    let returned: std::collections::BTreeMap<_, _> = rows
-        .iter()
-        .map(|row| (row.data_info_id.data_id(), row.clients))
-        .collect();
+    let returned: std::collections::BTreeMap<_, _> =
+        rows.iter().map(|row| (row.data_info_id.data_id(), row.clients)).collect();
     assert_eq!((rows.len(), returned.len()), (600, 600));
     assert_eq!([returned["s0"], returned["s1"], returned["s2"]], [1, 2, 3]);
 }
@@ -374,10 +328,7 @@ fn clients_of_selected_services_are_counted_by_topic() {
         panic!("it is told who subscribes");
     };
 
-    let returned = returned
-        .rows
-        .iter()
-        .map(|row| (&row.data_info_id, row.clients));
+    let returned = returned.rows.iter().map(|row| (&row.data_info_id, row.clients));
     assert!(returned.eq([(&service("s"), 3)]));
 }
 
@@ -391,10 +342,7 @@ fn subscribers_and_connections_are_paged() {
         node.configure(client, "c", "three");
     }
     let subscribers = |of: Selection, node: &mut TestSessionNode| {
-        let query = |after| Query::Subscribers {
-            selection: of.clone(),
-            after,
-        };
+        let query = |after| Query::Subscribers { selection: of.clone(), after };
         let page_of = |answer| match answer {
             QueryResult::Subscribers(page) => Some(page),
             _ => None,
@@ -403,14 +351,8 @@ fn subscribers_and_connections_are_paged() {
     };
 
     assert_eq!(subscribers(Selection::All, &mut node), 1_200);
-    assert_eq!(
-        subscribers(Selection::DataInfoId(service("s")), &mut node),
-        1_200
-    );
-    assert_eq!(
-        subscribers(Selection::DataInfoId(service("c")), &mut node),
-        0
-    );
+    assert_eq!(subscribers(Selection::DataInfoId(service("s")), &mut node), 1_200);
+    assert_eq!(subscribers(Selection::DataInfoId(service("c")), &mut node), 0);
     let of = of_connection(&node, clients[7]);
     assert_eq!(subscribers(of, &mut node), 2);
 
@@ -426,9 +368,7 @@ fn subscribers_and_connections_are_paged() {
     assert_eq!(connections(None, &mut node).len(), 600);
     let one = connections(address, &mut node);
     assert_eq!(
-        one.iter()
-            .map(|row| (row.subscribers, row.configurators))
-            .collect::<Vec<_>>(),
+        one.iter().map(|row| (row.subscribers, row.configurators)).collect::<Vec<_>>(),
         [(2, 1)]
     );
 }

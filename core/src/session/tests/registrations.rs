@@ -147,10 +147,7 @@ fn a_refusal_by_a_full_list_is_rolled_back() {
     for (id, version) in [("pub", 2), ("another", 1)] {
         node.publish_as(id, ZONE, client, "s", version, &"x".repeat(6_000));
         let refusal = refusal(node.last_response());
-        assert!(
-            matches!(refusal, RefusalReason::ListTooLong { .. }),
-            "{refusal}"
-        );
+        assert!(matches!(refusal, RefusalReason::ListTooLong { .. }), "{refusal}");
     }
 
     assert_eq!(node.stored("s"), ["x".repeat(6_000), "here".to_owned()]);
@@ -162,11 +159,9 @@ fn a_refusal_by_a_full_list_is_rolled_back() {
 
 #[test]
 fn of_several_changes_in_flight_the_last_accepted_stays_active() {
-    for (lens, stands) in [
-        ([60_usize, 60, 60], None),
-        ([60, 5, 60], Some(5)),
-        ([6, 60, 60], Some(6)),
-    ] {
+    for (lens, stands) in
+        [([60_usize, 60, 60], None), ([60, 5, 60], Some(5)), ([6, 60, 60], Some(6))]
+    {
         let mut node =
             TestSessionNode::with_list_limit(1, &SessionOptions::default(), LIST_BYTES_MAX);
         let client = node.open(0);
@@ -194,10 +189,7 @@ fn of_several_changes_in_flight_the_last_accepted_stays_active() {
 
 #[test]
 fn resubscribing_with_longer_names_needs_more_memory() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(4_800),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(4_800), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     let mut subscribe = |zone: &str| {
@@ -249,10 +241,7 @@ fn a_publisher_larger_than_the_list_limit_is_refused_permanently() {
 
 #[test]
 fn recovered_publishers_return_despite_lower_limits() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(1_000),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(1_000), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_list_limit(1, &options, LIST_BYTES_MAX);
     let texts = ["a", "b", "c"].map(|id| id.repeat(6_000));
     node.recover("s", &texts);
@@ -264,9 +253,7 @@ fn recovered_publishers_return_despite_lower_limits() {
 
     assert_eq!(
         try_publish(&mut node, "s"),
-        RefusalReason::ListTooLong {
-            bytes_max: LIST_BYTES_MAX
-        }
+        RefusalReason::ListTooLong { bytes_max: LIST_BYTES_MAX }
     );
     let no_memory = RefusalReason::TooManyBytes { limit: 1_000 };
     assert_eq!(try_publish(&mut node, "other"), no_memory);
@@ -285,10 +272,7 @@ fn recovered_publishers_return_despite_lower_limits() {
 
 #[test]
 fn names_and_subscriptions_take_memory_like_everything_else() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(10_000),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(10_000), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     let mut taken = 0;
@@ -305,20 +289,14 @@ fn names_and_subscriptions_take_memory_like_everything_else() {
     }
 
     assert!((2..5).contains(&taken), "{taken}");
-    assert!(matches!(
-        refusal(node.last_response()),
-        RefusalReason::TooManyBytes { .. }
-    ));
+    assert!(matches!(refusal(node.last_response()), RefusalReason::TooManyBytes { .. }));
     node.close(client, ClosedBy::Client);
     assert_eq!(node.stats().published_bytes, 0);
 }
 
 #[test]
 fn the_first_subscriber_of_a_service_takes_far_more_than_the_next() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(4_500),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(4_500), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let mut is_accepted = |service: &str| {
         let client = node.open(0);
@@ -444,10 +422,7 @@ fn a_late_registration_revives_nothing_that_was_unregistered() {
 
 #[test]
 fn a_refusal_names_the_service_and_the_application() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(100),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(100), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
 
@@ -509,10 +484,7 @@ fn a_connection_at_its_limit_may_still_change_what_it_has() {
     }
 
     node.publish_as("one-more", ZONE, client, "s", 1, "here");
-    assert_eq!(
-        refusal(node.last_response()),
-        &RefusalReason::TooManyRegistrations
-    );
+    assert_eq!(refusal(node.last_response()), &RefusalReason::TooManyRegistrations);
     node.publish_as("pub-7", ZONE, client, "s", 2, "there");
 
     assert_eq!(node.last_response(), &accepted("pub-7", 2));
@@ -520,10 +492,7 @@ fn a_connection_at_its_limit_may_still_change_what_it_has() {
 
 #[test]
 fn what_is_published_beyond_the_bound_is_refused_and_replacing_is_not() {
-    let options = SessionOptions {
-        memory: MemoryBudget::new(1_100),
-        ..SessionOptions::default()
-    };
+    let options = SessionOptions { memory: MemoryBudget::new(1_100), ..SessionOptions::default() };
     let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     node.publish(client, "s", 1, &"a".repeat(80));
@@ -533,10 +502,7 @@ fn what_is_published_beyond_the_bound_is_refused_and_replacing_is_not() {
     assert_eq!(node.last_response(), &accepted("pub", 2));
     node.publish(client, "other", 1, &"c".repeat(80));
 
-    assert_eq!(
-        refusal(node.last_response()),
-        &RefusalReason::TooManyBytes { limit: 1_100 }
-    );
+    assert_eq!(refusal(node.last_response()), &RefusalReason::TooManyBytes { limit: 1_100 });
     assert!(node.stored("other").is_empty());
 }
 

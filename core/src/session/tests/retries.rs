@@ -82,10 +82,7 @@ fn the_time_to_answer_begins_when_the_last_byte_is_in_the_kernel() {
 
     node.advance(limits::PUSH_TIMEOUT * 5);
     assert!(node.sent().is_empty());
-    let sent = Event::Sent {
-        connect_id: client,
-        request_id: push[0].request_id,
-    };
+    let sent = Event::Sent { connect_id: client, request_id: push[0].request_id };
     node.send(0, sent);
     node.advance(limits::PUSH_TIMEOUT);
 

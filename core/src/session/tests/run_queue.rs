@@ -24,20 +24,14 @@ impl HotService {
             node.subscribe(subscriber, "hot", "sub");
         }
         node.settle();
-        Self {
-            node,
-            publisher,
-            changes: 0,
-            unanswered: Vec::new(),
-        }
+        Self { node, publisher, changes: 0, unanswered: Vec::new() }
     }
 
     /// Runs one turn, and returns its pushes.
     fn turn(&mut self) -> &[DecodedPush] {
         self.changes += 1;
         let text = self.changes.to_string();
-        self.node
-            .publish_without_turns(self.publisher, "hot", self.changes, &text);
+        self.node.publish_without_turns(self.publisher, "hot", self.changes, &text);
         for push in std::mem::take(&mut self.unanswered) {
             self.node.respond_without_turns(&push, true);
         }
@@ -58,8 +52,7 @@ fn a_service_that_changes_every_turn_leaves_the_next_one_its_turn() {
     }
 
     let publisher = hot.publisher;
-    hot.node
-        .publish_without_turns(publisher, "quiet", 1, "here");
+    hot.node.publish_without_turns(publisher, "quiet", 1, "here");
 
     let is_for_quiet = |push: &DecodedPush| push.connect_id == quiet;
     let pushed = (0..2).any(|_| hot.turn().iter().any(is_for_quiet));

@@ -46,10 +46,7 @@ fn start(limits: HttpLimits) -> (TestHttpServer, impl Fn(usize)) {
 
 #[test]
 fn a_wait_leaves_room_for_other_requests_and_ends_with_its_connection_or_the_server() {
-    let (server, wait_for) = start(HttpLimits {
-        ordinary: 1,
-        ..HttpLimits::default()
-    });
+    let (server, wait_for) = start(HttpLimits { ordinary: 1, ..HttpLimits::default() });
     let [closed, mut kept] = [1, 2].map(|count| {
         let mut stream = server.connect();
         stream.write_all(WAIT).expect("room in the socket");
@@ -67,10 +64,7 @@ fn a_wait_leaves_room_for_other_requests_and_ends_with_its_connection_or_the_ser
 
 #[test]
 fn a_waiting_connection_makes_room_for_a_new_one() {
-    let (server, wait_for) = start(HttpLimits {
-        connections: 1,
-        ..HttpLimits::default()
-    });
+    let (server, wait_for) = start(HttpLimits { connections: 1, ..HttpLimits::default() });
     let mut waiting = server.connect();
     waiting.write_all(WAIT).expect("room in the socket");
     wait_for(1);

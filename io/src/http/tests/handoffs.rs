@@ -29,20 +29,12 @@ fn halves(stalled: usize) -> TestHttpServer {
     TestHttpServer::with(move |port| {
         let (here, mut there) = HandoffChannel::new(stalled + 1).expect("descriptors");
         let start = |name, ports, other: HandoffChannel| {
-            let half = || {
-                Scripted(Half {
-                    name,
-                    other: other.clone(),
-                })
-            };
+            let half = || Scripted(Half { name, other: other.clone() });
             let server = HttpServer::start(ports, HttpLimits::default(), half()).expect("a server");
             server.accept_handoffs(other.clone(), half());
             server
         };
-        vec![
-            start("here", vec![port], here),
-            start("there", Vec::new(), there.remove(stalled)),
-        ]
+        vec![start("here", vec![port], here), start("there", Vec::new(), there.remove(stalled))]
     })
 }
 
@@ -72,9 +64,7 @@ fn a_connection_moves_to_the_server_of_its_next_request() {
     ];
     let mut rest = &text[..];
     for answer in answers {
-        let (_, behind) = rest
-            .split_once(answer)
-            .unwrap_or_else(|| panic!("{answer}: {text}"));
+        let (_, behind) = rest.split_once(answer).unwrap_or_else(|| panic!("{answer}: {text}"));
         rest = behind;
     }
     assert_eq!(server.stop(), 0);

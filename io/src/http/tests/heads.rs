@@ -21,10 +21,7 @@ fn each_invalid_head_gets_the_status_of_its_fault() {
         ("PUT /a HTTP/1.1\r\nhost: x\r\nexpect: miracles", 417),
         ("BREW /a HTTP/1.1\r\nhost: x", 501),
         ("CONNECT x:80 HTTP/1.1\r\nhost: x", 501),
-        (
-            "PUT /a HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip, chunked",
-            501,
-        ),
+        ("PUT /a HTTP/1.1\r\nhost: x\r\ntransfer-encoding: gzip, chunked", 501),
     ] {
         assert_eq!(status(&server, head), expected, "{head:.60}");
     }

@@ -11,9 +11,9 @@ struct Queueing;
 impl EchoScript for Queueing {
     fn queue(&self, path: &str) -> Option<QueuedRequest<'static>> {
         match path {
-            "/shed" => Some(Box::pin(async {
-                Err(Box::new(HttpResponse::new(HttpBody::whole("busy"))))
-            })),
+            "/shed" => {
+                Some(Box::pin(async { Err(Box::new(HttpResponse::new(HttpBody::whole("busy")))) }))
+            }
             "/held" => Some(Box::pin(async {
                 sleep(STALL_THRESHOLD.max(SHORT_TIMER) * 5 / 4).await;
                 Ok(())
@@ -29,10 +29,7 @@ fn a_refusal_of_a_queued_request_keeps_the_connection() {
         b"PUT /shed HTTP/1.1\r\ncontent-length: 1\r\n\r\nxGET /a HTTP/1.1\r\nconnection: close\r\n\r\n",
     );
 
-    assert!(
-        text.contains("busy") && text.ends_with("GET /a 0 true"),
-        "{text}"
-    );
+    assert!(text.contains("busy") && text.ends_with("GET /a 0 true"), "{text}");
 }
 
 #[test]

@@ -72,9 +72,7 @@ impl TestDataNode {
 
     fn linked(&self, core: usize, which: Direction) -> usize {
         let arrivals = self.arrivals[core].iter();
-        arrivals
-            .filter(|it| **it == TestArrival::Linked(which))
-            .count()
+        arrivals.filter(|it| **it == TestArrival::Linked(which)).count()
     }
 
     fn received(&self, core: usize) -> Vec<u64> {
@@ -89,9 +87,8 @@ impl TestDataNode {
 }
 
 fn numbered_message(number: u64) -> Box<PeerMessage> {
-    let content = ToData::NoInterest {
-        data_info_id: DataInfoId::new("com.example.Orders", "", ""),
-    };
+    let content =
+        ToData::NoInterest { data_info_id: DataInfoId::new("com.example.Orders", "", "") };
     about(number, PeerPayload::ToData(content))
 }
 
@@ -110,11 +107,7 @@ fn publisher(bytes: usize) -> Arc<Publisher> {
     Arc::new(Publisher {
         register_id: RegisterId::new("id"),
         holder: Holder::RESTORED,
-        precedence: Precedence {
-            version: 1,
-            timestamp: 1,
-            stamp: 1,
-        },
+        precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([10, 0, 0, 1], 12_200)).into(),
         registered_ms: 1,
         zone: "zone".into(),
@@ -140,9 +133,7 @@ async fn link(one: &RefCell<TestDataNode>, other: &RefCell<TestDataNode>, times:
         one.take();
         other.take();
         let cores = one.cores.len();
-        let out: usize = (0..cores)
-            .map(|core| one.linked(core, Direction::Out))
-            .sum();
+        let out: usize = (0..cores).map(|core| one.linked(core, Direction::Out)).sum();
         let mut landed = 0;
         for core in 0..other.cores.len() {
             landed += other.linked(core, Direction::In);
@@ -153,10 +144,7 @@ async fn link(one: &RefCell<TestDataNode>, other: &RefCell<TestDataNode>, times:
 }
 
 fn pair(cores: (u16, u16)) -> (RefCell<TestDataNode>, RefCell<TestDataNode>) {
-    let (mut one, other) = (
-        TestDataNode::start(1, cores.0),
-        TestDataNode::start(2, cores.1),
-    );
+    let (mut one, other) = (TestDataNode::start(1, cores.0), TestDataNode::start(2, cores.1));
     one.connect_to(&other);
     (RefCell::new(one), RefCell::new(other))
 }
@@ -256,11 +244,7 @@ fn a_link_is_superseded_once_a_newer_one_is_up() {
         highest_stamp: 0,
         wall_ms: 0,
     };
-    let peer = Peer {
-        hello: hello.clone(),
-        protocol: 1,
-        clock_ahead_ms: None,
-    };
+    let peer = Peer { hello: hello.clone(), protocol: 1, clock_ahead_ms: None };
     let mut inbox = PeerInbox::default();
     inbox.supersede_previous(&hello);
     assert!(inbox.is_newest(&peer, 5));
@@ -434,10 +418,8 @@ fn late_messages_of_an_old_link_are_dropped() {
         protocol: 1,
         clock_ahead_ms: None,
     };
-    let (mut previous, mut newest) = (
-        <(PeerEncoder, PeerDecoder)>::default(),
-        <(PeerEncoder, PeerDecoder)>::default(),
-    );
+    let (mut previous, mut newest) =
+        (<(PeerEncoder, PeerDecoder)>::default(), <(PeerEncoder, PeerDecoder)>::default());
     let send = |link, (encoder, decoder): &mut (PeerEncoder, PeerDecoder), number| {
         let mut output = Vec::new();
         encoder.encode(&numbered_message(number), &mut output);
@@ -452,9 +434,6 @@ fn late_messages_of_an_old_link_are_dropped() {
         send(2, &mut newest, 21),
     ];
 
-    assert_eq!(
-        output,
-        [Ok(()), Ok(()), Err(StreamError::Superseded), Ok(())]
-    );
+    assert_eq!(output, [Ok(()), Ok(()), Err(StreamError::Superseded), Ok(())]);
     assert_eq!(queues.inbox.borrow().arrivals.len(), 3);
 }

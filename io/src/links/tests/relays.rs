@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 fn target(node: u64) -> DialTarget {
-    DialTarget::Node {
-        node: NodeId(node),
-        incarnation: None,
-    }
+    DialTarget::Node { node: NodeId(node), incarnation: None }
 }
 
 #[test]
@@ -39,12 +36,7 @@ fn every_linked_node_gets_its_turn_as_a_relay_and_a_meta_node_is_always_asked() 
 fn a_cut_moves_the_links_to_the_relay_that_was_found_and_both_ends_know_it() {
     run(|| async {
         let [one, other, idle, relay] = [1, 2, 3, 4].map(TestLinkNode::start);
-        for (from, to) in [
-            (&one, &other),
-            (&one, &idle),
-            (&one, &relay),
-            (&relay, &other),
-        ] {
+        for (from, to) in [(&one, &other), (&one, &idle), (&one, &relay), (&relay, &other)] {
             from.connect_to(to);
             to.reaches(from.local.identity().node.0).await;
         }
@@ -52,13 +44,7 @@ fn a_cut_moves_the_links_to_the_relay_that_was_found_and_both_ends_know_it() {
         cut::on_path_cut(&one.local, &other.local.identity(), "n4".into());
 
         until(|| one.local.link_table().relay_to(&target(2)).as_deref() == Some("n4")).await;
-        until(|| {
-            other
-                .links
-                .link_to(NodeId(1))
-                .is_some_and(|it| !it.is_direct())
-        })
-        .await;
+        until(|| other.links.link_to(NodeId(1)).is_some_and(|it| !it.is_direct())).await;
         assert_eq!(one.local.link_table().counts().reconnects, 1);
     });
 }

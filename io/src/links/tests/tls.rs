@@ -36,10 +36,8 @@ impl Authority {
     /// The TLS settings of a node with a certificate for `name`.
     fn tls(&self, name: &str, is_required: bool) -> LinkTls {
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().expect("a key");
         let signed = params.signed_by(&key, &self.issuer).expect("a certificate");
         let files = TlsFiles {
@@ -48,10 +46,7 @@ impl Authority {
             clients: None,
             nodes: Some(self.write("nodes.pem", &self.issuer.pem())),
         };
-        LinkTls {
-            credentials: TlsCredentials::read(files).expect("good files"),
-            is_required,
-        }
+        LinkTls { credentials: TlsCredentials::read(files).expect("good files"), is_required }
     }
 }
 
@@ -81,10 +76,7 @@ fn two_nodes_of_one_authority_use_tls() {
         let back = other.links.request(NodeId(1), ECHO, &large, SOON).await;
 
         assert_eq!((there, back), (Ok(large.clone()), Ok(large)));
-        assert_eq!(
-            (tls_flags(&one), tls_flags(&other)),
-            (vec![true], vec![true])
-        );
+        assert_eq!((tls_flags(&one), tls_flags(&other)), (vec![true], vec![true]));
     });
 }
 
@@ -150,10 +142,7 @@ fn a_relay_forwards_encrypted_traffic() {
         relay.reaches(2).await;
 
         let silent = silent_address();
-        let dial_target = DialTarget::Node {
-            node: NodeId(2),
-            incarnation: None,
-        };
+        let dial_target = DialTarget::Node { node: NodeId(2), incarnation: None };
         one.links.maintain_to(&silent.1.to_string(), dial_target);
         one.reaches(2).await;
         let large = vec![7; 3 << 20];

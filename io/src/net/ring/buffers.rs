@@ -31,19 +31,10 @@ impl SharedBuffers {
         count: u16,
         buffer_bytes: u32,
     ) -> io::Result<Self> {
-        assert!(
-            count.is_power_of_two(),
-            "the buffer count {count} is not a power of two"
-        );
+        assert!(count.is_power_of_two(), "the buffer count {count} is not a power of two");
         let entries = MappedPages::new(usize::from(count) * size_of::<BufRingEntry>())?;
         let memory = MappedPages::new(usize::from(count) * buffer_bytes as usize)?;
-        let mut buffers = Self {
-            entries,
-            memory,
-            count,
-            buffer_bytes,
-            tail: 0,
-        };
+        let mut buffers = Self { entries, memory, count, buffer_bytes, tail: 0 };
         // SAFETY: the entries are page-aligned, `count` long, zeroed, and live until they are unregistered.
         unsafe {
             submitter.register_buf_ring_with_flags(
@@ -75,11 +66,7 @@ impl SharedBuffers {
 
     /// Gives a buffer (back) to the kernel.
     pub(super) fn provide(&mut self, buffer: u16) {
-        assert!(
-            buffer < self.count,
-            "buffer {buffer} is out of range for {} buffers",
-            self.count
-        );
+        assert!(buffer < self.count, "buffer {buffer} is out of range for {} buffers", self.count);
         let index = usize::from(self.tail & (self.count - 1));
         let address = self.memory.start() as u64 + u64::from(buffer) * u64::from(self.buffer_bytes);
         let first = self.entries.start().cast::<BufRingEntry>();

@@ -17,15 +17,9 @@ pub(super) enum RingOperation {
 impl RingOperation {
     /// Extracts the kind from user data.
     pub(super) fn of(user_data: u64) -> Option<Self> {
-        [
-            Self::Accept,
-            Self::Receive,
-            Self::Send,
-            Self::Cancel,
-            Self::Timer,
-        ]
-        .into_iter()
-        .find(|operation| *operation as u64 == user_data >> 56)
+        [Self::Accept, Self::Receive, Self::Send, Self::Cancel, Self::Timer]
+            .into_iter()
+            .find(|operation| *operation as u64 == user_data >> 56)
     }
 }
 
@@ -36,8 +30,5 @@ pub(super) fn user_data(operation: RingOperation, key: SocketKey) -> u64 {
 
 /// Extracts the connection's key from user data.
 pub(super) fn key_of(user_data: u64) -> SocketKey {
-    SocketKey {
-        slot: (user_data >> 32) as u32 & 0x00ff_ffff,
-        generation: user_data as u32,
-    }
+    SocketKey { slot: (user_data >> 32) as u32 & 0x00ff_ffff, generation: user_data as u32 }
 }

@@ -39,9 +39,7 @@ impl RingQueues {
     /// Creates queues that signal the given eventfd after [`Self::prepare_sleep`].
     pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
         if RuntimeBackend::current() == RuntimeBackend::Epoll {
-            return Err(io::Error::other(
-                "the ring transport needs the io_uring runtime",
-            ));
+            return Err(io::Error::other("the ring transport needs the io_uring runtime"));
         }
         let lane = open_lane(eventfd)?;
         Ok(Self {
@@ -106,9 +104,8 @@ impl RingQueues {
     pub(super) fn next(&mut self) -> Option<Completion> {
         self.left_in_turn = self.left_in_turn.checked_sub(1)?;
         let completion = self.completions.pop_front()?;
-        self.in_flight = self
-            .in_flight
-            .saturating_sub(usize::from(!cqueue::more(completion.flags)));
+        self.in_flight =
+            self.in_flight.saturating_sub(usize::from(!cqueue::more(completion.flags)));
         Some(completion)
     }
 
@@ -137,11 +134,7 @@ impl RingQueues {
             }
             let group = self.lane.buffer_group();
             if self.in_flight == 0 {
-                if self
-                    .lane
-                    .with_submitter(|it| it.unregister_buf_ring(group))
-                    .is_ok()
-                {
+                if self.lane.with_submitter(|it| it.unregister_buf_ring(group)).is_ok() {
                     return true;
                 }
                 break;

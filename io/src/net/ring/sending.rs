@@ -17,10 +17,7 @@ pub(super) struct SendMessage {
 impl SendMessage {
     /// Creates one without data.
     pub(super) fn empty() -> Box<Self> {
-        let nothing = libc::iovec {
-            iov_base: ptr::null_mut(),
-            iov_len: 0,
-        };
+        let nothing = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
         let header = libc::msghdr {
             msg_name: ptr::null_mut(),
             msg_namelen: 0,
@@ -30,11 +27,7 @@ impl SendMessage {
             msg_controllen: 0,
             msg_flags: 0,
         };
-        Box::new(Self {
-            header,
-            parts: [nothing; limits::SEND_PARTS_MAX],
-            in_flight: None,
-        })
+        Box::new(Self { header, parts: [nothing; limits::SEND_PARTS_MAX], in_flight: None })
     }
 
     /// Takes ownership of a send and builds the operation for its next parts. The operation points
@@ -46,10 +39,8 @@ impl SendMessage {
     ) -> squeue::Entry {
         let mut count = 0;
         in_flight.for_each_part(|part| {
-            self.parts[count] = libc::iovec {
-                iov_base: part.as_ptr().cast_mut().cast(),
-                iov_len: part.len(),
-            };
+            self.parts[count] =
+                libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() };
             count += 1;
         });
         // Moving a box does not move its contents, so the pointers stay valid.
@@ -69,8 +60,6 @@ impl SendMessage {
 
     /// Returns the send once the kernel is done with it.
     pub(super) fn unload(&mut self) -> Box<InFlightSend> {
-        self.in_flight
-            .take()
-            .expect("a submitted send holds its buffers")
+        self.in_flight.take().expect("a submitted send holds its buffers")
     }
 }

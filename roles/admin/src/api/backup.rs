@@ -71,11 +71,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     };
     let sees_hashes = call.admin_role == AdminRole::Administer;
     let values = values.into_iter().filter_map(move |(id, data)| {
-        let data = if sees_hashes {
-            data
-        } else {
-            public_value(&id, &data)?
-        };
+        let data = if sees_hashes { data } else { public_value(&id, &data)? };
         Some((id, data))
     });
     let values = values.map(|(id, data)| BackupValue {
@@ -85,10 +81,9 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         data: data.to_string(),
         version: 0,
     });
-    let clients = clients.into_iter().map(|off| DisabledClient {
-        client: off.client,
-        app: off.app.map(|app| app.to_string()),
-    });
+    let clients = clients
+        .into_iter()
+        .map(|off| DisabledClient { client: off.client, app: off.app.map(|app| app.to_string()) });
     chunked::respond(async move |out| {
         out.write_list("{\"values\":[", values).await?;
         out.write_list("],\"clientsOff\":[", clients).await?;
@@ -99,10 +94,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
                 out.push("],\"configs\":[");
                 out.write_records(configs, |_| true).await?;
             }
-            None => {
-                out.write_list("],\"omitted\":[", ["configs"].iter())
-                    .await?
-            }
+            None => out.write_list("],\"omitted\":[", ["configs"].iter()).await?,
         }
         out.push("]}");
         Ok(())
@@ -138,9 +130,8 @@ fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<Confi
 /// Switches and the replica count are accepted beyond the limits, so they come last.
 fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
     let all = meta.all_provided().filter(|(id, _)| !is_record(id));
-    let mut values: Vec<_> = all
-        .filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?)))
-        .collect();
+    let mut values: Vec<_> =
+        all.filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?))).collect();
     let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
     values.sort_by_key(|(id, _)| (switches.contains(id) || *id == replicas, is_override_id(id)));
     values
@@ -195,39 +186,24 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
     let switches = Switch::ALL.map(Switch::data_info_id);
     for command in commands {
         match command {
-            MetaCommand::Put {
-                data_info_id,
-                value,
-                ..
-            } if AccessKey::is_key_id(data_info_id) => {
+            MetaCommand::Put { data_info_id, value, .. } if AccessKey::is_key_id(data_info_id) => {
                 has_keys = true;
                 let key = AccessKey::from_stored(data_info_id, value);
                 effects.extend(
                     key.and_then(|it| password_warning(state, data_info_id.data_id(), &it)),
                 );
             }
-            MetaCommand::Put {
-                data_info_id,
-                value,
-                ..
-            } if switches.contains(data_info_id) => {
-                effects.push(format!(
-                    "the switch {} is now {value}",
-                    data_info_id.data_id()
-                ));
+            MetaCommand::Put { data_info_id, value, .. } if switches.contains(data_info_id) => {
+                effects.push(format!("the switch {} is now {value}", data_info_id.data_id()));
             }
             MetaCommand::Put { data_info_id, .. }
-                if state
-                    .provided(data_info_id)
-                    .is_some_and(|it| it.value.is_some()) =>
+                if state.provided(data_info_id).is_some_and(|it| it.value.is_some()) =>
             {
                 effects.push(format!("the existing value of {data_info_id} was replaced"));
             }
             MetaCommand::AppsOff(clients) => {
-                effects.push(format!(
-                    "clients that were enabled are now disabled: {}",
-                    clients.len()
-                ));
+                effects
+                    .push(format!("clients that were enabled are now disabled: {}", clients.len()));
             }
             _ => {}
         }
@@ -268,28 +244,20 @@ fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, Ap
         }
         // The version must exceed any that clients may have seen.
         let min_version = before.map_or(0, |it| it.version.saturating_add(1));
-        let version = meta::clock_version(node)
-            .max(min_version)
-            .max(value.version);
+        let version = meta::clock_version(node).max(min_version).max(value.version);
         commands.push(meta::put_command(id, version, value.data.into())?);
     }
     for [data_id, instance_id, group] in &backup.removed_values {
         let data_info_id = DataInfoId::new(data_id, instance_id, group);
-        if let Some(stored) = state
-            .provided(&data_info_id)
-            .filter(|_| !is_record(&data_info_id))
-        {
-            commands.push(MetaCommand::Remove {
-                version: stored.version,
-                data_info_id,
-            });
+        if let Some(stored) = state.provided(&data_info_id).filter(|_| !is_record(&data_info_id)) {
+            commands.push(MetaCommand::Remove { version: stored.version, data_info_id });
         }
     }
     let is_applied = |off: &OffApp| state.is_off(off);
-    let off = backup.clients_off.into_iter().map(|off| OffApp {
-        app: off.app.map(|app| app.as_str().into()),
-        client: off.client,
-    });
+    let off = backup
+        .clients_off
+        .into_iter()
+        .map(|off| OffApp { app: off.app.map(|app| app.as_str().into()), client: off.client });
     let off: Vec<_> = off.filter(|off| !is_applied(off)).collect();
     let batches = off.chunks(limits::CLIENTS_OFF_BATCH_MAX);
     commands.extend(batches.map(|batch| MetaCommand::AppsOff(batch.to_vec())));

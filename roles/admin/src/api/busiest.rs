@@ -51,10 +51,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let named = call.params.value("named").unwrap_or_default();
     let results = survey_cluster(node, Busiest(named.to_owned()), local_busiest(node, named)).await;
     let rows = merge_busiest(results.by_node.into_iter().flat_map(|(_, rows)| rows));
-    let ids: Vec<_> = rows
-        .iter()
-        .map(|row| row.datum.data_info_id.clone())
-        .collect();
+    let ids: Vec<_> = rows.iter().map(|row| row.datum.data_info_id.clone()).collect();
     let mut subscriber_counts = BTreeMap::<DataInfoId, u64>::new();
     if !ids.is_empty() {
         let survey = Followed(ids.clone());
@@ -68,18 +65,12 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
         changes_per_second: row.changes_per_second,
         changed_ms_ago: node.wall_ms().saturating_sub(changed_ms(&row)),
         publishers: row.datum.publishers,
-        subscribers: subscriber_counts
-            .remove(&row.datum.data_info_id)
-            .unwrap_or_default(),
+        subscribers: subscriber_counts.remove(&row.datum.data_info_id).unwrap_or_default(),
         data_info_id: row.datum.data_info_id.to_string(),
     });
     reply::json(&BusiestServices {
         services: services.collect(),
-        silent: results
-            .unresponsive
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        silent: results.unresponsive.iter().map(ToString::to_string).collect(),
     })
 }
 

@@ -49,10 +49,8 @@ pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
             let why = format!("the limit of {max} remote data centers is reached");
             return Ok(Err(why));
         }
-        let center = Center {
-            name: name.into(),
-            servers: servers(call.params.required("servers")?)?,
-        };
+        let center =
+            Center { name: name.into(), servers: servers(call.params.required("servers")?)? };
         Ok(Ok(Some(put(node, &center))))
     });
     changed.await.map(meta::response)
@@ -95,10 +93,8 @@ pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
             return Ok(Err(format!("unknown remote data center {name:?}{near}")));
         }
         let data_info_id = Center::id(name);
-        let remove = MetaCommand::Remove {
-            version: meta::next_version(node, &data_info_id),
-            data_info_id,
-        };
+        let remove =
+            MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
         Ok(Ok(Some(remove)))
     });
     changed.await.map(meta::response)

@@ -35,20 +35,14 @@ pub(super) async fn respond(
     write: impl AsyncFnOnce(&mut ChunkedJson) -> Result<(), Interrupted> + 'static,
 ) -> Result<HttpResponse, ApiError> {
     let body = HttpBody::produced(move |sink| async move {
-        let mut out = ChunkedJson {
-            sink,
-            buffer: Vec::new(),
-            chunks: 0,
-            started_at: Clock::monotonic(),
-        };
+        let mut out =
+            ChunkedJson { sink, buffer: Vec::new(), chunks: 0, started_at: Clock::monotonic() };
         write(&mut out).await?;
         out.sink.send(out.buffer.into()).await;
         Ok(())
     });
     let mut response = reply::typed_body(reply::JSON, body.await?);
-    response
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
@@ -126,9 +120,7 @@ impl ChunkedJson {
         if self.buffer.len() < limits::HTTP_CHUNK_BYTES {
             return Ok(());
         }
-        self.sink
-            .send(std::mem::take(&mut self.buffer).into())
-            .await;
+        self.sink.send(std::mem::take(&mut self.buffer).into()).await;
         self.chunks += 1;
         if self.chunks.is_multiple_of(CHUNKS_PER_PAUSE) {
             rt::sleep(PAUSE).await;

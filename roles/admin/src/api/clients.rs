@@ -55,9 +55,8 @@ pub(crate) async fn connections(
 }
 
 fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, ApiError> {
-    let invalid = || ApiError::Body {
-        why: "must be {\"connectIds\":[…]} with no other fields".into(),
-    };
+    let invalid =
+        || ApiError::Body { why: "must be {\"connectIds\":[…]} with no other fields".into() };
     let fields = body.as_object().ok_or_else(invalid)?;
     if fields.keys().any(|name| name != "connectIds") {
         return Err(invalid());
@@ -75,22 +74,14 @@ fn connect_id(id: &Value) -> Result<SocketAddr, ApiError> {
     let invalid = || {
         let why =
             format!("must list ip:port or objects with clientHostAddress and clientPort, not {id}");
-        ApiError::Parameter {
-            name: "connectIds",
-            why,
-        }
+        ApiError::Parameter { name: "connectIds", why }
     };
     match id {
         Value::String(text) => params::connection("connectIds", text),
         Value::Object(fields) => {
-            let host = fields
-                .get("clientHostAddress")
-                .and_then(Value::as_str)
-                .ok_or_else(invalid)?;
-            let port = fields
-                .get("clientPort")
-                .and_then(Value::as_u64)
-                .ok_or_else(invalid)?;
+            let host =
+                fields.get("clientHostAddress").and_then(Value::as_str).ok_or_else(invalid)?;
+            let port = fields.get("clientPort").and_then(Value::as_u64).ok_or_else(invalid)?;
             let port = u16::try_from(port).map_err(|_| invalid())?;
             Ok(SocketAddr::new(params::ip("connectIds", host)?, port))
         }
@@ -134,11 +125,7 @@ impl SelectedClients {
         let Self { ips, app } = self;
         let off = |ip| OffApp {
             app: app.clone(),
-            client: OffClient {
-                ip,
-                publishers: true,
-                subscribers: true,
-            },
+            client: OffClient { ip, publishers: true, subscribers: true },
         };
         match (action, &app) {
             (ClientAction::Disable, _) => disable_command(ips.into_iter().map(off).collect()),
@@ -205,21 +192,15 @@ pub(crate) async fn versioned(
     kind: PersistentChange,
 ) -> Result<HttpResponse, ApiError> {
     let (version, result) = match change(node, call, kind).await? {
-        Ok(proposed) => (
-            Some(proposed.applied.version),
-            ChangeResult::Applied(proposed.affected),
-        ),
+        Ok(proposed) => (Some(proposed.applied.version), ChangeResult::Applied(proposed.affected)),
         Err(why) => (None, ChangeResult::Refused(why)),
     };
     let message = match &result {
         ChangeResult::Refused(why) => Some(why.as_str()),
         ChangeResult::Applied(_) => None,
     };
-    let response = reply::json(&GenericResponse {
-        success: version.is_some(),
-        message,
-        data: version,
-    });
+    let response =
+        reply::json(&GenericResponse { success: version.is_some(), message, data: version });
     Ok(reply::with_result(response, result))
 }
 
@@ -244,10 +225,7 @@ fn by_side_command(call: &ApiCall, format: SofaFormat) -> Result<Option<MetaComm
 
 fn invalid_entry() -> ApiError {
     let why = "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true";
-    ApiError::Parameter {
-        name: "ips",
-        why: why.into(),
-    }
+    ApiError::Parameter { name: "ips", why: why.into() }
 }
 
 fn entry(client: &Value, format: SofaFormat) -> Result<OffApp, ApiError> {
@@ -356,18 +334,11 @@ pub(crate) fn query(node: &dyn AdminNode) -> HttpResponse {
         reduces,
         client_off_applications: apps.collect(),
     };
-    reply::json(&GenericResponse {
-        success: true,
-        message: None,
-        data,
-    })
+    reply::json(&GenericResponse { success: true, message: None, data })
 }
 
 /// `{"success":true,"message":""}`: these endpoints return an empty message instead of null.
 fn applied(affected: u64) -> HttpResponse {
-    let outcome = CommonResponse {
-        success: true,
-        message: Some(""),
-    };
+    let outcome = CommonResponse { success: true, message: Some("") };
     reply::with_result(reply::json(&outcome), ChangeResult::Applied(affected))
 }

@@ -33,10 +33,8 @@ pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
     let troubles = faults::own_reasons(&facts);
     let pressure = ClusterPressure::gather(node);
     let Some(cluster) = node.cluster() else {
-        let (counts, faults) = (
-            gather::counts(node).await.ok(),
-            fault_texts(node, &facts, None, &[]),
-        );
+        let (counts, faults) =
+            (gather::counts(node).await.ok(), fault_texts(node, &facts, None, &[]));
         let (release, overload) = (facts.release, pressure.await.notices);
         let standalone = json!({
             "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
@@ -122,12 +120,8 @@ async fn stopped_voters(
         cluster.unhealthy.iter().any(|it| it.id == id) || cluster.name_of(id).is_some()
     };
     let voters = voter_list::current(node, cluster).await;
-    let stopped = voters
-        .iter()
-        .filter(|it| !is_member(it.id) && !is_reported(it.id));
-    stopped
-        .map(|it| faults::voter_down(&it.address, it.id))
-        .collect()
+    let stopped = voters.iter().filter(|it| !is_member(it.id) && !is_reported(it.id));
+    stopped.map(|it| faults::voter_down(&it.address, it.id)).collect()
 }
 
 /// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
@@ -188,9 +182,7 @@ pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
         let Some(absent) = find_absent(&cluster, name)? else {
             let member = find(&cluster, name)?.label();
-            return Ok(Err(format!(
-                "node {member} is a member; drain and stop it first"
-            )));
+            return Ok(Err(format!("node {member} is a member; drain and stop it first")));
         };
         if absent.roles.meta {
             let (label, id) = (absent.label(), hex(absent.id.0));
@@ -212,24 +204,15 @@ fn drain_command(node: &dyn AdminNode, target: NodeId, is_drained: bool) -> Opti
     let data_info_id = drained::id(target);
     let version = meta::next_version(node, &data_info_id);
     Some(if is_drained {
-        MetaCommand::Put {
-            data_info_id,
-            version,
-            value: "true".into(),
-        }
+        MetaCommand::Put { data_info_id, version, value: "true".into() }
     } else {
-        MetaCommand::Remove {
-            data_info_id,
-            version,
-        }
+        MetaCommand::Remove { data_info_id, version }
     })
 }
 
 /// The node's cluster, or an error on a standalone node.
 pub(crate) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiError> {
-    node.cluster().ok_or(ApiError::Invalid {
-        why: "this node is not part of a cluster".into(),
-    })
+    node.cluster().ok_or(ApiError::Invalid { why: "this node is not part of a cluster".into() })
 }
 
 /// Finds the member with this name, id or address.
@@ -240,10 +223,7 @@ pub(crate) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a List
     let why = match find_absent(cluster, name)? {
         Some(absent) => format!("node {} is down; see `rollcall status`", absent.label()),
         None => {
-            let nodes = cluster
-                .nodes
-                .iter()
-                .chain(cluster.absent.iter().map(|it| &it.node));
+            let nodes = cluster.nodes.iter().chain(cluster.absent.iter().map(|it| &it.node));
             let near = near_matches::among(name, nodes.map(|it| &*it.name));
             format!("unknown node {name:?}{near}; see `rollcall status`")
         }

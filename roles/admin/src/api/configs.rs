@@ -262,10 +262,9 @@ fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor
     match call.params.value("via") {
         None => Ok(call.config_editor(node, Protocol::Admin.as_str())),
         Some(IMPORT_COMMAND) => Ok(call.config_editor(node, IMPORT_COMMAND)),
-        Some(_) => Err(ApiError::Parameter {
-            name: "via",
-            why: format!("must be {IMPORT_COMMAND}"),
-        }),
+        Some(_) => {
+            Err(ApiError::Parameter { name: "via", why: format!("must be {IMPORT_COMMAND}") })
+        }
     }
 }
 
@@ -300,9 +299,5 @@ fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {
 }
 
 fn success(data: impl Serialize) -> HttpResponse {
-    reply::json(&GenericResponse {
-        success: true,
-        message: None,
-        data,
-    })
+    reply::json(&GenericResponse { success: true, message: None, data })
 }

@@ -60,11 +60,7 @@ pub(crate) async fn datum(
             format::convert_to_v6(&mut datum, &Value::Null);
         }
         let is_absent = datum == json!({});
-        return Ok(if is_absent {
-            absent()
-        } else {
-            reply::json(&datum)
-        });
+        return Ok(if is_absent { absent() } else { reply::json(&datum) });
     }
     match gather::find_datum(&**node, &id).await?.filter(has_version) {
         Some(datum) => write_datum(node, datum, call.may_see_ids(), format).await,
@@ -92,10 +88,7 @@ async fn remote_datum(
     let nodes = nodes.into_iter().flatten();
     let holders = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
     let holders: Vec<_> = holders.map(|it| label(&it)).collect();
-    let why = format!(
-        "no node that stores {id} is responding: {}",
-        holders.join(", ")
-    );
+    let why = format!("no node that stores {id} is responding: {}", holders.join(", "));
     Err(ApiError::Unavailable { why })
 }
 
@@ -134,25 +127,20 @@ async fn write_datum(
             out.value(&text).await;
         }
         out.raw(",\"pubMap\":{").await;
-        out.rows("", stored(Selection::DataInfoId(id.clone())), write_entry)
-            .await?;
+        out.rows("", stored(Selection::DataInfoId(id.clone())), write_entry).await?;
         let last = match format {
             SofaFormat::V5 => "\"containsUnPub\":false",
             SofaFormat::V6 => "\"recentVersions\":[]",
         };
         let version = datum.version;
-        out.raw(&format!("}},\"version\":{version},{last}}}}}"))
-            .await;
+        out.raw(&format!("}},\"version\":{version},{last}}}}}")).await;
         Ok(())
     })
     .await
 }
 
 fn stored(of: Selection) -> impl Fn(PageCursor) -> Query {
-    move |after| Query::StoredPublishers {
-        selection: of.clone(),
-        after,
-    }
+    move |after| Query::StoredPublishers { selection: of.clone(), after }
 }
 
 /// Writes a publisher, keyed by its registration id.
@@ -170,9 +158,8 @@ pub(crate) async fn by_connection(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
-    let invalid = || ApiError::Body {
-        why: "must be an object of strings, such as {\"ip\":\"port\"}".into(),
-    };
+    let invalid =
+        || ApiError::Body { why: "must be an object of strings, such as {\"ip\":\"port\"}".into() };
     let pairs = body.as_object().ok_or_else(invalid)?.iter();
     let connections = pairs.map(|(left, right)| {
         let right = right.as_str().ok_or_else(invalid)?;
@@ -182,10 +169,8 @@ pub(crate) async fn by_connection(
         };
         Ok((key, params::connection("connectId", &text)?))
     });
-    let connections = params::bounded(
-        "connectId",
-        connections.collect::<Result<Vec<_>, ApiError>>()?,
-    )?;
+    let connections =
+        params::bounded("connectId", connections.collect::<Result<Vec<_>, ApiError>>()?)?;
     let (shows_ids, format) = (call.may_see_ids(), node.facts().sofa_format);
     JsonStream::respond(node, async move |out| {
         (out.shows_ids, out.format) = (shows_ids, format);
@@ -243,11 +228,8 @@ async fn write_first<'a>(
 
 /// The memory limit for grouped publishers. It is lower in tests, which exceed it and serialize the
 /// result.
-pub(crate) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
-    1 << 20
-} else {
-    limits::HTTP_GROUPED_BYTES_MAX
-};
+pub(crate) const GROUPED_BYTES_MAX: usize =
+    if cfg!(test) { 1 << 20 } else { limits::HTTP_GROUPED_BYTES_MAX };
 
 /// Publishers grouped by their connection.
 struct GroupedPublishers {
@@ -269,12 +251,8 @@ impl GroupedPublishers {
         for (index, address) in addresses.clone().enumerate() {
             indexes.entry(address).or_insert(index);
         }
-        let mut grouped = Self {
-            indexes,
-            by_index: BTreeMap::new(),
-            bytes: 0,
-            complete: connections.len(),
-        };
+        let mut grouped =
+            Self { indexes, by_index: BTreeMap::new(), bytes: 0, complete: connections.len() };
         let of = Selection::Connections(Arc::new(addresses.collect()));
         let each = async |held: SharedPublisher| {
             grouped.add(held);
@@ -314,11 +292,7 @@ fn held_bytes(held: &SharedPublisher) -> usize {
 }
 
 fn with_port(ip: &str, port: &str) -> String {
-    if ip.contains(':') {
-        format!("[{ip}]:{port}")
-    } else {
-        format!("{ip}:{port}")
-    }
+    if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
 }
 
 /// `/digest/datum/count`. After a restart it also counts recovered publishers whose clients have
@@ -345,9 +319,7 @@ pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRe
 /// `/datum/api/getDatumSizes`: the number of datums in each data center.
 pub(crate) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
-    Ok(reply::json(
-        &json!({ node.facts().data_center: counts.datums }),
-    ))
+    Ok(reply::json(&json!({ node.facts().data_center: counts.datums })))
 }
 
 /// `/datum/api/summary/query`: the number of publishers of each datum.
@@ -373,11 +345,7 @@ pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpRespon
     JsonStream::respond(node, async move |out| {
         let query = |after| Query::Services { after };
         let write = async |out: &mut JsonStream, row: DatumRow| {
-            out.value(&format!(
-                "{data_center},{},{}",
-                row.data_info_id, row.publishers
-            ))
-            .await;
+            out.value(&format!("{data_center},{},{}", row.data_info_id, row.publishers)).await;
         };
         out.list(query, write).await
     })

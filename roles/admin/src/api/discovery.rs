@@ -57,19 +57,10 @@ pub(crate) async fn servers_with_weight(
     let count = |server: &SessionServer| server.connections.unwrap_or(local_count);
     let mut counts = Vec::from_iter(servers.iter().filter(|it| it.is_ready).map(count));
     counts.sort_unstable();
-    let highest = counts
-        .iter()
-        .rev()
-        .take(2)
-        .min()
-        .copied()
-        .unwrap_or(local_count);
+    let highest = counts.iter().rev().take(2).min().copied().unwrap_or(local_count);
     let weighted = servers.iter().map(|server| {
-        let weight = if server.is_ready {
-            count(server).min(highest)
-        } else {
-            highest.saturating_add(1)
-        };
+        let weight =
+            if server.is_ready { count(server).min(highest) } else { highest.saturating_add(1) };
         format!("{}?weight={weight}", server.address)
     });
     Ok(text(weighted.collect::<Vec<_>>().join(";")))
@@ -87,11 +78,7 @@ pub(crate) fn servers_of_data_center(
 /// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
 pub(crate) fn alive(call: &ApiCall) -> HttpResponse {
     let wants = |content| check_accept(call.headers(), content).is_ok();
-    if !wants(Produces::Text) && wants(Produces::Json) {
-        typed(JSON, "OK")
-    } else {
-        text("OK")
-    }
+    if !wants(Produces::Text) && wants(Produces::Json) { typed(JSON, "OK") } else { text("OK") }
 }
 
 /// `/api/servers/connectionNum`: the number of client connections to this node.
@@ -113,27 +100,18 @@ fn joined(servers: &[SessionServer]) -> String {
 }
 
 fn addresses(servers: &[SessionServer]) -> Vec<&str> {
-    servers
-        .iter()
-        .map(|server| server.address.as_str())
-        .collect()
+    servers.iter().map(|server| server.address.as_str()).collect()
 }
 
 /// The servers of the requested zone, which defaults to this node's. If that zone has none, returns
 /// those of all zones: a client cannot work without a server, and cannot tell the difference.
 fn servers_in_zone(node: &dyn AdminNode, call: &ApiCall) -> Vec<SessionServer> {
     let facts = node.facts();
-    let zone = call
-        .params
-        .value("zone")
-        .unwrap_or(&facts.zone)
-        .to_uppercase();
+    let zone = call.params.value("zone").unwrap_or(&facts.zone).to_uppercase();
     let mut servers = all_servers(node, &facts, call);
     let unready = servers.pop_if(|it| !it.is_ready);
     keep_if_any(&mut servers, |it| it.zone.to_uppercase() == zone);
-    keep_if_any(&mut servers, |it| {
-        it.preference != DiscoveryPreference::Last
-    });
+    keep_if_any(&mut servers, |it| it.preference != DiscoveryPreference::Last);
     preferred(servers).into_iter().chain(unready).collect()
 }
 
@@ -197,9 +175,5 @@ fn local_server(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Opti
 }
 
 fn with_port(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

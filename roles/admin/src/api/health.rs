@@ -23,10 +23,7 @@ pub(crate) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
     if !role.is_in(facts.roles) {
         let (role, roles) = (role.as_str(), facts.roles);
         let message = format!("this node does not have the {role} role; its roles are {roles}");
-        let outcome = CommonResponse {
-            success: false,
-            message: Some(&message),
-        };
+        let outcome = CommonResponse { success: false, message: Some(&message) };
         return json_with(StatusCode::NOT_FOUND, &outcome);
     }
     let started = facts.phase != NodePhase::Starting;
@@ -54,18 +51,8 @@ pub(crate) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
     if let Some(degraded) = degraded(facts) {
         message = format!("{message}, {degraded}");
     }
-    let status = if success {
-        StatusCode::OK
-    } else {
-        StatusCode::INTERNAL_SERVER_ERROR
-    };
-    json_with(
-        status,
-        &CommonResponse {
-            success,
-            message: Some(&message),
-        },
-    )
+    let status = if success { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
+    json_with(status, &CommonResponse { success, message: Some(&message) })
 }
 
 fn raft_status(facts: &NodeFacts) -> &'static str {

@@ -54,10 +54,7 @@ pub(crate) fn list_overrides(
 ) -> Result<HttpResponse, ApiError> {
     let params = &call.params;
     let named = params.raw("service").map(|_| service(params)).transpose()?;
-    let (instance_id, group) = (
-        params.instance_id()?,
-        params.raw("group").unwrap_or_default(),
-    );
+    let (instance_id, group) = (params.instance_id()?, params.raw("group").unwrap_or_default());
     let mut rows = Vec::new();
     for (service, address, stored) in sorted_overrides(&node.meta()) {
         let is_in_scope = ["", service.instance_id()].contains(&instance_id)
@@ -90,15 +87,10 @@ pub(crate) async fn change(
         OverrideAction::SetFromForm => {
             change_from_form(&Params::from_form(call.headers(), &call.request.body)?)?
         }
-        OverrideAction::Lift => OverrideChange {
-            lift: true,
-            ..OverrideChange::default()
-        },
+        OverrideAction::Lift => OverrideChange { lift: true, ..OverrideChange::default() },
     };
-    let operator = Caller {
-        is_operator: true,
-        ..Caller::anonymous(call.request.peer, Protocol::Admin)
-    };
+    let operator =
+        Caller { is_operator: true, ..Caller::anonymous(call.request.peer, Protocol::Admin) };
     let changed = overrides::change(node, &operator, &call.caller, &service, &address, &change);
     let mut response = match changed.await {
         Ok(_) => reply::success(),
@@ -114,9 +106,7 @@ pub(crate) async fn change(
 /// The change of a console form, which sets or removes one metadata entry at a time.
 fn change_from_form(form: &Params) -> Result<OverrideChange, ApiError> {
     let value = form.raw("value").unwrap_or_default();
-    let set = form
-        .raw("key")
-        .map(|key| (key.to_owned(), Some(value.to_owned())));
+    let set = form.raw("key").map(|key| (key.to_owned(), Some(value.to_owned())));
     let removed = form.raw("remove").map(|key| (key.to_owned(), None));
     Ok(OverrideChange {
         enabled: form.boolean("enabled")?,

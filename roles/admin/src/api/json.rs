@@ -49,10 +49,7 @@ enum KindSpecificJson<'a> {
         instances: Vec<InstanceJson<'a>>,
     },
     #[serde(rename_all = "camelCase")]
-    Subscriber {
-        scope: &'static str,
-        element_type: Option<&'static str>,
-    },
+    Subscriber { scope: &'static str, element_type: Option<&'static str> },
     #[serde(rename_all = "camelCase")]
     Watcher { data_type: &'static str },
 }
@@ -82,12 +79,7 @@ impl Url {
 
     fn of_client(address: SocketAddr, serializer_index: Option<u8>) -> Self {
         let address = canonical(address);
-        Self::new(
-            address.ip().to_string(),
-            address.port(),
-            address.to_string(),
-            serializer_index,
-        )
+        Self::new(address.ip().to_string(), address.port(), address.to_string(), serializer_index)
     }
 
     fn new(
@@ -141,21 +133,12 @@ pub(crate) fn marked_publisher<'a>(
 }
 
 pub(crate) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
-    let kind = KindSpecificJson::Subscriber {
-        scope: row.scope.as_str(),
-        element_type: None,
-    };
+    let kind = KindSpecificJson::Subscriber { scope: row.scope.as_str(), element_type: None };
     registration(&row.registration, None, kind)
 }
 
 pub(crate) fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
-    registration(
-        &row.registration,
-        None,
-        KindSpecificJson::Watcher {
-            data_type: "WATCHER",
-        },
-    )
+    registration(&row.registration, None, KindSpecificJson::Watcher { data_type: "WATCHER" })
 }
 
 fn registration<'a>(
@@ -286,11 +269,7 @@ fn base64(bytes: &[u8]) -> String {
         let bits = u32::from_be_bytes(padded);
         for index in 0..4 {
             let digit = DIGITS[(bits >> (18 - 6 * index)) as usize & 63];
-            text.push(if index <= group.len() {
-                char::from(digit)
-            } else {
-                '='
-            });
+            text.push(if index <= group.len() { char::from(digit) } else { '=' });
         }
     }
     text
@@ -298,9 +277,8 @@ fn base64(bytes: &[u8]) -> String {
 
 /// Java's `String.hashCode`.
 pub(crate) fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0, |hash: i32, unit| {
-        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
-    })
+    text.encode_utf16()
+        .fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 #[cfg(test)]
@@ -326,10 +304,7 @@ mod tests {
 
     #[test]
     fn modified_utf8_has_no_zero_byte_and_no_four_byte_form() {
-        assert_eq!(
-            modified_utf8("\0é€𝄞"),
-            b"\xc0\x80\xc3\xa9\xe2\x82\xac\xed\xa0\xb4\xed\xb4\x9e"
-        );
+        assert_eq!(modified_utf8("\0é€𝄞"), b"\xc0\x80\xc3\xa9\xe2\x82\xac\xed\xa0\xb4\xed\xb4\x9e");
     }
 
     #[test]

@@ -27,9 +27,7 @@ use crate::{gather, settings};
 /// `/api/access`.
 pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
-    let entries = keys
-        .iter()
-        .map(|(name, key)| describe(name, key, node.wall_ms()));
+    let entries = keys.iter().map(|(name, key)| describe(name, key, node.wall_ms()));
     reply::json(&entries.collect::<Vec<_>>())
 }
 
@@ -67,9 +65,7 @@ pub(crate) async fn change(
 /// The refusal while a node is linked that would reject passwords and show their hashes to readers.
 fn older_node(node: &dyn AdminNode) -> Option<String> {
     let links = node.facts().cluster?.link_table().links();
-    let older = links
-        .iter()
-        .find(|link| link.protocol < PASSWORD_PROTOCOL)?;
+    let older = links.iter().find(|link| link.protocol < PASSWORD_PROTOCOL)?;
     Some(format!(
         "passwords, rotation and Nacos tokens need Rollcall 0.5 on all nodes: {} runs an older release, upgrade it",
         older.hello.identity.name
@@ -174,9 +170,7 @@ pub(super) fn restored_value(
     }
     let existing = AccessKey::find(&node.meta(), id.data_id());
     let merged = existing.map(|it| key.clone().restored_over(&it, node.wall_ms()));
-    Ok(merged
-        .filter(|it| *it != key)
-        .map_or(value, |it| it.value().to_string()))
+    Ok(merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string()))
 }
 
 /// Keeps an open registry open until a restore has stored all its keys. They are committed one by one,
@@ -200,24 +194,16 @@ pub(super) fn close_after_last_key(
         return;
     }
     let first_version = meta::next_version(node, &data_info_id);
-    let put = |version, value| MetaCommand::Put {
-        data_info_id: data_info_id.clone(),
-        version,
-        value,
-    };
+    let put =
+        |version, value| MetaCommand::Put { data_info_id: data_info_id.clone(), version, value };
     let mut keys = Vec::from_iter(must_open.then(|| put(first_version, open.value())));
     let version = first_version.saturating_add(1);
-    let mut last = MetaCommand::Remove {
-        data_info_id: data_info_id.clone(),
-        version,
-    };
+    let mut last = MetaCommand::Remove { data_info_id: data_info_id.clone(), version };
     for command in commands.extract_if(.., |it| is_key(it)) {
         match command {
-            MetaCommand::Put {
-                data_info_id: id,
-                value,
-                ..
-            } if id == data_info_id => last = put(version, value),
+            MetaCommand::Put { data_info_id: id, value, .. } if id == data_info_id => {
+                last = put(version, value)
+            }
             other => keys.push(other),
         }
     }
@@ -235,14 +221,8 @@ async fn add(
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
-    let may = call
-        .params
-        .value("may")
-        .map_or(Ok(AdminRole::Nothing), str::parse);
-    let may = may.map_err(|why: &str| ApiError::Parameter {
-        name: "may",
-        why: why.to_owned(),
-    })?;
+    let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
+    let may = may.map_err(|why: &str| ApiError::Parameter { name: "may", why: why.to_owned() })?;
     // The checks and the warnings depend on all keys.
     settings::require_current(node).await?;
     let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
@@ -313,9 +293,7 @@ async fn remove(
         return Ok(unknown_key(node, name));
     }
     let data_info_id = AccessKey::id(name);
-    let remove = MetaCommand::Remove {
-        version: meta::next_version(node, &data_info_id),
-        data_info_id,
-    };
+    let remove =
+        MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
     openness::apply(node, access, vec![remove], None).await
 }

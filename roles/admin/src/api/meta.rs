@@ -25,9 +25,7 @@ use crate::node::{AdminNode, ProposalOutcome};
 pub(crate) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
     match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
-        _ => Err(ApiError::Body {
-            why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into(),
-        }),
+        _ => Err(ApiError::Body { why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into() }),
     }
 }
 
@@ -37,9 +35,7 @@ pub(crate) async fn blacklist(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let text = std::str::from_utf8(&call.request.body);
-    let text = text.map_err(|_| ApiError::Body {
-        why: "is not valid UTF-8".into(),
-    })?;
+    let text = text.map_err(|_| ApiError::Body { why: "is not valid UTF-8".into() })?;
     let command = MetaCommand::Blacklist {
         blacklist: parse_blacklist(text)?,
         text: text.into(),
@@ -50,13 +46,9 @@ pub(crate) async fn blacklist(
 
 fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
     let body = serde_json::from_str::<Value>(text);
-    let body = body.map_err(|error| ApiError::Body {
-        why: format!("is not JSON: {error}"),
-    })?;
+    let body = body.map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })?;
     let invalid = |why: String| ApiError::Body { why };
-    let types = body
-        .as_object()
-        .ok_or_else(|| invalid("must be an object".into()))?;
+    let types = body.as_object().ok_or_else(|| invalid("must be an object".into()))?;
     let mut blacklist = Blacklist::default();
     for (name, matches) in types {
         let list = match name.as_str() {
@@ -73,9 +65,7 @@ fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
             .ok_or_else(|| invalid(format!("field {name} must be an object")))?;
         for (how, ips) in matches {
             if how != "IP_FULL" {
-                return Err(invalid(format!(
-                    "field {name} supports only IP_FULL, not {how}"
-                )));
+                return Err(invalid(format!("field {name} supports only IP_FULL, not {how}")));
             }
             list.extend(parse_ips(name, ips)?);
         }
@@ -88,18 +78,10 @@ fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, ApiError> {
         why: format!("field {name}.IP_FULL must list IP addresses, not {what}"),
     };
     let parse = |ip: &Value| {
-        let parsed = ip
-            .as_str()
-            .and_then(|text| text.trim().parse::<IpAddr>().ok());
-        parsed
-            .map(|ip| ip.to_canonical())
-            .ok_or_else(|| invalid(ip))
+        let parsed = ip.as_str().and_then(|text| text.trim().parse::<IpAddr>().ok());
+        parsed.map(|ip| ip.to_canonical()).ok_or_else(|| invalid(ip))
     };
-    ips.as_array()
-        .ok_or_else(|| invalid(ips))?
-        .iter()
-        .map(parse)
-        .collect()
+    ips.as_array().ok_or_else(|| invalid(ips))?.iter().map(parse).collect()
 }
 
 /// A stored value in a request body.
@@ -112,12 +94,9 @@ struct StoredValueRequest {
 impl StoredValueRequest {
     fn parse(call: &ApiCall) -> Result<Self, ApiError> {
         let body = params::json_body(call.headers(), &call.request.body)?;
-        let fields = body.as_object().ok_or(ApiError::Body {
-            why: "must be an object".into(),
-        })?;
-        if let Some(unknown) = fields
-            .keys()
-            .find(|name| !PERSISTENCE_FIELDS.contains(&name.as_str()))
+        let fields = body.as_object().ok_or(ApiError::Body { why: "must be an object".into() })?;
+        if let Some(unknown) =
+            fields.keys().find(|name| !PERSISTENCE_FIELDS.contains(&name.as_str()))
         {
             let why = format!(
                 "has the unknown field {unknown:?}; expected {}",
@@ -153,20 +132,13 @@ fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
-        Some(_) => Err(ApiError::Parameter {
-            name,
-            why: "must be a string".into(),
-        }),
+        Some(_) => Err(ApiError::Parameter { name, why: "must be a string".into() }),
     }
 }
 
 fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
     let text = text_field(fields, "version")?.ok_or(ApiError::missing("version"))?;
-    let version = text
-        .trim()
-        .parse::<i64>()
-        .ok()
-        .filter(|version| *version >= 0);
+    let version = text.trim().parse::<i64>().ok().filter(|version| *version >= 0);
     version.ok_or_else(|| ApiError::Parameter {
         name: "version",
         why: format!("must be an integer from 0 to 2^63 - 1, not {text}"),
@@ -191,27 +163,16 @@ pub(crate) fn put_command(
     version: i64,
     value: Arc<str>,
 ) -> Result<MetaCommand, ApiError> {
-    if let Some(switch) = Switch::ALL
-        .into_iter()
-        .find(|switch| switch.data_info_id() == id)
-    {
+    if let Some(switch) = Switch::ALL.into_iter().find(|switch| switch.data_info_id() == id) {
         let on = value.parse().map_err(|_| ApiError::Parameter {
             name: "data",
             why: format!("must be true or false for {id}, not {value:?}"),
         })?;
-        return Ok(MetaCommand::SetSwitch {
-            switch,
-            on,
-            version,
-        });
+        return Ok(MetaCommand::SetSwitch { switch, on, version });
     }
     if id == Blacklist::data_info_id() {
         let blacklist = parse_blacklist(&value)?;
-        return Ok(MetaCommand::Blacklist {
-            blacklist,
-            text: value,
-            version,
-        });
+        return Ok(MetaCommand::Blacklist { blacklist, text: value, version });
     }
     if id == replicas_id() {
         let copies = super::cluster::parse_replica_count("data", &value)?;
@@ -220,11 +181,7 @@ pub(crate) fn put_command(
     if AddressList::ALL.iter().any(|list| list.id() == id) {
         AddressList::parse(&value).map_err(|why| ApiError::Parameter { name: "data", why })?;
     }
-    Ok(MetaCommand::Put {
-        data_info_id: id,
-        version,
-        value,
-    })
+    Ok(MetaCommand::Put { data_info_id: id, version, value })
 }
 
 /// `/persistentData/remove`.
@@ -235,10 +192,7 @@ pub(crate) async fn remove(
 ) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
     call.check_may_set(&id)?;
-    let remove = MetaCommand::Remove {
-        data_info_id: id,
-        version,
-    };
+    let remove = MetaCommand::Remove { data_info_id: id, version };
     openness::apply(node, access, vec![remove], None).await
 }
 
@@ -248,10 +202,9 @@ pub(crate) async fn apply(
 ) -> Result<HttpResponse, ApiError> {
     match split_refusal(node.propose(command).await)? {
         Ok(ProposalOutcome { affected: 0, .. }) => Ok(reply::success()),
-        Ok(ProposalOutcome { affected, .. }) => Ok(reply::with_result(
-            reply::success(),
-            ChangeResult::Applied(affected),
-        )),
+        Ok(ProposalOutcome { affected, .. }) => {
+            Ok(reply::with_result(reply::success(), ChangeResult::Applied(affected)))
+        }
         Err(refusal) => Ok(reply::refused(&refusal.to_string())),
     }
 }
@@ -283,19 +236,12 @@ pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
             data: public_value(&id, provided.value.as_ref()?)?,
         })
     });
-    Ok(reply::json(&GenericResponse {
-        success: true,
-        message: None,
-        data,
-    }))
+    Ok(reply::json(&GenericResponse { success: true, message: None, data }))
 }
 
 /// `/datacenter/query`.
 pub(crate) fn data_center(node: &dyn AdminNode) -> HttpResponse {
-    reply::json(&CommonResponse {
-        success: true,
-        message: Some(&node.facts().data_center),
-    })
+    reply::json(&CommonResponse { success: true, message: Some(&node.facts().data_center) })
 }
 
 /// `/shutdown/update` with the form field `shutdown`.

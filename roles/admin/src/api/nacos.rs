@@ -56,10 +56,7 @@ pub(crate) async fn show(
             }
             (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
                 let names = ClientNames::of(out, &of).await?;
-                let query = |after| Query::Subscribers {
-                    selection: of.clone(),
-                    after,
-                };
+                let query = |after| Query::Subscribers { selection: of.clone(), after };
                 let write = async |out: &mut JsonStream, row: SubscriberRow| {
                     out.value(&names.subscriber(view, &row.registration)).await;
                 };
@@ -84,26 +81,17 @@ async fn publishers(
     let write = async |out: &mut JsonStream, row: PublisherRow| {
         out.value(&names.publisher(view, &row)).await;
     };
-    let registered = |after| Query::Publishers {
-        selection: of.clone(),
-        after,
-    };
-    let listed = |after| Query::StoredPublishers {
-        selection: of.clone(),
-        after,
-    };
+    let registered = |after| Query::Publishers { selection: of.clone(), after };
+    let listed = |after| Query::StoredPublishers { selection: of.clone(), after };
     let has_client = |row: &PublisherRow| !is_persistent(row);
     out.raw("[").await;
-    let count = out
-        .filtered_rows("", registered, has_client, &write)
-        .await?;
+    let count = out.filtered_rows("", registered, has_client, &write).await?;
     if let Selection::DataInfoId(service) = of
         && out.node.slot_of(service).map(|(_, row)| row.owner)
             == out.node.cluster().map(|it| it.node)
     {
         let separator = if count == 0 { "" } else { "," };
-        out.filtered_rows(separator, listed, is_persistent, &write)
-            .await?;
+        out.filtered_rows(separator, listed, is_persistent, &write).await?;
     }
     out.raw("]").await;
     Ok(())
@@ -149,14 +137,10 @@ fn client(name: &str) -> Result<SocketAddr, ApiError> {
     let address = parts.next().zip(parts.next());
     let address =
         address.and_then(|(port, ip)| Some((ip.parse::<IpAddr>().ok()?, port.parse().ok()?)));
-    address
-        .map(SocketAddr::from)
-        .ok_or_else(|| ApiError::Parameter {
-            name: "clientId",
-            why: format!(
-                "must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"
-            ),
-        })
+    address.map(SocketAddr::from).ok_or_else(|| ApiError::Parameter {
+        name: "clientId",
+        why: format!("must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"),
+    })
 }
 
 fn is_nacos(row: &ConnectionRow) -> bool {
@@ -175,8 +159,7 @@ async fn current(out: &mut JsonStream) -> Result<(), QueryError> {
         out.raw(":").await;
         out.value(&connection(&row)).await;
     };
-    out.filtered_rows("", all_connections, is_nacos, write)
-        .await?;
+    out.filtered_rows("", all_connections, is_nacos, write).await?;
     out.raw("}").await;
     Ok(())
 }
@@ -186,18 +169,14 @@ async fn clients(out: &mut JsonStream) -> Result<(), QueryError> {
     let write = async |out: &mut JsonStream, row: ConnectionRow| {
         out.value(&row.client_info.connection).await;
     };
-    out.filtered_rows("", all_connections, is_nacos, write)
-        .await?;
+    out.filtered_rows("", all_connections, is_nacos, write).await?;
     out.raw("]").await;
     Ok(())
 }
 
 /// Writes one connection, or null.
 async fn one(out: &mut JsonStream, address: SocketAddr) -> Result<(), QueryError> {
-    let query = |after| Query::Connections {
-        address: Some(address),
-        after,
-    };
+    let query = |after| Query::Connections { address: Some(address), after };
     let write = async |out: &mut JsonStream, row: ConnectionRow| {
         let address = canonical(row.address);
         let client = json!({
@@ -287,7 +266,5 @@ async fn client_counts(
     let own = discovery::local_host(node, &facts, &call.request);
     let others = facts.peers.iter().filter(|other| other.roles.session);
     let others = others.map(|other| (other.host.clone(), other.connections));
-    Ok(std::iter::once((own, Some(local_count)))
-        .chain(others)
-        .collect())
+    Ok(std::iter::once((own, Some(local_count))).chain(others).collect())
 }

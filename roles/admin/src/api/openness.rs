@@ -36,10 +36,7 @@ struct Restrictions {
 
 impl Restrictions {
     fn of(meta: &MetaState) -> Self {
-        Self {
-            keys: AccessKey::all(meta),
-            blacklist: meta.blacklist().clone(),
-        }
+        Self { keys: AccessKey::all(meta), blacklist: meta.blacklist().clone() }
     }
 
     /// What these settings allow that `before` did not. With `requires_keys`, having no key allows
@@ -106,10 +103,7 @@ impl Restrictions {
                     format!("access is narrowed: key {name} had the permission to {what}")
                 }
                 Gain::Role(role) => {
-                    format!(
-                        "access is narrowed: key {name} lost the admin role {}",
-                        role.as_str()
-                    )
+                    format!("access is narrowed: key {name} lost the admin role {}", role.as_str())
                 }
             }));
         }
@@ -139,15 +133,11 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
             continue;
         }
         let wider = now.iter().filter(|pattern| !is_covered(pattern, before));
-        let wider: Vec<_> = wider
-            .take(NAMED_PATTERNS_MAX + 1)
-            .map(Pattern::to_string)
-            .collect();
+        let wider: Vec<_> = wider.take(NAMED_PATTERNS_MAX + 1).map(Pattern::to_string).collect();
         match wider.split_at_checked(NAMED_PATTERNS_MAX) {
-            Some((named, [_])) => gains.push(Gain::Services(format!(
-                "{verb} {} and more",
-                named.join(", ")
-            ))),
+            Some((named, [_])) => {
+                gains.push(Gain::Services(format!("{verb} {} and more", named.join(", "))))
+            }
             _ if wider.is_empty() => {}
             _ => gains.push(Gain::Services(format!("{verb} {}", wider.join(", ")))),
         }
@@ -224,11 +214,7 @@ pub(super) async fn apply_with_effects(
     }
     let mut warnings = before.map_or_else(Vec::new, |before| {
         let now = Restrictions::of(&node.meta());
-        [
-            now.warnings(&before, access.requires_keys),
-            now.losses(&before),
-        ]
-        .concat()
+        [now.warnings(&before, access.requires_keys), now.losses(&before)].concat()
     });
     // The commands before a failed one have taken effect.
     let with_warnings = |why: String| {
@@ -244,21 +230,13 @@ pub(super) async fn apply_with_effects(
     warnings.splice(..0, effects);
     if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
         warnings.truncate(WARNINGS_MAX);
-        warnings.push(format!(
-            "the change has {more} more side effects; see `rollcall access list`"
-        ));
+        warnings
+            .push(format!("the change has {more} more side effects; see `rollcall access list`"));
     }
-    let mut response = reply::json(&ChangeResponse {
-        success: true,
-        message: None,
-        data,
-        warnings: &warnings,
-    });
+    let mut response =
+        reply::json(&ChangeResponse { success: true, message: None, data, warnings: &warnings });
     response.extensions_mut().insert(ChangeWarnings(warnings));
-    Ok(reply::with_result(
-        response,
-        ChangeResult::Applied(affected),
-    ))
+    Ok(reply::with_result(response, ChangeResult::Applied(affected)))
 }
 
 #[cfg(test)]
@@ -269,15 +247,9 @@ mod tests {
     fn keys(keys: &[(&str, &str)]) -> Restrictions {
         let keys = keys.iter().map(|(name, patterns)| {
             let publish = patterns.split_whitespace().map(Pattern::from).collect();
-            (
-                Box::from(*name),
-                AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1),
-            )
+            (Box::from(*name), AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1))
         });
-        Restrictions {
-            keys: keys.collect(),
-            ..Restrictions::default()
-        }
+        Restrictions { keys: keys.collect(), ..Restrictions::default() }
     }
 
     #[test]
@@ -286,10 +258,7 @@ mod tests {
 
         assert!(none.warnings(&one, false)[0].contains("the registry is open"));
         assert!(none.warnings(&one, true).is_empty());
-        assert!(
-            one.warnings(&keys(&[("a", "x"), ("b", "y")]), false)
-                .is_empty()
-        );
+        assert!(one.warnings(&keys(&[("a", "x"), ("b", "y")]), false).is_empty());
     }
 
     #[test]
@@ -297,10 +266,7 @@ mod tests {
         let (none, one) = (keys(&[]), keys(&[("a", "x")]));
 
         assert!(one.warnings(&none, false).is_empty());
-        assert_eq!(
-            one.warnings(&none, true),
-            ["access is widened: key a may now publish x"]
-        );
+        assert_eq!(one.warnings(&none, true), ["access is widened: key a may now publish x"]);
         assert_eq!(
             keys(&[(ANONYMOUS, "*")]).warnings(&none, false),
             ["this opens the registry: anyone, even without a key, may publish *"]

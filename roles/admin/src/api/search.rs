@@ -61,19 +61,14 @@ async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpRespon
 /// `/api/registrations?address=`: the publishers of an address, and all that its clients have
 /// registered.
 async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let filter = RowFilter {
-        named: String::new(),
-        address: call.params.required("address")?.to_owned(),
-    };
+    let filter =
+        RowFilter { named: String::new(), address: call.params.required("address")?.to_owned() };
     let (mut scan, mut budget) = (ClusterScan::new(node, filter), ResultBudget::new(node));
     let mut found = BTreeMap::new();
     // The lists also have the publishers whose clients or nodes are gone.
-    for table in [
-        ScanTable::Publishers,
-        ScanTable::Listed,
-        ScanTable::Subscribers,
-        ScanTable::Watchers,
-    ] {
+    for table in
+        [ScanTable::Publishers, ScanTable::Listed, ScanTable::Subscribers, ScanTable::Watchers]
+    {
         let each = async |name: Name, row: ScanRow| {
             let ScanRow::Registration(alias, mut row) = row else {
                 return Ok(());
@@ -110,10 +105,7 @@ async fn clients(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpRespons
     let address = call.params.value("address").unwrap_or_default().to_owned();
     JsonStream::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
-        let filter = RowFilter {
-            named: String::new(),
-            address: address.clone(),
-        };
+        let filter = RowFilter { named: String::new(), address: address.clone() };
         let (mut scan, mut separator) = (ClusterScan::new(&*node, filter), "");
         let mut answered = Vec::new();
         out.raw("{\"clients\":[").await;

@@ -45,11 +45,7 @@ pub async fn resolve(node: Rc<dyn AdminNode>, sought: Vec<NameSearch>) -> Option
             let now = node.monotonic();
             let is_skipped = timeout == limits::READ_ATTEMPT_TIMEOUTS[0]
                 && node.late_peers().late_at(now, peer).is_some();
-            let left = if is_skipped {
-                Duration::ZERO
-            } else {
-                deadline.since(now)
-            };
+            let left = if is_skipped { Duration::ZERO } else { deadline.since(now) };
             match rt::timeout(left, &mut response).await {
                 Some(Ok(matches)) => {
                     found

@@ -45,11 +45,7 @@ impl RegistrationKinds {
                 return Err(ApiError::Parameter { name: "type", why });
             }
         };
-        Ok(Self {
-            subscribers,
-            watchers,
-            publishers,
-        })
+        Ok(Self { subscribers, watchers, publishers })
     }
 }
 
@@ -144,19 +140,11 @@ async fn persistent_rows(node: &dyn AdminNode, id: &DataInfoId) -> Result<Vec<Va
         return Ok(Vec::new());
     }
     let listed = overrides::publishers(node, id, None).await?.into_iter();
-    let rows = listed
-        .filter(|it| it.holder == Holder::OWNER)
-        .map(|publisher| {
-            let shared = SharedPublisher {
-                data_info_id: id.clone(),
-                publisher,
-            };
-            let marked = marked_instances(node, &shared);
-            serde_json::json!(shape::marked_publisher(
-                &PublisherRow::from(shared),
-                &marked
-            ))
-        });
+    let rows = listed.filter(|it| it.holder == Holder::OWNER).map(|publisher| {
+        let shared = SharedPublisher { data_info_id: id.clone(), publisher };
+        let marked = marked_instances(node, &shared);
+        serde_json::json!(shape::marked_publisher(&PublisherRow::from(shared), &marked))
+    });
     Ok(rows.collect())
 }
 
@@ -203,12 +191,9 @@ pub(crate) async fn by_connection(
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let body = params::json_body(call.headers(), &call.request.body)?;
     let texts = serde_json::from_value::<Vec<String>>(body);
-    let texts = texts.map_err(|_| ApiError::Body {
-        why: "must be a list of \"ip:port\" strings".into(),
-    })?;
-    let addresses = texts
-        .iter()
-        .map(|text| params::connection("connectId", text));
+    let texts = texts
+        .map_err(|_| ApiError::Body { why: "must be a list of \"ip:port\" strings".into() })?;
+    let addresses = texts.iter().map(|text| params::connection("connectId", text));
     let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
     let addresses = params::bounded("connectId", addresses)?;
     let addresses = Arc::new(addresses.into_iter().collect());
@@ -226,25 +211,18 @@ async fn registrations(
     style: DigestStyle,
 ) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async move |out| {
-        let _reserved = gather::reserve_rows(
-            &*out.node,
-            remote.iter().map(gather::json_memory_bytes).sum(),
-        )?;
+        let _reserved =
+            gather::reserve_rows(&*out.node, remote.iter().map(gather::json_memory_bytes).sum())?;
         (out.shows_ids, out.format) = (style.shows_ids, style.format);
         let (node, session) = (Rc::clone(&out.node), &style.session);
         out.raw("{").await;
         let mut separator = "";
         let others = |kind: &str| {
-            let lists = remote
-                .iter()
-                .filter_map(|response| response[kind].as_array());
+            let lists = remote.iter().filter_map(|response| response[kind].as_array());
             lists.flatten().collect::<Vec<_>>()
         };
         if kinds.subscribers {
-            let query = |after| Query::Subscribers {
-                selection: of.clone(),
-                after,
-            };
+            let query = |after| Query::Subscribers { selection: of.clone(), after };
             let is_shown = |row: &SubscriberRow| {
                 style.shows_subscribers(&*node, row.registration.address.ip())
             };
@@ -256,10 +234,7 @@ async fn registrations(
             separator = close_list(rows.await?, others("SUB"), "\"SUB\":[", out, separator).await;
         }
         if kinds.watchers {
-            let query = |after| Query::Configurators {
-                selection: of.clone(),
-                after,
-            };
+            let query = |after| Query::Configurators { selection: of.clone(), after };
             let before = format!("{separator}\"WAT\":[");
             let rows = out.rows(&before, query, async |out, mut row: ConfiguratorRow| {
                 out.redact_id(&mut row.registration);
@@ -268,16 +243,11 @@ async fn registrations(
             separator = close_list(rows.await?, others("WAT"), &before, out, separator).await;
         }
         if kinds.publishers {
-            let query = |after| Query::Publishers {
-                selection: of.clone(),
-                after,
-            };
+            let query = |after| Query::Publishers { selection: of.clone(), after };
             let before = format!("{separator}\"PUB\":[");
             let write = async |out: &mut JsonStream, row| write_publisher(out, row, session).await;
             let is_shown = |row: &SharedPublisher| {
-                !style
-                    .persistent_ids
-                    .contains(&row.publisher.register_id.to_string())
+                !style.persistent_ids.contains(&row.publisher.register_id.to_string())
             };
             let rows = out.filtered_rows(&before, query, is_shown, write);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
@@ -292,8 +262,7 @@ async fn registrations(
 fn marked_instances(node: &dyn AdminNode, shared: &SharedPublisher) -> Vec<EffectiveInstance> {
     let meta = node.meta();
     let all = effective_instances(&meta, &shared.data_info_id, &shared.publisher);
-    all.filter(|it| it.is_overridden || !it.instance.enabled || !it.instance.healthy)
-        .collect()
+    all.filter(|it| it.is_overridden || !it.instance.enabled || !it.instance.healthy).collect()
 }
 
 /// Writes a publisher with its marked instances.
@@ -345,10 +314,7 @@ async fn hidden_subscribers(node: &dyn AdminNode) -> Result<u64, QueryError> {
     if node.meta().blacklist().subscribers.is_empty() {
         return Ok(0);
     }
-    let query = |after| Query::Connections {
-        address: None,
-        after,
-    };
+    let query = |after| Query::Connections { address: None, after };
     let each = async |row: ConnectionRow| {
         if format::hides_subscribers(format, &node.meta(), row.address.ip()) {
             hidden += row.subscribers;
@@ -361,20 +327,12 @@ async fn hidden_subscribers(node: &dyn AdminNode) -> Result<u64, QueryError> {
 
 /// A line of text, labelled as JSON as in SOFARegistry 5.4.2 unless the client accepts only text.
 pub(crate) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
-    if wants_text(call.headers()) {
-        text(line)
-    } else {
-        typed(JSON, line)
-    }
+    if wants_text(call.headers()) { text(line) } else { typed(JSON, line) }
 }
 
 /// `/digest/pushSwitch`.
 pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
-    let push_switch = if node.meta().is_push_stopped() {
-        "closed"
-    } else {
-        "open"
-    };
+    let push_switch = if node.meta().is_push_stopped() { "closed" } else { "open" };
     json(&serde_json::json!({ "pushSwitch": push_switch }))
 }
 
@@ -416,11 +374,9 @@ pub(crate) async fn data_info_ids_by_count(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
-    let permit = node
-        .large_response_permit()
-        .ok_or_else(|| ApiError::Unavailable {
-            why: "another large response is in progress; retry".into(),
-        })?;
+    let permit = node.large_response_permit().ok_or_else(|| ApiError::Unavailable {
+        why: "another large response is in progress; retry".into(),
+    })?;
     let mut tally = RegistrationCounts::default();
     tally.count(&**node, kinds).await?;
     let counts = tally.into_sorted()?;
@@ -429,8 +385,7 @@ pub(crate) async fn data_info_ids_by_count(
         let mut before = "[";
         for (id, count) in counts {
             out.raw(before).await;
-            out.value(&serde_json::json!({ id.to_string(): count }))
-                .await;
+            out.value(&serde_json::json!({ id.to_string(): count })).await;
             before = ",";
         }
         out.raw(if before == "[" { "[]" } else { "]" }).await;
@@ -463,10 +418,7 @@ impl RegistrationCounts {
         }
         let of = || Selection::All;
         if kinds.subscribers {
-            let query = |after| Query::Subscribers {
-                selection: of(),
-                after,
-            };
+            let query = |after| Query::Subscribers { selection: of(), after };
             let format = node.facts().sofa_format;
             let each = async |row: SubscriberRow| {
                 let ip = row.registration.address.ip();
@@ -478,10 +430,7 @@ impl RegistrationCounts {
             gather::for_each(node, until, query, each).await?;
         }
         if kinds.watchers {
-            let query = |after| Query::Configurators {
-                selection: of(),
-                after,
-            };
+            let query = |after| Query::Configurators { selection: of(), after };
             let each = async |row: ConfiguratorRow| {
                 self.add(row.registration.data_info_id, 1);
                 Ok(())
@@ -534,10 +483,8 @@ pub(crate) async fn publishers_of(
     JsonStream::respond(node, async move |out| {
         let sizes = remote.iter().map(|(_, it)| gather::json_memory_bytes(it));
         let _reserved = gather::reserve_rows(&*out.node, sizes.sum())?;
-        let query = |after| Query::Publishers {
-            selection: Selection::DataInfoId(id.clone()),
-            after,
-        };
+        let query =
+            |after| Query::Publishers { selection: Selection::DataInfoId(id.clone()), after };
         let write = async |out: &mut JsonStream, row: PublisherRow| {
             out.value(&PublisherSummary {
                 client_id: None,
@@ -547,8 +494,7 @@ pub(crate) async fn publishers_of(
             .await;
         };
         // The same format as `GenericResponse`.
-        out.raw("{\"success\":true,\"message\":null,\"data\":[")
-            .await;
+        out.raw("{\"success\":true,\"message\":null,\"data\":[").await;
         let mut rows = out.rows("", query, write).await?;
         let lists = remote.iter().filter_map(|(_, it)| it["PUB"].as_array());
         for row in lists.flatten() {
@@ -571,10 +517,7 @@ pub(crate) async fn publishers_of(
 /// `/connections/query`: the addresses of all clients.
 pub(crate) async fn connections(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
-        let query = |after| Query::Connections {
-            address: None,
-            after,
-        };
+        let query = |after| Query::Connections { address: None, after };
         let write = async |out: &mut JsonStream, row: ConnectionRow| {
             out.value(&params::canonical(row.address)).await;
         };
@@ -589,9 +532,7 @@ pub(crate) async fn connection_details(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let address = call.params.value("address");
-    let address = address
-        .map(|text| params::connection("address", text))
-        .transpose()?;
+    let address = address.map(|text| params::connection("address", text)).transpose()?;
     JsonStream::respond(node, async move |out| -> Result<(), QueryError> {
         let query = |after| Query::Connections { address, after };
         let write = async |out: &mut JsonStream, row: ConnectionRow| {

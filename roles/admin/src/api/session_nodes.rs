@@ -80,12 +80,7 @@ pub(super) fn disabled_addresses(node: &dyn AdminNode) -> Vec<IpAddr> {
 pub(crate) async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let others = ask_all(node, Reach::Zone.of(node), DisabledAddresses).await;
     let own = node.facts().roles.session;
-    let own = own.then(|| {
-        (
-            node.cluster().map(|it| it.node),
-            Some(disabled_addresses(node)),
-        )
-    });
+    let own = own.then(|| (node.cluster().map(|it| it.node), Some(disabled_addresses(node))));
     let others = others.into_iter().map(|(it, ips)| (Some(it.id), ips.ok()));
     let answers: BTreeMap<_, Option<Vec<IpAddr>>> = own.into_iter().chain(others).collect();
     let sessions = nodes::local(node, call, Role::Session);
@@ -161,10 +156,7 @@ impl ClientServices {
     pub(super) async fn gather(node: &dyn AdminNode, ips: &[IpAddr]) -> Result<Self, QueryError> {
         let (until, ips) = (gather::deadline(node), BTreeSet::from_iter(ips));
         let mut connections = BTreeSet::new();
-        let query = |after| Query::Connections {
-            address: None,
-            after,
-        };
+        let query = |after| Query::Connections { address: None, after };
         let each = async |row: ConnectionRow| {
             connections
                 .extend(Some(row.address).filter(|it| ips.contains(&it.ip().to_canonical())));
@@ -176,26 +168,16 @@ impl ClientServices {
             return Ok(services);
         }
         let of = Selection::Connections(Arc::new(connections));
-        let query = |after| Query::Publishers {
-            selection: of.clone(),
-            after,
-        };
+        let query = |after| Query::Publishers { selection: of.clone(), after };
         let each = async |row: SharedPublisher| {
             let ip = std::net::SocketAddr::from(row.publisher.address).ip();
             let id = row.data_info_id.to_string();
             add(&mut services.published, &mut bytes, ip, id)
         };
         gather::for_each(node, until, query, each).await?;
-        let query = |after| Query::Subscribers {
-            selection: of.clone(),
-            after,
-        };
+        let query = |after| Query::Subscribers { selection: of.clone(), after };
         let each = async |row: SubscriberRow| {
-            let RegistrationRow {
-                address,
-                data_info_id,
-                ..
-            } = row.registration;
+            let RegistrationRow { address, data_info_id, .. } = row.registration;
             let id = data_info_id.to_string();
             add(&mut services.subscribed, &mut bytes, address.ip(), id)
         };
@@ -204,10 +186,8 @@ impl ClientServices {
     }
 
     fn merge(&mut self, other: Self) {
-        let pairs = [
-            (&mut self.published, other.published),
-            (&mut self.subscribed, other.subscribed),
-        ];
+        let pairs =
+            [(&mut self.published, other.published), (&mut self.subscribed, other.subscribed)];
         for (sets, more) in pairs {
             for (ip, ids) in more {
                 sets.entry(ip).or_default().extend(ids);
@@ -243,16 +223,10 @@ pub(crate) async fn services_of_clients(
     let ips = params::ips("ips", call.params.required("ips")?)?;
     let mut services = ClientServices::gather(node, &ips).await?;
     for (other, answer) in ask_all(node, Reach::Cluster.of(node), ServicesOf(ips)).await {
-        services.merge(answer.map_err(|_| ApiError::Unavailable {
-            why: no_response(&other),
-        })?);
+        services.merge(answer.map_err(|_| ApiError::Unavailable { why: no_response(&other) })?);
     }
     let (format, settings) = (node.facts().sofa_format, node.meta());
     let subscribed = &mut services.subscribed;
     subscribed.retain(|ip, _| !format::hides_subscribers(format, &settings, *ip));
-    Ok(reply::json(&GenericResponse {
-        success: true,
-        message: None,
-        data: services,
-    }))
+    Ok(reply::json(&GenericResponse { success: true, message: None, data: services }))
 }

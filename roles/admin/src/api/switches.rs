@@ -35,10 +35,7 @@ pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
 /// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
 pub(crate) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
     let meta = node.meta();
-    let text = |switch| {
-        meta.switch(switch)
-            .map_or("null".to_owned(), |on| on.to_string())
-    };
+    let text = |switch| meta.switch(switch).map_or("null".to_owned(), |on| on.to_string());
     reply::json(&json!({
         "enableDataDatumExpire": text(Switch::DatumExpire),
         "enableDataRenewSnapshot": text(Switch::SessionRenew),
@@ -53,11 +50,7 @@ pub(crate) async fn set(
     on: bool,
 ) -> Result<HttpResponse, ApiError> {
     for &switch in switches {
-        let command = MetaCommand::SetSwitch {
-            switch,
-            on,
-            version: meta::clock_version(node),
-        };
+        let command = MetaCommand::SetSwitch { switch, on, version: meta::clock_version(node) };
         if let Err(refusal) = split_refusal(node.propose(command).await)? {
             return Ok(reply::refused(&refusal.to_string()));
         }

@@ -43,9 +43,7 @@ pub(super) async fn current(node: &dyn AdminNode, cluster: &ClusterFacts) -> Vec
         return voters;
     }
     let metas = cluster.nodes.iter().filter(|member| member.roles.meta);
-    let voters = metas.map(|member| Voter {
-        id: member.id,
-        address: member.advertised.links.to_string(),
-    });
+    let voters =
+        metas.map(|member| Voter { id: member.id, address: member.advertised.links.to_string() });
     voters.collect()
 }

@@ -65,9 +65,7 @@ fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
     };
     let health = cluster.health.as_ref();
     // A node without the meta role does not know the voters.
-    health
-        .is_none_or(|it| it.voters.contains(&id))
-        .then_some(id)
+    health.is_none_or(|it| it.voters.contains(&id)).then_some(id)
 }
 
 /// `/api/cluster/meta/recover`: restarts the cluster from this node's state after a majority of
@@ -94,11 +92,7 @@ pub(crate) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse 
     let voters = voter_list::current(node, &cluster).await;
     let names = voters.iter().map(|voter| {
         let host = host_of(&voter.address);
-        match voters
-            .iter()
-            .filter(|it| host_of(&it.address) == host)
-            .count()
-        {
+        match voters.iter().filter(|it| host_of(&it.address) == host).count() {
             1 => host,
             _ => &voter.address,
         }
@@ -157,11 +151,7 @@ pub(crate) async fn remove_peers(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let body = &call.request.body;
-    let named = if body.is_empty() {
-        json!({})
-    } else {
-        json_body(call.headers(), body)?
-    };
+    let named = if body.is_empty() { json!({}) } else { json_body(call.headers(), body)? };
     let named = serde_json::from_value::<BTreeMap<String, String>>(named);
     let named = named.map_err(|error| ApiError::Body {
         why: format!("must be {{\"ip\":\"dataCenter\"}}: {error}"),
@@ -199,22 +189,14 @@ async fn remove_voters(
 /// The addresses in the form, or SOFARegistry 5.4.2's response to an empty list.
 fn requested_addresses(call: &ApiCall) -> Result<Result<Vec<String>, HttpResponse>, ApiError> {
     let body = &call.request.body;
-    let params = if body.is_empty() {
-        Params::default()
-    } else {
-        Params::from_form(call.headers(), body)?
-    };
+    let params =
+        if body.is_empty() { Params::default() } else { Params::from_form(call.headers(), body)? };
     let given = params.raw("ipAddressList");
     let addresses = given.unwrap_or_default().split(',').map(str::trim);
-    let addresses: Vec<_> = addresses
-        .filter(|address| !address.is_empty())
-        .map(str::to_owned)
-        .collect();
+    let addresses: Vec<_> =
+        addresses.filter(|address| !address.is_empty()).map(str::to_owned).collect();
     Ok(if addresses.is_empty() {
-        Err(reply::refused(&format!(
-            "Empty ipAddressList from input: {}",
-            given.unwrap_or("null")
-        )))
+        Err(reply::refused(&format!("Empty ipAddressList from input: {}", given.unwrap_or("null"))))
     } else {
         Ok(addresses)
     })

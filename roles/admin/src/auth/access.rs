@@ -49,11 +49,7 @@ enum AuthMethod {
 
 impl AuthMethod {
     fn with(self, admin_role: AdminRole) -> AdminGrant {
-        AdminGrant {
-            method: self,
-            admin_role,
-            configs: ConfigRights::default(),
-        }
+        AdminGrant { method: self, admin_role, configs: ConfigRights::default() }
     }
 }
 
@@ -217,10 +213,7 @@ fn password_claim(
     meta_state: &MetaState,
 ) -> Option<PasswordClaim> {
     let (name, password) = given.split_once(':').filter(|_| !policy.is_token(given))?;
-    let (key, root) = (
-        AccessKey::find(meta_state, name)?,
-        policy.root_secret.as_ref()?,
-    );
+    let (key, root) = (AccessKey::find(meta_state, name)?, policy.root_secret.as_ref()?);
     key.password_claim(root, name, password, Clock::now().wall_ms)
 }
 
@@ -244,10 +237,9 @@ pub(crate) fn check_secret(
     peer: SocketAddr,
     meta_state: &MetaState,
 ) -> Result<Option<MaskedString>, Duration> {
-    if let (Some(claim), Some(root)) = (
-        password_claim(policy, given, meta_state),
-        &policy.root_secret,
-    ) {
+    if let (Some(claim), Some(root)) =
+        (password_claim(policy, given, meta_state), &policy.root_secret)
+    {
         let name = &claim.name;
         let derived =
             |born_ms| MaskedString::new(format!("{name}:{}", derive_secret(root, name, born_ms)));
@@ -281,14 +273,9 @@ fn identify(
     let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &policy.root_secret) else {
         return (GuessTarget::AdminToken, None);
     };
-    let is_right = key
-        .match_secret(root, name, secret, Clock::now().wall_ms)
-        .is_some();
+    let is_right = key.match_secret(root, name, secret, Clock::now().wall_ms).is_some();
     let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-    (
-        GuessTarget::Key(Principal::key(name, key.generation()).owner()),
-        grant,
-    )
+    (GuessTarget::Key(Principal::key(name, key.generation()).owner()), grant)
 }
 
 fn grant(
@@ -315,11 +302,7 @@ fn grant(
     if !policy.is_trusted(headers, peer) {
         return Err(missing_credentials(policy, policy.is_local(headers, peer)));
     }
-    let method = if policy.is_open {
-        AuthMethod::Open
-    } else {
-        AuthMethod::Loopback
-    };
+    let method = if policy.is_open { AuthMethod::Open } else { AuthMethod::Loopback };
     Ok(method.with(AdminRole::Administer))
 }
 
@@ -328,9 +311,9 @@ fn missing_credentials(policy: &AccessPolicy, is_local: bool) -> ApiError {
         (Some(_), true) => ApiError::Unauthorized {
             why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
         },
-        (Some(_), false) => ApiError::Unauthorized {
-            why: "authentication required: send a bearer token",
-        },
+        (Some(_), false) => {
+            ApiError::Unauthorized { why: "authentication required: send a bearer token" }
+        }
         (None, true) => ApiError::Forbidden {
             why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
         },
@@ -422,10 +405,8 @@ mod tests {
 
     #[test]
     fn the_bind_address_counts_as_local() {
-        let variables = [
-            ("ROLLCALL__NODE__BIND", "10.0.0.1"),
-            ("ROLLCALL__ACCESS__OPEN", "bolt,nacos"),
-        ];
+        let variables =
+            [("ROLLCALL__NODE__BIND", "10.0.0.1"), ("ROLLCALL__ACCESS__OPEN", "bolt,nacos")];
         let variables = variables.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let config = Config::load(None, variables, []).expect("an address");
         let access = AccessPolicy::from_config(&config);
@@ -444,14 +425,9 @@ mod tests {
             let spaced = ("authorization", "bearer  s3cret");
             assert_eq!(check(&access, peer, &[spaced]), None);
         }
-        for wrong in [
-            "Bearer s3cre",
-            "Bearer s3crett",
-            "Bearer s3creT",
-            "Basic s3cret",
-            "Bearer ",
-            "s3cret",
-        ] {
+        for wrong in
+            ["Bearer s3cre", "Bearer s3crett", "Bearer s3creT", "Basic s3cret", "Bearer ", "s3cret"]
+        {
             let wrong = ("authorization", wrong);
             assert_eq!(check(&access, FAR, &[wrong]), Some(401), "{wrong:?}");
         }
@@ -459,10 +435,7 @@ mod tests {
 
     #[test]
     fn an_operator_can_trust_loopback_beside_the_token() {
-        let access = AccessPolicy {
-            trust_loopback: true,
-            ..with_token()
-        };
+        let access = AccessPolicy { trust_loopback: true, ..with_token() };
 
         assert_eq!(check(&access, NEAR, &[]), None);
         assert_eq!(check(&access, FAR, &[]), Some(401));
@@ -470,10 +443,7 @@ mod tests {
         assert_eq!(check(&access, NEAR, &[guess]), Some(401));
         let forwarded = ("x-forwarded-for", "10.0.0.9");
         assert_eq!(check(&access, NEAR, &[forwarded]), Some(401));
-        let anonymous = AccessPolicy {
-            trust_loopback: false,
-            ..AccessPolicy::default()
-        };
+        let anonymous = AccessPolicy { trust_loopback: false, ..AccessPolicy::default() };
         assert_eq!(check(&anonymous, NEAR, &[]), Some(403));
     }
 
@@ -481,18 +451,12 @@ mod tests {
     fn a_forwarded_request_is_not_local() {
         let forwarded = ("forwarded", "for=10.0.0.9");
 
-        assert_eq!(
-            check(&AccessPolicy::default(), NEAR, &[forwarded]),
-            Some(403)
-        );
+        assert_eq!(check(&AccessPolicy::default(), NEAR, &[forwarded]), Some(403));
     }
 
     #[test]
     fn a_browser_may_change_nothing_without_the_token() {
-        let open = AccessPolicy {
-            is_open: true,
-            ..AccessPolicy::default()
-        };
+        let open = AccessPolicy { is_open: true, ..AccessPolicy::default() };
         let signs = [
             ("origin", "https://example.org"),
             ("origin", "http://127.0.0.1:9615"),
@@ -515,10 +479,8 @@ mod tests {
 
     #[test]
     fn an_unknown_host_name_is_rejected() {
-        let access = AccessPolicy {
-            host_names: vec!["registry.example".into()],
-            ..AccessPolicy::default()
-        };
+        let access =
+            AccessPolicy { host_names: vec!["registry.example".into()], ..AccessPolicy::default() };
         let host = |name| [("host", name)];
 
         for ours in [
@@ -532,21 +494,14 @@ mod tests {
         ] {
             assert_eq!(check(&access, NEAR, &host(ours)), None, "{ours}");
         }
-        for theirs in [
-            "evil.example:9615",
-            "127.0.0.1.evil.example",
-            "localhost.evil.example",
-            "",
-        ] {
+        for theirs in ["evil.example:9615", "127.0.0.1.evil.example", "localhost.evil.example", ""]
+        {
             let changed = check(&access, NEAR, &host(theirs));
             let questioned = rejection(&access, "/digest/pushSwitch", NEAR, &host(theirs));
             assert_eq!((changed, questioned), (Some(421), Some(421)), "{theirs}");
         }
         let proxied = "http://evil.example/digest/pushSwitch";
-        assert_eq!(
-            rejection(&access, proxied, NEAR, &host("localhost")),
-            Some(421)
-        );
+        assert_eq!(rejection(&access, proxied, NEAR, &host("localhost")), Some(421));
     }
 
     #[test]
@@ -559,10 +514,7 @@ mod tests {
 
     #[test]
     fn an_open_admin_api_allows_remote_changes() {
-        let access = AccessPolicy {
-            is_open: true,
-            ..AccessPolicy::default()
-        };
+        let access = AccessPolicy { is_open: true, ..AccessPolicy::default() };
 
         assert_eq!(check(&access, FAR, &[]), None);
     }
@@ -599,10 +551,8 @@ mod tests {
     fn keys_for_all_roles(root: &Secret) -> (MetaState, Vec<(AdminRole, &'static str, String)>) {
         let mut meta_state = MetaState::default();
         let keys = AdminRole::ALL.map(|admin_role| {
-            let (name, key) = (
-                admin_role.as_str(),
-                AccessKey::new(Vec::new(), Vec::new(), admin_role, 1),
-            );
+            let (name, key) =
+                (admin_role.as_str(), AccessKey::new(Vec::new(), Vec::new(), admin_role, 1));
             let secret = format!("Bearer {name}:{}", key.secret(root, name));
             let put = MetaCommand::Put {
                 data_info_id: AccessKey::id(name),
@@ -662,18 +612,11 @@ mod tests {
                 &[("x-forwarded-for", "127.0.0.1")],
                 &[("host", "evil.example")],
             ] {
-                assert_eq!(
-                    allows(route, headers, unknown),
-                    is_open,
-                    "{path} {headers:?}"
-                );
+                assert_eq!(allows(route, headers, unknown), is_open, "{path} {headers:?}");
             }
             assert!(allows(route, &[], ["somebody", "operator"]), "{path}");
         }
-        assert!(
-            open_to.is_sorted_by(|less, more| less < more),
-            "{open_to:?}"
-        );
+        assert!(open_to.is_sorted_by(|less, more| less < more), "{open_to:?}");
     }
 
     #[test]

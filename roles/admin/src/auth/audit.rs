@@ -121,10 +121,8 @@ pub fn audit_change(
         at_ms: Clock::now().wall_ms,
         path: action.to_owned(),
         params,
-        caller: peer.map_or_else(
-            || caller.to_owned(),
-            |peer| format!("{caller} from {}", peer.ip()),
-        ),
+        caller: peer
+            .map_or_else(|| caller.to_owned(), |peer| format!("{caller} from {}", peer.ip())),
         refused: refused.map(str::to_owned),
         warnings: Vec::new(),
     });
@@ -156,9 +154,7 @@ impl Drop for AuditEntry {
     fn drop(&mut self) {
         if !self.is_logged {
             let (role, grant) = (self.role.as_str(), &self.grant);
-            let Self {
-                path, params, peer, ..
-            } = self;
+            let Self { path, params, peer, .. } = self;
             tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, "admin change with unknown outcome: the client disconnected");
         }
     }
@@ -203,19 +199,9 @@ impl AuditEntry {
             Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
             Err(error) => Some(ChangeResult::Refused(error.to_string())),
         };
-        let warnings = outcome
-            .as_ref()
-            .ok()
-            .and_then(|it| it.extensions().get::<ChangeWarnings>());
+        let warnings = outcome.as_ref().ok().and_then(|it| it.extensions().get::<ChangeWarnings>());
         let warnings = warnings.map(|it| it.0.clone()).unwrap_or_default();
-        let Self {
-            role,
-            grant,
-            path,
-            params,
-            peer,
-            ..
-        } = &self;
+        let Self { role, grant, path, params, peer, .. } = &self;
         let record = AuditRecord {
             at_ms,
             path: path.clone(),
@@ -320,27 +306,14 @@ mod tests {
     fn parameters_are_shown_and_stored_values_are_not() {
         let put = br#"{"dataId":"a","version":1,"data":"s3cret"}"#;
 
-        assert_eq!(
-            format_body(put),
-            r#"{"dataId":"a","version":1,"data":"***"}"#
-        );
-        assert_eq!(
-            format_body(b"ips=10.0.0.7;10.0.0.8"),
-            "ips=10.0.0.7;10.0.0.8"
-        );
+        assert_eq!(format_body(put), r#"{"dataId":"a","version":1,"data":"***"}"#);
+        assert_eq!(format_body(b"ips=10.0.0.7;10.0.0.8"), "ips=10.0.0.7;10.0.0.8");
         assert_eq!(format_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
         assert_eq!(format_body(b"data=s3cret&x=1"), "data=***&x=1");
         assert_eq!(format_body(b""), "");
         let backup = br#"{"values":[{"dataId":"a","data":"s3cret"}]}"#;
-        assert_eq!(
-            format_body(backup),
-            r#"{"values":[{"dataId":"a","data":"***"}]}"#
-        );
-        for broken in [
-            &put[..put.len() - 1],
-            b"[\"data\", \"s3cret",
-            b"\xff s3cret",
-        ] {
+        assert_eq!(format_body(backup), r#"{"values":[{"dataId":"a","data":"***"}]}"#);
+        for broken in [&put[..put.len() - 1], b"[\"data\", \"s3cret", b"\xff s3cret"] {
             assert!(!format_body(broken).contains("s3cret"));
         }
     }

@@ -20,11 +20,7 @@ pub(crate) struct ConfigRights {
 
 impl ConfigRights {
     pub(super) fn all() -> Self {
-        Self {
-            read: vec![EVERYTHING.into()],
-            write: vec![EVERYTHING.into()],
-            lists_all: true,
-        }
+        Self { read: vec![EVERYTHING.into()], write: vec![EVERYTHING.into()], lists_all: true }
     }
 
     /// The rights of an access key, which include those of the anonymous key.

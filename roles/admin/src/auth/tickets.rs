@@ -48,9 +48,7 @@ impl Tickets {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
             Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
         };
-        Self {
-            root: access.root_secret.clone().unwrap_or_else(random_secret),
-        }
+        Self { root: access.root_secret.clone().unwrap_or_else(random_secret) }
     }
 
     /// The cookie for a credential, or `None` if that is neither the token nor an access key.
@@ -109,10 +107,7 @@ impl Tickets {
         let credential = tickets(&head.headers).find_map(|ticket| {
             let (expires_ms, rest) = ticket.split_once('.')?;
             let (proof, key_name) = rest.split_once('.')?;
-            let expires_ms = expires_ms
-                .parse()
-                .ok()
-                .filter(|expires_ms| *expires_ms > now_ms)?;
+            let expires_ms = expires_ms.parse().ok().filter(|expires_ms| *expires_ms > now_ms)?;
             let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
             let credentials = match &*key_name {
                 TOKEN_KEY_NAME => Vec::from_iter(access.token.clone()),
@@ -142,12 +137,8 @@ fn key_credentials(
     let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &access.root_secret) else {
         return Vec::new();
     };
-    let secrets = key
-        .secrets(now_ms)
-        .map(|it| derive_secret(root, name, it.born_ms));
-    secrets
-        .map(|secret| MaskedString::new(format!("{name}:{secret}")))
-        .collect()
+    let secrets = key.secrets(now_ms).map(|it| derive_secret(root, name, it.born_ms));
+    secrets.map(|secret| MaskedString::new(format!("{name}:{secret}"))).collect()
 }
 
 /// A copy of the request with a secret that was already verified as its bearer token.

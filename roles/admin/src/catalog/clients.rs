@@ -99,10 +99,7 @@ pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
     let clients = connected.saturating_add(connectionless);
     for (name, count) in [
         ("subscribeCount", total(|it| it.subscriptions)),
-        (
-            "clientCount",
-            clients.saturating_add(persistent.len() as u64),
-        ),
+        ("clientCount", clients.saturating_add(persistent.len() as u64)),
         ("connectionBasedClientCount", connected),
         ("ephemeralIpPortClientCount", connectionless),
         ("persistentIpPortClientCount", persistent.len() as u64),
@@ -120,10 +117,8 @@ pub(super) async fn local_subscribers(
     service: &DataInfoId,
 ) -> Result<BTreeSet<NacosSubscriber>, QueryError> {
     let (until, mut by_connection) = (deadline(node), BTreeMap::new());
-    let query = |after| Query::Subscribers {
-        selection: Selection::DataInfoId(service.clone()),
-        after,
-    };
+    let query =
+        |after| Query::Subscribers { selection: Selection::DataInfoId(service.clone()), after };
     for_each(node, until, query, async |row: SubscriberRow| {
         let (address, app) = (row.registration.address, row.registration.app);
         // A client without a port only polls, and gets no pushes.
@@ -153,19 +148,14 @@ pub(super) async fn local_clients(node: &dyn AdminNode) -> Result<ClientCounts, 
         publishers: totals.publishers,
         ..ClientCounts::default()
     };
-    for_each(
-        node,
-        deadline(node),
-        connections,
-        async |row: ConnectionRow| {
-            if row.protocol.starts_with("bolt") || row.client_info.connection.is_some() {
-                counts.connected += 1;
-            } else if row.address != Author::ADDRESS && row.publishers + row.subscribers > 0 {
-                counts.connectionless += 1;
-            }
-            Ok(())
-        },
-    )
+    for_each(node, deadline(node), connections, async |row: ConnectionRow| {
+        if row.protocol.starts_with("bolt") || row.client_info.connection.is_some() {
+            counts.connected += 1;
+        } else if row.address != Author::ADDRESS && row.publishers + row.subscribers > 0 {
+            counts.connectionless += 1;
+        }
+        Ok(())
+    })
     .await?;
     Ok(counts)
 }

@@ -32,11 +32,7 @@ pub(super) struct Pacer<'a> {
 impl<'a> Pacer<'a> {
     pub(super) fn new(node: &'a dyn AdminNode) -> Self {
         let now = node.monotonic();
-        Self {
-            node,
-            until: now + limits::CATALOG_TIMEOUT,
-            yielded_at: Cell::new(now),
-        }
+        Self { node, until: now + limits::CATALOG_TIMEOUT, yielded_at: Cell::new(now) }
     }
 
     /// Lets the node's other tasks run from time to time, among them the renewal of its lease. Fails
@@ -178,17 +174,12 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn finish(self, pieces: Pieces) -> CatalogBody {
-        self.memory
-            .into_inner()
-            .finish(self.node.monotonic(), pieces)
+        self.memory.into_inner().finish(self.node.monotonic(), pieces)
     }
 
     fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
         // This time is at most one slice of work old, and saves a clock reading for each row.
-        let reserved = self
-            .memory
-            .borrow_mut()
-            .add(self.pacer.yielded_at.get(), bytes);
+        let reserved = self.memory.borrow_mut().add(self.pacer.yielded_at.get(), bytes);
         reserved.map_err(|error| {
             let kind = match error {
                 ListingMemoryError::TooLarge(_) => RefusalKind::TooLarge,

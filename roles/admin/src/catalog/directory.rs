@@ -100,10 +100,7 @@ async fn read_each(
     query: &NameQuery,
     assigned: &BTreeMap<NodeId, BTreeSet<Slot>>,
 ) -> Vec<Result<NamePage, PeerError>> {
-    let of = |slots: &BTreeSet<Slot>| NameQuery {
-        slots: Some(slots.clone()),
-        ..query.clone()
-    };
+    let of = |slots: &BTreeSet<Slot>| NameQuery { slots: Some(slots.clone()), ..query.clone() };
     let mut asked = Vec::new();
     for (&source, slots) in assigned {
         asked.push((!sources.is_local(source)).then(|| sources.ask(source, Names(of(slots)))));
@@ -121,19 +118,12 @@ async fn read_each(
 /// Merges the pages of this node's cores. Returns `None` unless it has had the slots all the while.
 pub(super) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option<NamePage> {
     let query = Arc::new(query);
-    let has_slots = async || {
-        lacking_slots(node, query.slots.as_ref())
-            .await
-            .is_ok_and(|it| it.is_empty())
-    };
+    let has_slots =
+        async || lacking_slots(node, query.slots.as_ref()).await.is_ok_and(|it| it.is_empty());
     let mut page = has_slots().await.then(NamePage::default)?;
     for core in (0..node.facts().cores).map(CoreId) {
         loop {
-            match node
-                .query_core(core, Query::Names(Arc::clone(&query)))
-                .await
-                .ok()?
-            {
+            match node.query_core(core, Query::Names(Arc::clone(&query))).await.ok()? {
                 QueryResult::Names(Some(of_core)) => break page.merge(of_core),
                 QueryResult::Names(None) => {}
                 _ => return None,

@@ -41,22 +41,15 @@ impl NodeReport {
 /// Waits briefly for the changes that the leader has, because the caller's last write may have gone
 /// through another node.
 pub(super) async fn catch_up(node: &dyn AdminNode) {
-    let leader = node
-        .cluster()
-        .and_then(|cluster| cluster.leader.filter(|&leader| leader != cluster.node));
+    let leader =
+        node.cluster().and_then(|cluster| cluster.leader.filter(|&leader| leader != cluster.node));
     let until = node.monotonic() + limits::CATALOG_CATCH_UP_TIMEOUT;
-    let is_prompt = |&leader: &_| {
-        node.late_peers()
-            .late_at(node.monotonic(), leader)
-            .is_none()
-    };
+    let is_prompt = |&leader: &_| node.late_peers().late_at(node.monotonic(), leader).is_none();
     if let Some(leader) = leader.filter(is_prompt)
         && let Ok(report) = CopySources::new(node).ask(leader, Report).await
     {
         while node.monotonic() < until
-            && node
-                .cluster()
-                .is_some_and(|it| it.log_index < report.log_index)
+            && node.cluster().is_some_and(|it| it.log_index < report.log_index)
         {
             rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
         }
@@ -140,10 +133,7 @@ async fn of_cluster(
             name: Some(record.name.to_string()),
             host: host_of(address.unwrap_or(&record.advertised.links)),
             // The kernel chooses a port that is configured as 0.
-            port: port
-                .flatten()
-                .filter(|&port| port != 0)
-                .or(is_self.then_some(local.port())),
+            port: port.flatten().filter(|&port| port != 0).or(is_self.then_some(local.port())),
             state: state(is_ready),
             zone: Some(record.zone.to_string()),
             version: Some(Release::parse(record.release()).version.to_owned()),

@@ -71,10 +71,7 @@ async fn collect(context: &Context<'_>, only: Option<&str>) -> Result<Views, Ref
 
 async fn count_configs(context: &Context<'_>, views: &mut Views) -> Result<(), Refusal> {
     let CatalogRequest { caller, guard, .. } = context.request;
-    let (store, grant) = (
-        context.node.meta().configs().clone(),
-        guard.config_grant(caller),
-    );
+    let (store, grant) = (context.node.meta().configs().clone(), guard.config_grant(caller));
     for (namespace, count) in store.namespaces() {
         context.pace().await?;
         if context.sees_all() {

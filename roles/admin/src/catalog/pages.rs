@@ -57,8 +57,7 @@ pub(super) async fn read(
             break;
         }
     }
-    page.lost
-        .extend(lacking_slots(node, request.slots.as_ref()).await?);
+    page.lost.extend(lacking_slots(node, request.slots.as_ref()).await?);
     Ok(page)
 }
 

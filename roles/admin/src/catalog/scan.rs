@@ -54,22 +54,16 @@ struct SourceResult<T> {
 impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F> {
     pub(super) async fn run(self) -> Result<BTreeMap<ByName, T>, Refusal> {
         let node = self.pacer.node;
-        let own = OwnPublishers::read(node, Selection::All)
-            .await
-            .map_err(core_failure)?;
+        let own = OwnPublishers::read(node, Selection::All).await.map_err(core_failure)?;
         let mut found = BTreeMap::new();
         if node.cluster().is_some() {
             self.read_cluster(&own, &mut found).await?;
-        } else if let Some(result) = self
-            .read_source(&CopySources::new(node), &own, None, None)
-            .await?
+        } else if let Some(result) =
+            self.read_source(&CopySources::new(node), &own, None, None).await?
         {
             self.insert(&mut found, result.services.into_iter()).await?;
         }
-        for id in own
-            .services()
-            .filter(|id| self.filter.matches(id) && (self.is_wanted)(id))
-        {
+        for id in own.services().filter(|id| self.filter.matches(id) && (self.is_wanted)(id)) {
             if let Entry::Vacant(entry) = found.entry(ByName(id.clone())) {
                 entry.insert(self.reduced(&own, id.clone(), Vec::new()).await?.1);
             }
@@ -84,10 +78,7 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
         found: &mut BTreeMap<ByName, T>,
     ) -> Result<(), Refusal> {
         let node = self.pacer.node;
-        let table = || {
-            node.slot_table()
-                .ok_or_else(|| unavailable("the cluster has no data node"))
-        };
+        let table = || node.slot_table().ok_or_else(|| unavailable("the cluster has no data node"));
         let mut pending: BTreeSet<Slot> = table()?.count().slots().collect();
         let mut sources = CopySources::new(node);
         let mut until = None;
@@ -97,23 +88,18 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
             let Some((source, slots)) = assigned.and_then(|mut it| it.pop_first()) else {
                 let now = node.monotonic();
                 if now >= *until.get_or_insert(now + limits::CATALOG_MOVE_TIMEOUT) {
-                    return Err(unavailable(
-                        "some services have no copy on a node that responds",
-                    ));
+                    return Err(unavailable("some services have no copy on a node that responds"));
                 }
                 rt::sleep(limits::TABLE_INTERVAL_MIN).await;
                 sources.readmit_all();
                 continue;
             };
             let peer = (!sources.is_local(source)).then_some(source);
-            let result = self
-                .read_source(&sources, own, peer, Some(slots.clone()))
-                .await?;
+            let result = self.read_source(&sources, own, peer, Some(slots.clone())).await?;
             if let Some(SourceResult { services, lost }) = result {
                 pending.retain(|slot| !slots.contains(slot) || lost.contains(slot));
-                let whole = services
-                    .into_iter()
-                    .filter(|(id, _)| !lost.contains(&table.slot_of(id)));
+                let whole =
+                    services.into_iter().filter(|(id, _)| !lost.contains(&table.slot_of(id)));
                 self.insert(found, whole).await?;
                 sources.exclude(source, lost);
             }
@@ -196,16 +182,11 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
         let (node, mut slots) = (self.pacer.node, request.slots.unwrap_or_default());
         let mut services = Vec::new();
         let Some(stored) = older::services(self.pacer, sources, peer, &self.filter).await else {
-            return Ok(SourceResult {
-                services,
-                lost: slots,
-            });
+            return Ok(SourceResult { services, lost: slots });
         };
         for id in stored {
             self.pacer.pace().await?;
-            let is_in_slots = node
-                .slot_of(&id)
-                .is_some_and(|(slot, _)| slots.contains(&slot));
+            let is_in_slots = node.slot_of(&id).is_some_and(|(slot, _)| slots.contains(&slot));
             if is_in_slots && (self.is_wanted)(&id) {
                 let instances = match self.instances {
                     Some(visibility) => {
@@ -219,15 +200,10 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
         }
         if let Some(table) = node.slot_table() {
             slots.retain(|&slot| {
-                table
-                    .find_row(slot)
-                    .is_none_or(|row| !row.is_complete || row.owner != peer)
+                table.find_row(slot).is_none_or(|row| !row.is_complete || row.owner != peer)
             });
         }
-        Ok(SourceResult {
-            services,
-            lost: slots,
-        })
+        Ok(SourceResult { services, lost: slots })
     }
 
     /// Reduces the instances of a copy together with this node's own.
@@ -309,10 +285,7 @@ pub(crate) async fn has_all_slots(node: &dyn AdminNode, peers: &[NodeId]) -> boo
 fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {
     let nodes = node.cluster().map(|it| it.nodes).unwrap_or_default();
     let name = nodes.iter().find(|it| it.id == peer).map(|it| &*it.name);
-    unavailable(&format!(
-        "node {} did not respond",
-        name.unwrap_or("unknown")
-    ))
+    unavailable(&format!("node {} did not respond", name.unwrap_or("unknown")))
 }
 
 /// The instances that a Nacos client would get if all were enabled.
@@ -325,10 +298,7 @@ fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Inst
 
 /// Selects the services of one namespace, or of all.
 pub(super) fn in_namespace(namespace: Option<&str>) -> ScanFilter {
-    ScanFilter {
-        instance_id: namespace.map(|it| instance_id(it).to_owned()),
-        data_id: None,
-    }
+    ScanFilter { instance_id: namespace.map(|it| instance_id(it).to_owned()), data_id: None }
 }
 
 /// The services that have stored settings.

@@ -79,10 +79,7 @@ async fn select(
     if let Some(found) = directory::first_names(context.node, query, created).await {
         let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
         let page = search.page.of(ids.keys()).map(|id| id.0.clone());
-        return Ok((
-            if wants_all { found.count } else { ids.len() },
-            page.collect(),
-        ));
+        return Ok((if wants_all { found.count } else { ids.len() }, page.collect()));
     }
     if has_empty {
         let ids = scan::service_ids(context, namespace, &is_wanted).await?;
@@ -184,9 +181,7 @@ pub(super) async fn instances(
         ToolApi::V2 => context.object(&fields, "instances", rows).await,
         ToolApi::V3 if search.page == NacosPage::ALL => context.list(rows).await,
         ToolApi::V3 => {
-            context
-                .object(&search.page.v3_fields(instances.len()), "pageItems", rows)
-                .await
+            context.object(&search.page.v3_fields(instances.len()), "pageItems", rows).await
         }
     }
 }
@@ -198,9 +193,7 @@ pub(super) async fn targets(
     name: Option<&str>,
 ) -> Result<Pieces, Refusal> {
     let reduce = async |id: &DataInfoId, instances: Vec<Instance>| {
-        context
-            .rows(instances.iter().map(|it| TargetGroup::new(id, it)))
-            .await
+        context.rows(instances.iter().map(|it| TargetGroup::new(id, it))).await
     };
     if let Some(namespace) = namespace
         && let Some(found) = directory::first_names(
@@ -216,17 +209,12 @@ pub(super) async fn targets(
         let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
         if ids.len() <= limits::CATALOG_LOOKUPS_MAX {
             let ids = Vec::from_iter(ids.into_keys().map(|it| it.0));
-            return context
-                .list(scan::reduce_each(context, &ids, reduce).await?)
-                .await;
+            return context.list(scan::reduce_each(context, &ids, reduce).await?).await;
         }
     }
     let scan = Scan {
         pacer: &context.pacer,
-        filter: ScanFilter {
-            data_id: name.map(str::to_owned),
-            ..scan::in_namespace(namespace)
-        },
+        filter: ScanFilter { data_id: name.map(str::to_owned), ..scan::in_namespace(namespace) },
         is_wanted: &|id| context.sees_addresses(id),
         instances: Some(context.request.visibility),
         reduce,
@@ -251,9 +239,5 @@ fn view<'a>(
     instances: &'a [Instance],
 ) -> ServiceView<'a> {
     let settings = ServiceSettings::load(id, &context.node.meta());
-    ServiceView {
-        id,
-        settings,
-        instances,
-    }
+    ServiceView { id, settings, instances }
 }

@@ -21,11 +21,7 @@ pub fn request_json(object: &impl Serialize) -> String {
         return plain;
     }
     let mut object = json!(object);
-    let path = if object.get("configs").is_some() {
-        "/configs/0/content"
-    } else {
-        "/content"
-    };
+    let path = if object.get("configs").is_some() { "/configs/0/content" } else { "/content" };
     if let Some(content) = object.pointer_mut(path) {
         *content = json!({ BASE64: STANDARD.encode(content.as_str().unwrap_or_default()) });
     }

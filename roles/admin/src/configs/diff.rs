@@ -56,21 +56,14 @@ pub fn hunks<'a>(old: &'a str, new: &'a str, lines_max: usize) -> Vec<Hunk<'a>> 
     let [removed, added] = [old, new].map(|it| &it[head..it.len() - tail]);
     if lines_of(removed).chain(lines_of(added)).count() > lines_max {
         let blocks = vec![(' ', before), ('-', removed), ('+', added), (' ', after)];
-        return vec![Hunk {
-            old_lines_before: skipped,
-            new_lines_before: skipped,
-            blocks,
-        }];
+        return vec![Hunk { old_lines_before: skipped, new_lines_before: skipped, blocks }];
     }
     let [old, new] = [old, new]
         .map(|it| lines_of(&it[start..it.len() - tail + after.len()]).collect::<Vec<_>>());
     let deadline = Instant::now() + limits::CONFIG_ANALYSIS_TIMEOUT;
     let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
     let groups = group_diff_ops(operations, CONTEXT_LINES);
-    groups
-        .iter()
-        .map(|group| hunk_of(group, &old, &new, skipped))
-        .collect()
+    groups.iter().map(|group| hunk_of(group, &old, &new, skipped)).collect()
 }
 
 fn hunk_of<'a>(group: &[DiffOp], old: &[&'a str], new: &[&'a str], skipped: usize) -> Hunk<'a> {
@@ -100,9 +93,7 @@ fn common_bytes<'a>(
     old: impl Iterator<Item = &'a str>,
     new: impl Iterator<Item = &'a str>,
 ) -> usize {
-    old.zip(new)
-        .map_while(|(old, new)| (old == new).then_some(old.len()))
-        .sum()
+    old.zip(new).map_while(|(old, new)| (old == new).then_some(old.len())).sum()
 }
 
 fn context_bytes<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
@@ -128,21 +119,14 @@ mod tests {
             ("a\n", "a\n", ""),
             ("", "服\n", "@@ -0,0 +1,1 @@|+服"),
             ("a\n\n", "", "@@ -1,2 +0,0 @@|-a|-"),
-            (
-                "a\r\n",
-                "a",
-                "@@ -1,1 +1,1 @@|-a\r|+a|\\ No newline at end of file",
-            ),
+            ("a\r\n", "a", "@@ -1,1 +1,1 @@|-a\r|+a|\\ No newline at end of file"),
             (
                 "1\n2\n3\n4\n5\n6\n7\n8\n9\n",
                 "1\n2\n3\n4\n6\n7\n8\n9\n",
                 "@@ -2,7 +2,6 @@| 2| 3| 4|-5| 6| 7| 8",
             ),
         ] {
-            assert_eq!(
-                [0, 100].map(|limit| unified(old, new, limit)),
-                [expected; 2]
-            );
+            assert_eq!([0, 100].map(|limit| unified(old, new, limit)), [expected; 2]);
         }
     }
 
@@ -152,9 +136,6 @@ mod tests {
 
         let text = unified(&format!("a\n{middle}"), &format!("{middle}b\n"), 100);
 
-        assert_eq!(
-            text,
-            "@@ -1,4 +1,3 @@|-a| 1| 2| 3@@ -6,3 +5,4 @@| 5| 6| 7|+b"
-        );
+        assert_eq!(text, "@@ -1,4 +1,3 @@|-a| 1| 2| 3@@ -6,3 +5,4 @@| 5| 6| 7|+b");
     }
 }

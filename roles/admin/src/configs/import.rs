@@ -53,11 +53,7 @@ pub struct ImportReport {
 impl ImportReport {
     /// Why the store cannot take all of the entries.
     pub fn lack_of_room(&self) -> Option<String> {
-        let entries = self
-            .actions
-            .iter()
-            .filter(|it| **it == ImportAction::Create)
-            .count();
+        let entries = self.actions.iter().filter(|it| **it == ImportAction::Create).count();
         let [bytes, memory] = [self.added_bytes, self.added_memory_bytes]
             .map(|it| usize::try_from(it).unwrap_or_default());
         if entries > self.free_entries || bytes > self.free_bytes {
@@ -88,12 +84,7 @@ pub(crate) fn check(
         }
     }
     let memory_limit = node.facts().configs.memory_limit;
-    Ok(report(
-        node.meta().configs(),
-        memory_limit,
-        entries,
-        on_conflict,
-    ))
+    Ok(report(node.meta().configs(), memory_limit, entries, on_conflict))
 }
 
 /// Checks a batch and stores it.
@@ -115,9 +106,7 @@ pub(crate) async fn store(
         return Err(ApiError::Conflict { why });
     }
     for command in commands {
-        editor
-            .commit(command, KeptAttributes::default(), "")
-            .await?;
+        editor.commit(command, KeptAttributes::default(), "").await?;
     }
     Ok(report)
 }

@@ -92,7 +92,7 @@ impl ConfigRecord {
         let key = key(&self.namespace, &self.group, &self.data_id)?;
         if self.content.trim_ascii().is_empty() {
             return Err(
-                "the content is empty, which Nacos clients treat as a missing entry".to_owned(),
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
             );
         }
         let kind = self.kind.as_deref();
@@ -125,19 +125,13 @@ pub(crate) fn to_entries(
 
 /// The key with these parts. An empty namespace or group is the default one.
 pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
-    let group = if group.is_empty() {
-        DEFAULT_GROUP
-    } else {
-        group
-    };
+    let group = if group.is_empty() { DEFAULT_GROUP } else { group };
     ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_string())
 }
 
 /// Whether clients with an encryption plugin expect the entry to be encrypted.
 pub fn is_encrypted_name(data_id: &str) -> bool {
-    data_id
-        .strip_prefix(ENCRYPTED_PREFIX)
-        .is_some_and(|it| !it.is_empty())
+    data_id.strip_prefix(ENCRYPTED_PREFIX).is_some_and(|it| !it.is_empty())
 }
 
 /// Describes a JSON error without the value that it quotes.
@@ -189,10 +183,7 @@ mod tests {
             let error = serde_json::from_str::<ConfigRecord>(json).err();
 
             let text = without_value(&error.expect("not a record"));
-            assert!(
-                !text.contains("31337") && text.contains("expected"),
-                "{text}"
-            );
+            assert!(!text.contains("31337") && text.contains("expected"), "{text}");
         }
     }
 }

@@ -54,20 +54,11 @@ impl Rollback {
             versions::load(node, rights, &self.key, self.id).await?;
         let is_before = self.wants_before || self.id.is_none() || version.after.is_none();
         let (id, key) = (version.id, &self.key);
-        let entry = if is_before {
-            version.before
-        } else {
-            version.after
-        };
+        let entry = if is_before { version.before } else { version.after };
         let entry = entry.ok_or_else(|| ApiError::Conflict {
             why: format!("version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`"),
         })?;
-        Ok(RollbackTarget {
-            id,
-            is_before,
-            entry,
-            _permit: permit,
-        })
+        Ok(RollbackTarget { id, is_before, entry, _permit: permit })
     }
 
     /// Returns what was restored, and whether that changed the entry.
@@ -102,20 +93,14 @@ impl Rollback {
         };
         let entry = ConfigEntry::clone(&target.entry);
         let entry = Arc::new(entry.with_times(target.entry.created_ms(), node.wall_ms()));
-        let changed = editor
-            .commit(ConfigCommand::Put { entry, expected }, kept, &why)
-            .await?;
+        let changed = editor.commit(ConfigCommand::Put { entry, expected }, kept, &why).await?;
         Ok((target, changed > 0))
     }
 }
 
 impl fmt::Display for RollbackTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let side = if self.is_before {
-            "the state before "
-        } else {
-            ""
-        };
+        let side = if self.is_before { "the state before " } else { "" };
         write!(f, "{side}version {}", self.id)
     }
 }

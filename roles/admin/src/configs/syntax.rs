@@ -52,13 +52,8 @@ fn check(kind: &str, text: &str) -> Result<(), Finding> {
     within(text.len(), limits::CONSOLE_CONFIG_BYTES_MAX)?;
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let builder = thread::Builder::new().stack_size(limits::SYNTAX_STACK_BYTES);
-    let result = thread::scope(|scope| {
-        builder
-            .spawn_scoped(scope, || check(text))
-            .ok()?
-            .join()
-            .ok()
-    });
+    let result =
+        thread::scope(|scope| builder.spawn_scoped(scope, || check(text)).ok()?.join().ok());
     result.unwrap_or(Err(Finding::Unchecked))
 }
 
@@ -72,23 +67,15 @@ fn broken_at(line: usize, why: &str) -> Finding {
 
 fn check_json(text: &str) -> Result<(), Finding> {
     let parsed = serde_json::from_str::<IgnoredAny>(text);
-    parsed
-        .map(drop)
-        .map_err(|error| Finding::Broken(error.to_string()))
+    parsed.map(drop).map_err(|error| Finding::Broken(error.to_string()))
 }
 
 fn check_toml(text: &str) -> Result<(), Finding> {
     within(text.len(), limits::SYNTAX_BUFFERED_BYTES_MAX)?;
-    within(
-        text.matches(['.', '{', '[']).count(),
-        limits::SYNTAX_ITEMS_MAX,
-    )?;
+    within(text.matches(['.', '{', '[']).count(), limits::SYNTAX_ITEMS_MAX)?;
     toml::de::DeTable::parse(text).map(drop).map_err(|error| {
         let before = text.bytes().take(error.span().map_or(0, |it| it.start));
-        broken_at(
-            1 + before.filter(|it| *it == b'\n').count(),
-            error.message(),
-        )
+        broken_at(1 + before.filter(|it| *it == b'\n').count(), error.message())
     })
 }
 
@@ -96,15 +83,9 @@ fn check_xml(text: &str) -> Result<(), Finding> {
     // Entities can expand a short text to any size.
     within(text.matches("<!ENTITY").count(), 0)?;
     within(text.matches('=').count(), limits::SYNTAX_ITEMS_MAX)?;
-    within(
-        text.matches("xmlns").count(),
-        limits::SYNTAX_XML_NAMESPACES_MAX,
-    )?;
+    within(text.matches("xmlns").count(), limits::SYNTAX_XML_NAMESPACES_MAX)?;
     // The parser reserves a node for each of these.
-    within(
-        text.matches('<').count(),
-        limits::SYNTAX_XML_NODES_MAX as usize,
-    )?;
+    within(text.matches('<').count(), limits::SYNTAX_XML_NODES_MAX as usize)?;
     let options = roxmltree::ParsingOptions {
         allow_dtd: true,
         nodes_limit: limits::SYNTAX_XML_NODES_MAX,
@@ -146,10 +127,7 @@ fn check_yaml(text: &str) -> Result<(), Finding> {
                 && key != "<<"
                 && !mapping.key_hashes.insert(hasher.hash_one(key))
             {
-                return Err(broken_at(
-                    at.line(),
-                    &format!("the key {key:?} is repeated"),
-                ));
+                return Err(broken_at(at.line(), &format!("the key {key:?} is repeated")));
             }
         }
         match event {
@@ -170,10 +148,7 @@ mod tests {
     #[test]
     fn valid_texts_pass() {
         for (kind, text) in [
-            (
-                "yaml",
-                "a: &x {b: b}\r\nb: [a, a]\nc:\n  <<: *x\n  a: ${A:1}\n---\na: 2",
-            ),
+            ("yaml", "a: &x {b: b}\r\nb: [a, a]\nc:\n  <<: *x\n  a: ${A:1}\n---\na: 2"),
             ("json", "\u{feff}{\"a\": [1e999]}"),
             ("toml", "[a]\nb = 1"),
             ("xml", "<!DOCTYPE a SYSTEM \"a.dtd\"><a b='1'>服</a>"),
@@ -187,11 +162,7 @@ mod tests {
     fn an_error_names_its_line() {
         for (kind, text, expected) in [
             ("yaml", "a: 1\n b: 2", "line 2"),
-            (
-                "yaml",
-                "a:\n  b: [1]\na: 2",
-                "line 3: the key \"a\" is repeated",
-            ),
+            ("yaml", "a:\n  b: [1]\na: 2", "line 3: the key \"a\" is repeated"),
             ("json", "{\"a\": 1,\n}", "line 2"),
             ("toml", "a = 1\na = 2", "line 2"),
             ("xml", "<a>\n</b>", "2:1"),
@@ -210,10 +181,7 @@ mod tests {
         let dotted = format!("{}a = {{", "a.".repeat(78)).repeat(78) + &"}".repeat(78);
         assert_eq!(check("toml", &dotted), Ok(()));
         for (kind, part) in [("json", "["), ("xml", "<a>"), ("yaml", "[")] {
-            assert!(
-                matches!(check(kind, &part.repeat(50_000)), Err(Finding::Broken(_))),
-                "{kind}"
-            );
+            assert!(matches!(check(kind, &part.repeat(50_000)), Err(Finding::Broken(_))), "{kind}");
         }
         for (kind, text) in [
             ("yaml", "- ".repeat(50_000)),

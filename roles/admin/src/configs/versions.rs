@@ -43,9 +43,7 @@ impl<'a> VersionSearch<'a> {
             key: data_id.map(|_| key_in(params)).transpose()?,
             names: ConfigSearch::from_params(params)?,
             only_deletions: params.boolean("deleted")?.unwrap_or_default(),
-            below: params
-                .value("below")
-                .map_or(Ok(None), |_| id_in(params, "below"))?,
+            below: params.value("below").map_or(Ok(None), |_| id_in(params, "below"))?,
         })
     }
 
@@ -68,12 +66,7 @@ impl<'a> VersionSearch<'a> {
         let (mut versions, mut below, mut size) = (Vec::new(), self.below, limit + 1);
         for _ in 0..limits::CONFIG_HISTORY_SCAN_PAGES_MAX {
             size = size.min(limits::CONFIG_VERSIONS_PAGE_MAX);
-            let query = VersionQuery {
-                key: self.key.clone(),
-                below,
-                skip: 0,
-                limit: size,
-            };
+            let query = VersionQuery { key: self.key.clone(), below, skip: 0, limit: size };
             let page = node.config_versions(query).await?.versions;
             let is_last = page.len() < size;
             for version in page {
@@ -81,26 +74,17 @@ impl<'a> VersionSearch<'a> {
                     && (!self.only_deletions || version.after.is_none())
                     && rights.may_read(&version.key);
                 if is_match && versions.len() == limit {
-                    return Ok(FoundVersions {
-                        versions,
-                        next: below,
-                    });
+                    return Ok(FoundVersions { versions, next: below });
                 }
                 below = Some(version.id);
                 versions.extend(is_match.then_some(version));
             }
             if is_last {
-                return Ok(FoundVersions {
-                    versions,
-                    next: None,
-                });
+                return Ok(FoundVersions { versions, next: None });
             }
             size = limits::CONFIG_VERSIONS_PAGE_MAX;
         }
-        Ok(FoundVersions {
-            versions,
-            next: below,
-        })
+        Ok(FoundVersions { versions, next: below })
     }
 }
 
@@ -116,10 +100,7 @@ pub(crate) fn action(version: &VersionSummary) -> &'static str {
 /// The version number in a parameter. An empty one is an error, so that it cannot select another version.
 pub(crate) fn id_in(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
     let id = params.raw(name).map(str::parse).transpose();
-    id.map_err(|_| ApiError::Parameter {
-        name,
-        why: "must be the number of a version".to_owned(),
-    })
+    id.map_err(|_| ApiError::Parameter { name, why: "must be the number of a version".to_owned() })
 }
 
 /// The id of the latest change that this node has applied to any entry.
@@ -143,9 +124,7 @@ pub(crate) async fn load(
         ApiError::NoSuchItem { why }
     };
     let summary = match id {
-        Some(id) => newest(node, Some(key), id, 0)
-            .await?
-            .filter(|it| it.id == id),
+        Some(id) => newest(node, Some(key), id, 0).await?.filter(|it| it.id == id),
         None => last_change(node, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
@@ -192,11 +171,6 @@ async fn newest(
     end: u64,
     skip: usize,
 ) -> Result<Option<VersionSummary>, ApiError> {
-    let query = VersionQuery {
-        key: key.cloned(),
-        below: end.checked_add(1),
-        skip,
-        limit: 1,
-    };
+    let query = VersionQuery { key: key.cloned(), below: end.checked_add(1), skip, limit: 1 };
     Ok(node.config_versions(query).await?.versions.pop())
 }

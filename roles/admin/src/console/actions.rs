@@ -110,12 +110,8 @@ pub(crate) async fn confirmation(
 async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
     let filter = ConnectionFilter::at(ip, app);
     let survey = ConnectionsQuery(filter.clone());
-    let results = survey_cluster(
-        context.node,
-        survey,
-        local_connections(context.node, &filter),
-    )
-    .await;
+    let results =
+        survey_cluster(context.node, survey, local_connections(context.node, &filter)).await;
     let counts = results.by_node.iter().map(|(_, connected)| connected.count);
     counts.fold(0, u64::saturating_add)
 }
@@ -131,11 +127,9 @@ pub(crate) fn result_page(
         Err(error) => return super::error_page(&error),
     };
     match response.extensions().get::<ChangeResult>() {
-        Some(ChangeResult::Refused(why)) => message_page(
-            StatusCode::CONFLICT,
-            "Change rejected",
-            &html! { p { (why) } },
-        ),
+        Some(ChangeResult::Refused(why)) => {
+            message_page(StatusCode::CONFLICT, "Change rejected", &html! { p { (why) } })
+        }
         Some(ChangeResult::Applied(affected)) => {
             redirect(&format!("/console/operators?met={affected}"))
         }

@@ -86,11 +86,7 @@ fn show_slots(context: &PageContext<'_>, slots: &SlotFacts) -> Markup {
         (slots.lacking_copies, "slots are under-replicated"),
     ];
     let some = unsettled.iter().filter(|(count, _)| *count > 0);
-    let worst = unsettled
-        .iter()
-        .map(|(count, _)| *count)
-        .max()
-        .unwrap_or_default();
+    let worst = unsettled.iter().map(|(count, _)| *count).max().unwrap_or_default();
     html! {
         h2 { "Slots " span.soft { (figures::count(slots.count as u64)) } }
         (plot::share(slots.count - worst.min(slots.count), slots.count))

@@ -46,9 +46,7 @@ pub(super) async fn page(context: &PageContext<'_>, page: ConfigPage) -> Result<
 /// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let key = configs::key_in(&call.params)?;
-    call.config_editor(node, PROTOCOL)
-        .remove(&key, call.params.raw("ifMd5"))
-        .await?;
+    call.config_editor(node, PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
     Ok(redirect(&link(console_path::CONFIGS, &[("done", "true")])))
 }
 
@@ -68,9 +66,7 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     };
     let meta_state = context.node.meta();
     let store = meta_state.configs();
-    let namespaces = store
-        .namespaces()
-        .map(|(id, count)| (id, Some(count as u64)));
+    let namespaces = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
     Ok(html! {
         h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
         @if context.value("done").is_some() { (parts::done_notice(0)) }
@@ -125,30 +121,17 @@ async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         }
         (entry, _) => entry?,
     };
-    let (may_read, may_write) = (
-        context.configs.may_read(&key),
-        context.configs.may_write(&key),
-    );
+    let (may_read, may_write) = (context.configs.may_read(&key), context.configs.may_write(&key));
     let namespace = Namespace::OfConfig.name(context, key.namespace());
     let facts = [
         ("Namespace", &*namespace),
-        (
-            "Namespace id",
-            if namespace == key.namespace() {
-                ""
-            } else {
-                key.namespace()
-            },
-        ),
+        ("Namespace id", if namespace == key.namespace() { "" } else { key.namespace() }),
         ("Group", key.group()),
         ("Type", entry.kind()),
         ("Application", entry.app()),
         ("Tags", entry.tags()),
         ("Size", &figures::bytes(entry.content().len() as u64)),
-        (
-            "Last change",
-            &figures::ago(context.now_ms, entry.modified_ms()),
-        ),
+        ("Last change", &figures::ago(context.now_ms, entry.modified_ms())),
         ("MD5", if may_read { entry.md5() } else { "" }),
     ];
     Ok(html! {
@@ -228,11 +211,7 @@ fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: &str) -> Mar
 }
 
 fn entry_link(path: &str, key: &ConfigKey) -> String {
-    let parts = [
-        ("namespace", key.namespace()),
-        ("group", key.group()),
-        ("dataId", key.data_id()),
-    ];
+    let parts = [("namespace", key.namespace()), ("group", key.group()), ("dataId", key.data_id())];
     link(path, &parts)
 }
 

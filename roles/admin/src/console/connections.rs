@@ -26,9 +26,7 @@ const PROTOCOLS: [(&str, &str); 5] = [
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let after = context
-        .value("after")
-        .map(|text| params::connection("after", text));
+    let after = context.value("after").map(|text| params::connection("after", text));
     let param = |name| context.value(name).unwrap_or_default().to_owned();
     let fields = ["address", "app", "zone", "protocol"].map(|name| (name, param(name)));
     let filter = ConnectionFilter {
@@ -40,12 +38,8 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     };
     let is_later_page = filter.after.is_some();
     let survey = ConnectionsQuery(filter.clone());
-    let results = survey_cluster(
-        context.node,
-        survey,
-        local_connections(context.node, &filter),
-    )
-    .await;
+    let results =
+        survey_cluster(context.node, survey, local_connections(context.node, &filter)).await;
     let (mut all, mut count) = (FirstRows::new(), 0_u64);
     for (name, connected) in results.by_node {
         count = count.saturating_add(connected.count);
@@ -59,10 +53,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let is_clustered = context.node.cluster().is_some();
     let page_link = |more: &[(&str, &str)]| {
         let fields = fields.iter().map(|(name, value)| (*name, value.as_str()));
-        link(
-            "/console/connections",
-            &fields.chain(more.iter().copied()).collect::<Vec<_>>(),
-        )
+        link("/console/connections", &fields.chain(more.iter().copied()).collect::<Vec<_>>())
     };
     Ok(html! {
         h1 { "Connections " span.soft { (figures::count(count)) } }

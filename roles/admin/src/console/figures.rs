@@ -41,9 +41,7 @@ pub fn span(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")];
     let seconds = ms / 1000;
     let unit = UNITS.iter().find(|(length, _)| seconds >= *length);
-    unit.map_or("0 s".to_owned(), |(length, name)| {
-        format!("{} {name}", seconds / length)
-    })
+    unit.map_or("0 s".to_owned(), |(length, name)| format!("{} {name}", seconds / length))
 }
 
 /// The time since `then_ms`, which may be in the future if it comes from another node's clock.
@@ -69,26 +67,11 @@ mod tests {
 
     #[test]
     fn numbers_are_formatted_for_display() {
-        assert_eq!(
-            [0, 999, 1_000, 1_234_567].map(count),
-            ["0", "999", "1,000", "1,234,567"]
-        );
-        assert_eq!(
-            [0.0, 0.25, 12.6, 1_234.0].map(rate),
-            ["0", "0.2", "13", "1,234"]
-        );
-        assert_eq!(
-            [12, 2_048, 3 << 20].map(bytes),
-            ["12 B", "2.0 KiB", "3.0 MiB"]
-        );
+        assert_eq!([0, 999, 1_000, 1_234_567].map(count), ["0", "999", "1,000", "1,234,567"]);
+        assert_eq!([0.0, 0.25, 12.6, 1_234.0].map(rate), ["0", "0.2", "13", "1,234"]);
+        assert_eq!([12, 2_048, 3 << 20].map(bytes), ["12 B", "2.0 KiB", "3.0 MiB"]);
         assert_eq!([900, 59_000, 7_300_000].map(span), ["0 s", "59 s", "2 h"]);
-        assert_eq!(
-            (ago(5, 9), ago(61_000, 0)),
-            ("just now".into(), "1 min ago".into())
-        );
-        assert_eq!(
-            [20_000, 2_000_000, 5_000_000_000].map(latency),
-            ["20 µs", "2 ms", "5 s"]
-        );
+        assert_eq!((ago(5, 9), ago(61_000, 0)), ("just now".into(), "1 min ago".into()));
+        assert_eq!([20_000, 2_000_000, 5_000_000_000].map(latency), ["20 µs", "2 ms", "5 s"]);
     }
 }

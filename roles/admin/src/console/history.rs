@@ -80,11 +80,8 @@ impl RecentHistory {
 pub(crate) async fn record_history(history: Rc<RefCell<RecentHistory>>, node: Rc<dyn AdminNode>) {
     loop {
         let facts = node.facts();
-        let observation = ObservedState::new(
-            node.cluster().as_ref(),
-            facts.phase,
-            faults::own_reasons(&facts),
-        );
+        let observation =
+            ObservedState::new(node.cluster().as_ref(), facts.phase, faults::own_reasons(&facts));
         history.borrow_mut().observe(node.wall_ms(), observation);
         if let Ok(stats) = stats(&*node).await {
             let sample = LoadSample::new(node.monotonic(), &sum(&stats));
@@ -180,9 +177,7 @@ mod tests {
     fn observation(nodes: &[(u64, &str)], leader: Option<u64>, moving: usize) -> ObservedState {
         let nodes = nodes.iter();
         ObservedState {
-            nodes: nodes
-                .map(|(id, name)| (NodeId(*id), (*name).into()))
-                .collect(),
+            nodes: nodes.map(|(id, name)| (NodeId(*id), (*name).into())).collect(),
             leader: leader.map(NodeId),
             moving,
             ..ObservedState::default()
@@ -200,9 +195,7 @@ mod tests {
         history.observe(4, observation(&both[1..], Some(2), 0));
 
         let events = history.events.iter();
-        let events: Vec<_> = events
-            .map(|event| (event.at_ms, &*event.description))
-            .collect();
+        let events: Vec<_> = events.map(|event| (event.at_ms, &*event.description)).collect();
         let expected = [
             (2, "Node n2 joined"),
             (2, "Rebalancing started: 7 slots to move"),

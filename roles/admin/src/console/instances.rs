@@ -41,10 +41,7 @@ impl Target<'_> {
             ("group", self.service.group()),
             ("address", &self.address.to_string()),
         ];
-        link(
-            path,
-            &[&given[..], &list_position(self.context.params)].concat(),
-        )
+        link(path, &[&given[..], &list_position(self.context.params)].concat())
     }
 
     /// A button that sends one field of the override.
@@ -85,10 +82,7 @@ fn list_position(params: &Params) -> [(&str, &str); 3] {
 /// The URL of a service's page at that position.
 pub(super) fn list_link(service: &DataInfoId, params: &Params) -> String {
     let id = service.to_string();
-    link(
-        "/console/service",
-        &[&[("id", &*id)][..], &list_position(params)].concat(),
-    )
+    link("/console/service", &[&[("id", &*id)][..], &list_position(params)].concat())
 }
 
 fn health_badge(it: &EffectiveInstance) -> Markup {
@@ -113,15 +107,8 @@ fn shortened(text: &str) -> String {
 
 /// `/console/instance/offline?service=&instanceId=&group=&address=`.
 pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let (service, address) = (
-        &api::service(context.params)?,
-        &api::address(context.params)?,
-    );
-    let target = Target {
-        context,
-        service,
-        address,
-    };
+    let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
+    let target = Target { context, service, address };
     Ok(html! { section.ask {
         h1 { "Take instance offline?" }
         (target.heading())
@@ -139,15 +126,8 @@ pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError
 
 /// `/console/instance?service=&instanceId=&group=&address=`.
 pub(super) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
-    let (service, address) = (
-        &api::service(context.params)?,
-        &api::address(context.params)?,
-    );
-    let target = Target {
-        context,
-        service,
-        address,
-    };
+    let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
+    let target = Target { context, service, address };
     let instances = instances_of(context.node, service, Some(address)).await?;
     Ok(html! {
         h1 { "Edit instance" }

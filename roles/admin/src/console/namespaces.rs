@@ -59,10 +59,7 @@ impl Namespace {
         let is_alias = selected == PUBLIC_NAMESPACE && !counts.contains_key(selected);
         let selected = if is_alias { default } else { selected };
         let created = namespaces::all(&settings).map(|(id, _)| id);
-        for id in created
-            .chain([default, selected])
-            .filter(|id| !id.is_empty())
-        {
+        for id in created.chain([default, selected]).filter(|id| !id.is_empty()) {
             counts.entry(id).or_default();
         }
         let choices = counts.into_iter().map(|(value, count)| Choice {

@@ -29,9 +29,7 @@ const VALUES: List = List::new("values", "valuesOffset");
 /// `/console/operators`.
 pub(crate) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let meta_state = context.node.meta();
-    let affected = context
-        .value("met")
-        .and_then(|affected| affected.parse().ok());
+    let affected = context.value("met").and_then(|affected| affected.parse().ok());
     Ok(html! {
         h1 { "Admin" }
         @if let Some(affected) = affected { (parts::done_notice(affected)) }
@@ -48,19 +46,10 @@ pub(crate) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 
 fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
     let is_on = |switch| meta_state.switch(switch) != Some(false);
-    let (pushes, moves) = (
-        !meta_state.is_push_stopped(),
-        !meta_state.is_rebalancing_paused(),
-    );
+    let (pushes, moves) = (!meta_state.is_push_stopped(), !meta_state.is_rebalancing_paused());
     let turn = |is_on, [off, on]: [ConsoleAction; 2]| Some(if is_on { off } else { on });
-    let pushing = turn(
-        pushes,
-        [ConsoleAction::StopPushing, ConsoleAction::ResumePushing],
-    );
-    let moving = turn(
-        moves,
-        [ConsoleAction::PauseMoves, ConsoleAction::ResumeMoves],
-    );
+    let pushing = turn(pushes, [ConsoleAction::StopPushing, ConsoleAction::ResumePushing]);
+    let moving = turn(moves, [ConsoleAction::PauseMoves, ConsoleAction::ResumeMoves]);
     let renews = "Check session nodes against data nodes and repair differences";
     let expires = "Expire publishers whose client or session node is gone";
     let rows = [
@@ -128,11 +117,9 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup,
     ];
     let render =
         |shown: &[&IpAddr]| html! { p { @for address in shown { code { (address) } " " } } };
-    Ok(
-        html! { @for (title, list, addresses) in sides { @if !addresses.is_empty() {
-            (pane(title, Some(addresses.len()), &list.show(context, addresses.iter().collect(), ToString::to_string, render)?))
-        } } },
-    )
+    Ok(html! { @for (title, list, addresses) in sides { @if !addresses.is_empty() {
+        (pane(title, Some(addresses.len()), &list.show(context, addresses.iter().collect(), ToString::to_string, render)?))
+    } } })
 }
 
 fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
@@ -184,9 +171,8 @@ fn is_shown_elsewhere(id: &DataInfoId) -> bool {
 fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
     let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
-    let mut values: Vec<_> = values
-        .filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id))
-        .collect();
+    let mut values: Vec<_> =
+        values.filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id)).collect();
     values.sort_by_key(|(id, _)| Quota::of(id) != Quota::Data);
     let count = values.len();
     let text = |(id, _): &(&DataInfoId, &str)| id.to_string();

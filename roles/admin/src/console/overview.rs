@@ -43,9 +43,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
     // A starting node has no counters yet.
     let stats = stats(context.node).await.ok();
     let stats = stats.map(|cores| sum(&cores));
-    let now = stats
-        .as_ref()
-        .map(|stats| LoadSample::new(context.node.monotonic(), stats));
+    let now = stats.as_ref().map(|stats| LoadSample::new(context.node.monotonic(), stats));
     html! {
         h1.unseen { "Overview" }
         (parts::live(3, html! {
@@ -124,16 +122,8 @@ fn tiles(context: &PageContext<'_>, stats: &Stats, nodes: &BTreeMap<NodeId, Core
         ("Connections", all.connections, Some("/console/connections")),
         ("Publishers", all.publishers, None),
         ("Subscribers", all.subscribers, None),
-        (
-            "Services on this node",
-            stats.datums,
-            Some("/console/services"),
-        ),
-        (
-            "Config entries",
-            context.node.meta().configs().len() as u64,
-            Some(console_path::CONFIGS),
-        ),
+        ("Services on this node", stats.datums, Some("/console/services")),
+        ("Config entries", context.node.meta().configs().len() as u64, Some(console_path::CONFIGS)),
     ];
     html! { dl.tiles { @for (name, count, page) in tiles { div {
         dt { @if let Some(page) = page { a href=(page) { (name) } } @else { (name) } }
@@ -146,10 +136,7 @@ fn latency(stats: &Stats) -> Markup {
     let stages = STAGES.map(|(name, stage)| (name, stage(stats)));
     let stages = stages.into_iter().filter(|(_, times)| times.count() > 0);
     let stages: Vec<_> = stages.collect();
-    let longest = stages
-        .iter()
-        .filter_map(|(_, times)| times.quantile(0.99))
-        .max();
+    let longest = stages.iter().filter_map(|(_, times)| times.quantile(0.99)).max();
     html! {
         h2 { "Push latency" }
         @if let Some(longest) = longest { div.wide { table.latency {
@@ -168,9 +155,7 @@ fn latency(stats: &Stats) -> Markup {
 }
 
 fn time(times: &Histogram, part: f64) -> String {
-    times
-        .quantile(part)
-        .map_or_else(|| "–".to_owned(), figures::latency)
+    times.quantile(part).map_or_else(|| "–".to_owned(), figures::latency)
 }
 
 fn events(context: &PageContext<'_>) -> Markup {

@@ -52,9 +52,7 @@ impl List {
         context: &PageContext<'_>,
         rows: &'r [T],
     ) -> Result<(&'r [T], Markup), ApiError> {
-        let offset = context
-            .value(self.offset)
-            .map_or(Ok(0), str::parse::<usize>);
+        let offset = context.value(self.offset).map_or(Ok(0), str::parse::<usize>);
         let offset = offset.map_err(|_| ApiError::Parameter {
             name: self.offset,
             why: "must be a number of rows".to_owned(),
@@ -109,11 +107,7 @@ impl List {
 
     /// A link to the start of the list, with some parameters replaced.
     pub(super) fn link(self, context: &PageContext<'_>, changes: &[(&str, &str)]) -> String {
-        let mut given: Vec<_> = context
-            .params
-            .pairs()
-            .filter(|it| self.is_kept(it.0))
-            .collect();
+        let mut given: Vec<_> = context.params.pairs().filter(|it| self.is_kept(it.0)).collect();
         given.retain(|(name, _)| changes.iter().all(|it| it.0 != *name));
         given.extend_from_slice(changes);
         let separator = if self.name.is_empty() { "" } else { "#" };

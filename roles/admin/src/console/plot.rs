@@ -25,9 +25,7 @@ pub(crate) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> 
             let mut before = samples.iter().rev();
             before.find(|it| now.at.since(it.at) >= RATE_WINDOW)
         });
-        let newest = now
-            .zip(before)
-            .map(|(now, before)| rate(before, now, counter));
+        let newest = now.zip(before).map(|(now, before)| rate(before, now, counter));
         (rates.collect::<Vec<_>>(), newest)
     };
     let (published, publishes) = rates(|sample| sample.published);
@@ -51,10 +49,7 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
     let step = WIDTH / (values.len().max(FULL_WIDTH_VALUES) - 1) as f64;
     let left = WIDTH - step * values.len().saturating_sub(1) as f64;
     let points = values.iter().enumerate().map(|(index, value)| {
-        let (x, y) = (
-            left + step * index as f64,
-            HEIGHT - 2.0 - value / top * (HEIGHT - 6.0),
-        );
+        let (x, y) = (left + step * index as f64, HEIGHT - 2.0 - value / top * (HEIGHT - 6.0));
         format!("{x:.1},{y:.1}")
     });
     let points = points.collect::<Vec<_>>().join(" ");

@@ -84,10 +84,7 @@ const PUBLISHERS: RegistrantTable = RegistrantTable {
             @for text in &registrant.says { code { (text) } }
             @if registrant.unsaid > 0 { span.soft { "and " (registrant.unsaid) " more" } }
         };
-        [
-            strings,
-            html! { (registrant.app.as_deref().unwrap_or_default()) },
-        ]
+        [strings, html! { (registrant.app.as_deref().unwrap_or_default()) }]
     },
 };
 
@@ -101,10 +98,7 @@ const SUBSCRIBERS: RegistrantTable = RegistrantTable {
             Some("global") => "global",
             _ => "data center",
         };
-        [
-            html! { (registrant.display_name()) },
-            html! { (scope_name) },
-        ]
+        [html! { (registrant.display_name()) }, html! { (scope_name) }]
     },
 };
 

@@ -31,12 +31,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         count_instances(context.node, &mut shown, &mut listing.silent).await?;
     }
     let silent: Vec<_> = listing.silent.iter().map(|it| it.name.clone()).collect();
-    let filters = [
-        &search.named,
-        &search.instance_id,
-        &search.group,
-        &search.address,
-    ];
+    let filters = [&search.named, &search.instance_id, &search.group, &search.address];
     Ok(html! {
         h1 { "Services" }
         (form(context, &search, &listing))
@@ -62,10 +57,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
 }
 
 fn form(context: &PageContext<'_>, search: &ServiceSearch, listing: &ServiceListing<'_>) -> Markup {
-    let namespaces = listing
-        .namespaces
-        .iter()
-        .map(|(id, count)| (id.as_str(), Some(*count)));
+    let namespaces = listing.namespaces.iter().map(|(id, count)| (id.as_str(), Some(*count)));
     let groups = listing.groups.iter().map(|(value, count)| Choice {
         value,
         label: value.clone(),
@@ -109,17 +101,9 @@ fn column(
     let is_current = search.order == order;
     let is_ascending =
         matches!(order, ServiceOrder::Name | ServiceOrder::Health) != search.is_reversed;
-    let direction = if is_ascending {
-        "ascending"
-    } else {
-        "descending"
-    };
+    let direction = if is_ascending { "ascending" } else { "descending" };
     let is_number = !matches!(order, ServiceOrder::Name | ServiceOrder::Changed);
-    let reverse = if is_current && !search.is_reversed {
-        "true"
-    } else {
-        ""
-    };
+    let reverse = if is_current && !search.is_reversed { "true" } else { "" };
     html! { th.number[is_number] scope="col" aria-sort=[is_current.then_some(direction)] {
         a.sort href=(SERVICES.link(context, &[("sort", order.as_str()), ("reverse", reverse)])) { (title) }
     } }

@@ -85,9 +85,7 @@ async fn results(context: &PageContext<'_>, filter: HistoryFilter, is_page: bool
         Err(why) => return html! { p.none { "Not available: " (why) "." } },
     };
     let entries = &history.page.entries;
-    let oldest = entries
-        .first()
-        .filter(|_| is_page && history.page.is_truncated);
+    let oldest = entries.first().filter(|_| is_page && history.page.is_truncated);
     html! {
         @if !history.unanswered.is_empty() {
             p.notice { "Changes may be missing: no history from " (history.unanswered.join(", ")) "." }

@@ -24,10 +24,7 @@ impl OwnPublishers {
         if !node.facts().is_isolated {
             return Ok(own);
         }
-        let query = |after| Query::Publishers {
-            selection: selection.clone(),
-            after,
-        };
+        let query = |after| Query::Publishers { selection: selection.clone(), after };
         for_each(node, deadline(node), query, async |row: SharedPublisher| {
             let of_service = own.0.entry(row.data_info_id).or_default();
             of_service.insert(row.publisher.register_id.clone(), row.publisher);
@@ -47,8 +44,6 @@ impl OwnPublishers {
 
     /// Whether one of them takes the place of a publisher in a copy.
     pub(crate) fn replaces(&self, service: &DataInfoId, copied: &Publisher) -> bool {
-        self.0
-            .get(service)
-            .is_some_and(|it| it.contains_key(&copied.register_id))
+        self.0.get(service).is_some_and(|it| it.contains_key(&copied.register_id))
     }
 }

@@ -35,11 +35,7 @@ pub(crate) fn node_lines<'a>(
             None if cluster.stopping.contains(&node.id) => "stopping",
             None => "up",
         };
-        NodeLine {
-            node,
-            state,
-            absent_since_ms: None,
-        }
+        NodeLine { node, state, absent_since_ms: None }
     });
     let absent = cluster.absent.iter().map(|it| NodeLine {
         node: &it.node,
@@ -59,8 +55,7 @@ pub(crate) fn unhealthy_nodes(facts: &NodeFacts, cluster: &ClusterFacts) -> Vec<
     let failed = failed.map(|it| UnhealthyNode::down(&it.node));
     let others = cluster.unhealthy.iter().cloned().chain(failed);
     let own = own_entry(facts, cluster).into_iter();
-    own.chain(others.filter(|it| it.id != cluster.node))
-        .collect()
+    own.chain(others.filter(|it| it.id != cluster.node)).collect()
 }
 
 fn own_entry(facts: &NodeFacts, cluster: &ClusterFacts) -> Option<UnhealthyNode> {

@@ -60,10 +60,7 @@ pub(crate) async fn attributed(
     let started_ms = node.wall_ms();
     let outcome = handler.await;
     // A command that timed out may still take effect.
-    let may_have_run = outcome
-        .as_ref()
-        .err()
-        .is_none_or(|it| it.status().is_server_error());
+    let may_have_run = outcome.as_ref().err().is_none_or(|it| it.status().is_server_error());
     if let Some(cause) = removal_cause(route.endpoint).filter(|_| may_have_run) {
         let command = OperatorCommand {
             cause,

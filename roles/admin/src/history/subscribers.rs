@@ -84,9 +84,7 @@ pub(super) async fn list_here(
     let is_exact = filter.group.is_some() && filter.instance_id.is_some();
     let selection = service.filter(|_| is_exact);
     let query = |after| Query::Subscribers {
-        selection: selection
-            .clone()
-            .map_or(Selection::All, Selection::DataInfoId),
+        selection: selection.clone().map_or(Selection::All, Selection::DataInfoId),
         after,
     };
     let add = async |row: SubscriberRow| {

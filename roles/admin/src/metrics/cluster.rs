@@ -22,11 +22,7 @@ pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterF
         "Cluster epoch. Increases when the membership or the slot table changes.",
         cluster.epoch,
     );
-    gauge(
-        "cluster_nodes",
-        "Number of nodes in the cluster.",
-        cluster.nodes.len() as u64,
-    );
+    gauge("cluster_nodes", "Number of nodes in the cluster.", cluster.nodes.len() as u64);
     gauge(
         "cluster_place",
         "Index of the last committed Raft log entry that this node has received.",
@@ -42,11 +38,7 @@ pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterF
         "1 if this node knows a Raft leader.",
         cluster.leader.is_some().into(),
     );
-    gauge(
-        "raft_leads",
-        "1 if this node is the Raft leader.",
-        is_leader.into(),
-    );
+    gauge("raft_leads", "1 if this node is the Raft leader.", is_leader.into());
     write_times(
         text,
         "cluster_commit_seconds",
@@ -72,16 +64,8 @@ fn write_unhealthy(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterFa
 fn write_raft(text: &mut Exposition, health: &RaftStatus) {
     let is_broken = health.fatal_error.is_some();
     let gauges = [
-        (
-            "raft_term",
-            "Current Raft term. Meta nodes only.",
-            health.term,
-        ),
-        (
-            "raft_written",
-            "Index of the last Raft log entry. Meta nodes only.",
-            health.last_index,
-        ),
+        ("raft_term", "Current Raft term. Meta nodes only.", health.term),
+        ("raft_written", "Index of the last Raft log entry. Meta nodes only.", health.last_index),
         (
             "raft_applied",
             "Index of the last applied Raft log entry. Meta nodes only.",

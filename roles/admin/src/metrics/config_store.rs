@@ -4,17 +4,9 @@ use super::Exposition;
 use crate::ConfigFacts;
 
 pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
-    text.family(
-        "config_entries",
-        "Config entries in this node's replica.",
-        "gauge",
-    );
+    text.family("config_entries", "Config entries in this node's replica.", "gauge");
     text.sample("config_entries", "", facts.entries);
-    text.family(
-        "config_bytes",
-        "Total size of the content of the config entries.",
-        "gauge",
-    );
+    text.family("config_bytes", "Total size of the content of the config entries.", "gauge");
     text.sample("config_bytes", "", facts.bytes);
     let help = "Memory of the config entries: used, and the limit that the memory budgets of the nodes leave.";
     text.family("config_memory_bytes", help, "gauge");
@@ -29,10 +21,6 @@ pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
         ("refused", facts.refused),
         ("failed", facts.failed),
     ] {
-        text.sample(
-            "config_writes_total",
-            &format!("result=\"{result}\""),
-            count,
-        );
+        text.sample("config_writes_total", &format!("result=\"{result}\""), count);
     }
 }

@@ -24,11 +24,7 @@ pub(super) fn write(text: &mut Exposition, register: &LinkTable) {
     let in_clear = links.iter().filter(|link| !link.is_tls);
     text.sample("links_in_clear", "", in_clear.count());
     let queued: usize = links.iter().map(|link| link.queue_bytes).sum();
-    text.family(
-        "link_queue_bytes",
-        "Bytes queued for sending to peers.",
-        "gauge",
-    );
+    text.family("link_queue_bytes", "Bytes queued for sending to peers.", "gauge");
     text.sample("link_queue_bytes", "", queued);
     let oldest = links.iter().map(|link| link.queue_age).max();
     text.family(
@@ -36,11 +32,7 @@ pub(super) fn write(text: &mut Exposition, register: &LinkTable) {
         "How long the oldest message that is queued for a peer has waited.",
         "gauge",
     );
-    text.sample(
-        "link_queue_age_seconds",
-        "",
-        oldest.unwrap_or_default().as_secs_f64(),
-    );
+    text.sample("link_queue_age_seconds", "", oldest.unwrap_or_default().as_secs_f64());
     write_counters(text, register.counts());
 }
 
@@ -53,17 +45,9 @@ fn write_counters(text: &mut Exposition, counts: LinkCounts) {
     text.sample("link_overloads_total", "", counts.overloads);
     text.family("link_sent_bytes_total", "Bytes sent to peers.", "counter");
     text.sample("link_sent_bytes_total", "", counts.sent_bytes);
-    text.family(
-        "link_sent_messages_total",
-        "Messages about slots sent to peers.",
-        "counter",
-    );
+    text.family("link_sent_messages_total", "Messages about slots sent to peers.", "counter");
     text.sample("link_sent_messages_total", "", counts.sent_messages);
-    text.family(
-        "link_received_bytes_total",
-        "Bytes received from peers.",
-        "counter",
-    );
+    text.family("link_received_bytes_total", "Bytes received from peers.", "counter");
     text.sample("link_received_bytes_total", "", counts.received_bytes);
     text.family(
         "link_unreadable_total",
@@ -71,11 +55,7 @@ fn write_counters(text: &mut Exposition, counts: LinkCounts) {
         "counter",
     );
     text.sample("link_unreadable_total", "", counts.unreadable);
-    text.family(
-        "link_reconnects_total",
-        "Reconnections of lost peer links.",
-        "counter",
-    );
+    text.family("link_reconnects_total", "Reconnections of lost peer links.", "counter");
     text.sample("link_reconnects_total", "", counts.reconnects);
     text.family(
         "link_refusals_total",

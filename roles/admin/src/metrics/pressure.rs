@@ -30,9 +30,5 @@ pub(super) fn write(text: &mut Exposition, pressure: NodePressure) {
     text.sample("cpu_quota_cpus", "", pressure.cpu_quota.unwrap_or_default());
     let help = "Scheduling periods in which a CPU quota of the node ran out.";
     text.family("cpu_throttled_periods_total", help, "counter");
-    text.sample(
-        "cpu_throttled_periods_total",
-        "",
-        pressure.throttled_periods,
-    );
+    text.sample("cpu_throttled_periods_total", "", pressure.throttled_periods);
 }

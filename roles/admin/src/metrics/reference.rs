@@ -69,10 +69,7 @@ fn parse(scrape: &str) -> MetricsByName {
 
 /// The metrics of a node with a TLS certificate and every role.
 fn scrape(member: Option<&ClusterFacts>) -> MetricsByName {
-    let facts = NodeFacts {
-        tls_expires_ms: Some(1),
-        ..tests::facts()
-    };
+    let facts = NodeFacts { tls_expires_ms: Some(1), ..tests::facts() };
     let responses = [Role::Session, Role::Meta, Role::Data].map(|role| ((role, 200), 1));
     let text = exposition(
         Some(&[Stats::default()]),
@@ -99,10 +96,7 @@ fn table(metrics: &MetricsByName) -> String {
             }
         });
         let labels = labels.collect::<Vec<_>>().join("; ");
-        format!(
-            "| `{name}` | {} | {labels} | {} |\n",
-            metric.kind, metric.help
-        )
+        format!("| `{name}` | {} | {labels} | {} |\n", metric.kind, metric.help)
     });
     let head = "| Metric | Type | Labels | Description |\n|---|---|---|---|\n";
     head.to_owned() + &rows.collect::<String>()

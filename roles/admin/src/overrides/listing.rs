@@ -92,13 +92,9 @@ async fn from_any_copy(
         let response = if sources.is_local(source) {
             Ok(from_own_copy(node, service, address).await)
         } else if source == row.owner {
-            sources
-                .ask(source, PublishersAt(service.clone(), address.cloned()))
-                .await
+            sources.ask(source, PublishersAt(service.clone(), address.cloned())).await
         } else {
-            sources
-                .ask(source, ReplicatedAt(service.clone(), address.cloned()))
-                .await
+            sources.ask(source, ReplicatedAt(service.clone(), address.cloned())).await
         };
         let result = match response {
             Ok(result) => result,
@@ -224,11 +220,8 @@ async fn local(
     address: Option<&InstanceAddress>,
     metadata_bytes: usize,
 ) -> Result<ListedPublishers, Refusal> {
-    let query = Query::Listed {
-        data_info_id: service.clone(),
-        address: address.cloned(),
-        metadata_bytes,
-    };
+    let query =
+        Query::Listed { data_info_id: service.clone(), address: address.cloned(), metadata_bytes };
     let answers = cores(node).map(|core| node.query_core(core, query.clone()));
     let mut empty = None;
     for answer in answers.collect::<Vec<_>>() {
@@ -251,11 +244,7 @@ fn from_digest(by_center: PeerResult<Digests>) -> Result<Vec<Arc<Publisher>>, Re
     let publishers = entries.map(|(id, entry)| Publisher {
         register_id: RegisterId::new(&id),
         holder: Holder::UNKNOWN,
-        precedence: Precedence {
-            version: 1,
-            timestamp: 0,
-            stamp: 0,
-        },
+        precedence: Precedence { version: 1, timestamp: 0, stamp: 0 },
         address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into(),
         registered_ms: entry.register_timestamp,
         boxes: entry.data_list.iter().map(|it| &*it.object).collect(),

@@ -17,10 +17,6 @@ pub(super) static ROUTES: &[Route] = &[
     search("/api/clients", Listing::Clients),
     get("/api/history", Produces::Json, Endpoint::History),
     get("/api/subscribers", Produces::Json, Endpoint::Subscribers),
-    vital(
-        "/readyz/replicated",
-        Produces::Anything,
-        Endpoint::Replicated,
-    ),
+    vital("/readyz/replicated", Produces::Anything, Endpoint::Replicated),
     change(Method::POST, "/api/cluster/forget", AdminChange::ForgetNode),
 ];

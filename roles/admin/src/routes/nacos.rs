@@ -11,48 +11,19 @@ use crate::endpoint::{AdminChange, Endpoint, NacosMove, NacosView, SessionEndpoi
 pub(super) static ROUTES: &[Route] = &[
     view("/nacos/v2/core/loader/current", NacosView::Current),
     view("/nacos/v2/core/loader/cluster", NacosView::Cluster),
-    move_clients(
-        Method::GET,
-        "/nacos/v2/core/loader/reloadCurrent",
-        NacosMove::DownTo,
-    ),
-    move_clients(
-        Method::GET,
-        "/nacos/v2/core/loader/reloadClient",
-        NacosMove::One,
-    ),
-    move_clients(
-        Method::GET,
-        "/nacos/v2/core/loader/smartReloadCluster",
-        NacosMove::ToShare,
-    ),
+    move_clients(Method::GET, "/nacos/v2/core/loader/reloadCurrent", NacosMove::DownTo),
+    move_clients(Method::GET, "/nacos/v2/core/loader/reloadClient", NacosMove::One),
+    move_clients(Method::GET, "/nacos/v2/core/loader/smartReloadCluster", NacosMove::ToShare),
     view("/nacos/v2/ns/client", NacosView::Client),
     view("/nacos/v2/ns/client/list", NacosView::Clients),
     view("/nacos/v2/ns/client/publish/list", NacosView::PublishedBy),
-    view(
-        "/nacos/v2/ns/client/subscribe/list",
-        NacosView::SubscribedBy,
-    ),
-    view(
-        "/nacos/v2/ns/client/service/publisher/list",
-        NacosView::PublishersOf,
-    ),
-    view(
-        "/nacos/v2/ns/client/service/subscriber/list",
-        NacosView::SubscribersOf,
-    ),
+    view("/nacos/v2/ns/client/subscribe/list", NacosView::SubscribedBy),
+    view("/nacos/v2/ns/client/service/publisher/list", NacosView::PublishersOf),
+    view("/nacos/v2/ns/client/service/subscriber/list", NacosView::SubscribersOf),
     view("/nacos/v3/admin/core/loader/current", NacosView::Current),
     view("/nacos/v3/admin/core/loader/cluster", NacosView::Cluster),
-    move_clients(
-        Method::POST,
-        "/nacos/v3/admin/core/loader/reloadCurrent",
-        NacosMove::DownTo,
-    ),
-    move_clients(
-        Method::POST,
-        "/nacos/v3/admin/core/loader/reloadClient",
-        NacosMove::One,
-    ),
+    move_clients(Method::POST, "/nacos/v3/admin/core/loader/reloadCurrent", NacosMove::DownTo),
+    move_clients(Method::POST, "/nacos/v3/admin/core/loader/reloadClient", NacosMove::One),
     move_clients(
         Method::POST,
         "/nacos/v3/admin/core/loader/smartReloadCluster",
@@ -60,22 +31,10 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     view("/nacos/v3/admin/ns/client", NacosView::Client),
     view("/nacos/v3/admin/ns/client/list", NacosView::Clients),
-    view(
-        "/nacos/v3/admin/ns/client/publish/list",
-        NacosView::PublishedBy,
-    ),
-    view(
-        "/nacos/v3/admin/ns/client/subscribe/list",
-        NacosView::SubscribedBy,
-    ),
-    view(
-        "/nacos/v3/admin/ns/client/service/publisher/list",
-        NacosView::PublishersOf,
-    ),
-    view(
-        "/nacos/v3/admin/ns/client/service/subscriber/list",
-        NacosView::SubscribersOf,
-    ),
+    view("/nacos/v3/admin/ns/client/publish/list", NacosView::PublishedBy),
+    view("/nacos/v3/admin/ns/client/subscribe/list", NacosView::SubscribedBy),
+    view("/nacos/v3/admin/ns/client/service/publisher/list", NacosView::PublishersOf),
+    view("/nacos/v3/admin/ns/client/service/subscriber/list", NacosView::SubscribersOf),
 ];
 
 const fn view(path: &'static str, view: NacosView) -> Route {

@@ -12,16 +12,8 @@ use crate::endpoint::{
 };
 
 pub(super) static SESSION: &[Route] = &[
-    vital(
-        "/api/servers/query",
-        Produces::Text,
-        Discovery(DiscoveryEndpoint::Servers),
-    ),
-    vital(
-        "/api/servers/query.json",
-        Produces::Json,
-        Discovery(DiscoveryEndpoint::ServersJson),
-    ),
+    vital("/api/servers/query", Produces::Text, Discovery(DiscoveryEndpoint::Servers)),
+    vital("/api/servers/query.json", Produces::Json, Discovery(DiscoveryEndpoint::ServersJson)),
     vital(
         "/api/servers/queryWithWeight",
         Produces::Text,
@@ -32,26 +24,14 @@ pub(super) static SESSION: &[Route] = &[
         Produces::Json,
         Discovery(DiscoveryEndpoint::ServersOfDataCenter),
     ),
-    vital(
-        "/api/servers/alive",
-        Produces::Anything,
-        Discovery(DiscoveryEndpoint::ServersAlive),
-    ),
+    vital("/api/servers/alive", Produces::Anything, Discovery(DiscoveryEndpoint::ServersAlive)),
     vital(
         "/api/servers/connectionNum",
         Produces::Text,
         Discovery(DiscoveryEndpoint::ConnectionNumber),
     ),
-    change(
-        Method::POST,
-        "/api/clients/off",
-        AdminChange::Connections(ClientAction::Disable),
-    ),
-    change(
-        Method::POST,
-        "/api/clients/on",
-        AdminChange::Connections(ClientAction::Enable),
-    ),
+    change(Method::POST, "/api/clients/off", AdminChange::Connections(ClientAction::Disable)),
+    change(Method::POST, "/api/clients/on", AdminChange::Connections(ClientAction::Enable)),
     change(
         Method::POST,
         "/api/clientManager/clientOff",
@@ -72,10 +52,7 @@ pub(super) static SESSION: &[Route] = &[
         "/api/clientManager/zone/clientOpen",
         AdminChange::ZoneClients(ClientAction::Enable),
     ),
-    post_query(
-        "/api/clientManager/zone/queryClientOff",
-        Endpoint::ClientsOffByZone,
-    ),
+    post_query("/api/clientManager/zone/queryClientOff", Endpoint::ClientsOffByZone),
     change(
         Method::POST,
         "/api/clientManager/persistence/clientOff",
@@ -101,135 +78,49 @@ pub(super) static SESSION: &[Route] = &[
         Produces::Json,
         Session(SessionEndpoint::CheckVersion),
     ),
-    get(
-        "/api/clientManager/persistence/query",
-        Produces::Json,
-        Endpoint::ClientsOffQuery,
-    ),
-    get(
-        "/digest/data/count",
-        Produces::Either,
-        Session(SessionEndpoint::Count),
-    ),
-    get(
-        "/digest/data/queryPublisher",
-        Produces::Json,
-        Session(SessionEndpoint::Publishers),
-    ),
+    get("/api/clientManager/persistence/query", Produces::Json, Endpoint::ClientsOffQuery),
+    get("/digest/data/count", Produces::Either, Session(SessionEndpoint::Count)),
+    get("/digest/data/queryPublisher", Produces::Json, Session(SessionEndpoint::Publishers)),
     get(
         "/digest/data/zone/queryPublisher",
         Produces::Json,
         Session(SessionEndpoint::ZonePublishers),
     ),
-    get(
-        "/digest/data/queryDetail",
-        Produces::Json,
-        Session(SessionEndpoint::ClientServices),
-    ),
-    get(
-        "/digest/pushSwitch",
-        Produces::Json,
-        Session(SessionEndpoint::PushSwitch),
-    ),
-    get(
-        "/digest/getDataInfoIdList",
-        Produces::Json,
-        Session(SessionEndpoint::Ids),
-    ),
-    get(
-        "/digest/checkSumDataInfoIdList",
-        Produces::Json,
-        Session(SessionEndpoint::IdsChecksum),
-    ),
+    get("/digest/data/queryDetail", Produces::Json, Session(SessionEndpoint::ClientServices)),
+    get("/digest/pushSwitch", Produces::Json, Session(SessionEndpoint::PushSwitch)),
+    get("/digest/getDataInfoIdList", Produces::Json, Session(SessionEndpoint::Ids)),
+    get("/digest/checkSumDataInfoIdList", Produces::Json, Session(SessionEndpoint::IdsChecksum)),
     get(
         "/digest/{type}/getDataInfoIdListGroupByCount",
         Produces::Json,
         Session(SessionEndpoint::IdsByCount),
     ),
-    get(
-        "/digest/{type}/data/query",
-        Produces::Json,
-        Session(SessionEndpoint::RegistrationsById),
-    ),
-    post_query(
-        "/digest/{type}/connect/query",
-        Session(SessionEndpoint::RegistrationsByConnection),
-    ),
-    get(
-        "/digest/{type}/serverList/query",
-        Produces::Json,
-        Session(SessionEndpoint::ServerList),
-    ),
-    get(
-        "/connections/query",
-        Produces::Json,
-        Session(SessionEndpoint::Connections),
-    ),
-    get(
-        "/connections/details",
-        Produces::Json,
-        Session(SessionEndpoint::ConnectionDetails),
-    ),
+    get("/digest/{type}/data/query", Produces::Json, Session(SessionEndpoint::RegistrationsById)),
+    post_query("/digest/{type}/connect/query", Session(SessionEndpoint::RegistrationsByConnection)),
+    get("/digest/{type}/serverList/query", Produces::Json, Session(SessionEndpoint::ServerList)),
+    get("/connections/query", Produces::Json, Session(SessionEndpoint::Connections)),
+    get("/connections/details", Produces::Json, Session(SessionEndpoint::ConnectionDetails)),
 ];
 
 pub(super) static DATA: &[Route] = &[
-    get(
-        "/digest/datum/query",
-        Produces::Json,
-        Data(DataEndpoint::Datum),
-    ),
-    post_query(
-        "/digest/connect/query",
-        Data(DataEndpoint::StoredByConnection),
-    ),
-    get(
-        "/digest/datum/count",
-        Produces::Either,
-        Data(DataEndpoint::DatumCount),
-    ),
-    get(
-        "/digest/datum/getDataInfoIdList",
-        Produces::Json,
-        Data(DataEndpoint::DatumIds),
-    ),
-    get(
-        "/digest/{type}/serverList/query",
-        Produces::Json,
-        Data(DataEndpoint::ServerList),
-    ),
-    get(
-        "/datum/api/getDatumSizes",
-        Produces::Json,
-        Data(DataEndpoint::DatumSizes),
-    ),
-    get(
-        "/datum/api/summary/query",
-        Produces::Json,
-        Data(DataEndpoint::DatumSummary),
-    ),
+    get("/digest/datum/query", Produces::Json, Data(DataEndpoint::Datum)),
+    post_query("/digest/connect/query", Data(DataEndpoint::StoredByConnection)),
+    get("/digest/datum/count", Produces::Either, Data(DataEndpoint::DatumCount)),
+    get("/digest/datum/getDataInfoIdList", Produces::Json, Data(DataEndpoint::DatumIds)),
+    get("/digest/{type}/serverList/query", Produces::Json, Data(DataEndpoint::ServerList)),
+    get("/datum/api/getDatumSizes", Produces::Json, Data(DataEndpoint::DatumSizes)),
+    get("/datum/api/summary/query", Produces::Json, Data(DataEndpoint::DatumSummary)),
 ];
 
 const RENEW_SWITCHES: &[Switch] = &[Switch::SessionRenew, Switch::DatumExpire];
 
 pub(super) static META: &[Route] = &[
-    get(
-        "/digest/{type}/node/query",
-        Produces::Json,
-        Meta(MetaEndpoint::Nodes),
-    ),
-    get(
-        "/manage/queryPeer",
-        Produces::Json,
-        Meta(MetaEndpoint::Peers),
-    ),
+    get("/digest/{type}/node/query", Produces::Json, Meta(MetaEndpoint::Nodes)),
+    get("/manage/queryPeer", Produces::Json, Meta(MetaEndpoint::Peers)),
     change(Method::POST, "/manage/changePeer", AdminChange::SetPeers),
     change(Method::POST, "/manage/resetPeer", AdminChange::ResetPeers),
     change(Method::POST, "/manage/removePeer", AdminChange::RemovePeers),
-    get(
-        "/digest/pushSwitch",
-        Produces::Json,
-        Meta(MetaEndpoint::PushSwitch),
-    ),
+    get("/digest/pushSwitch", Produces::Json, Meta(MetaEndpoint::PushSwitch)),
     // "open" turns on the switch that stops pushes.
     change(
         Method::GET,
@@ -241,26 +132,10 @@ pub(super) static META: &[Route] = &[
         "/stopPushDataSwitch/close",
         AdminChange::SetSwitches(&[Switch::StopPush], false),
     ),
-    change(
-        Method::POST,
-        "/stopPushDataSwitch/grayOpen",
-        AdminChange::GrayOpen,
-    ),
-    get(
-        "/renewSwitch/get",
-        Produces::Json,
-        Meta(MetaEndpoint::RenewSwitches),
-    ),
-    change(
-        Method::GET,
-        "/renewSwitch/enable",
-        AdminChange::SetSwitches(RENEW_SWITCHES, true),
-    ),
-    change(
-        Method::GET,
-        "/renewSwitch/disable",
-        AdminChange::SetSwitches(RENEW_SWITCHES, false),
-    ),
+    change(Method::POST, "/stopPushDataSwitch/grayOpen", AdminChange::GrayOpen),
+    get("/renewSwitch/get", Produces::Json, Meta(MetaEndpoint::RenewSwitches)),
+    change(Method::GET, "/renewSwitch/enable", AdminChange::SetSwitches(RENEW_SWITCHES, true)),
+    change(Method::GET, "/renewSwitch/disable", AdminChange::SetSwitches(RENEW_SWITCHES, false)),
     change(
         Method::GET,
         "/renewSwitch/session/enable",
@@ -285,11 +160,7 @@ pub(super) static META: &[Route] = &[
     change(Method::POST, "/blacklist/update", AdminChange::Blacklist),
     change(Method::POST, "/persistentData/put", AdminChange::Put),
     change(Method::POST, "/persistentData/remove", AdminChange::Remove),
-    get(
-        "/persistentData/query",
-        Produces::Json,
-        Meta(MetaEndpoint::Provided),
-    ),
+    get("/persistentData/query", Produces::Json, Meta(MetaEndpoint::Provided)),
     change(
         Method::POST,
         "/api/clientManager/clientOff",
@@ -310,20 +181,8 @@ pub(super) static META: &[Route] = &[
         "/api/clientManager/clientOpen",
         AdminChange::Clients(PersistentChange::Enable),
     ),
-    get(
-        "/api/clientManager/query",
-        Produces::Json,
-        Endpoint::ClientsOffQuery,
-    ),
-    get(
-        "/datacenter/query",
-        Produces::Json,
-        Meta(MetaEndpoint::DataCenter),
-    ),
+    get("/api/clientManager/query", Produces::Json, Endpoint::ClientsOffQuery),
+    get("/datacenter/query", Produces::Json, Meta(MetaEndpoint::DataCenter)),
     change(Method::POST, "/shutdown/update", AdminChange::Shutdown),
-    get(
-        "/shutdown/query",
-        Produces::Json,
-        Meta(MetaEndpoint::ShutdownQuery),
-    ),
+    get("/shutdown/query", Produces::Json, Meta(MetaEndpoint::ShutdownQuery)),
 ];

@@ -19,8 +19,7 @@ const INVALID_SECRET: &str = "invalid token or access key";
 impl AdminServer {
     /// The request with its ticket's secret as a bearer token, if it has a valid ticket.
     pub(super) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
-        self.tickets
-            .redeem(head, &self.access, &self.node.meta(), self.node.wall_ms())
+        self.tickets.redeem(head, &self.access, &self.node.meta(), self.node.wall_ms())
     }
 
     /// Collects the inputs for rendering a console page.
@@ -54,10 +53,7 @@ impl AdminServer {
         let form = Params::from_form(&head.headers, &call.request.body)?;
         let retry = |error| {
             self.on_rejected(role, head, peer, &error);
-            let context = PageContext {
-                params: &form,
-                ..self.page_context(call)
-            };
+            let context = PageContext { params: &form, ..self.page_context(call) };
             Ok(console::sign_in_again(&context, &error))
         };
         let secret = form.value("secret").unwrap_or_default();
@@ -69,21 +65,15 @@ impl AdminServer {
         let verified = match checked {
             Ok(Some(verified)) => verified,
             Ok(None) => {
-                return retry(ApiError::Unauthorized {
-                    why: INVALID_SECRET,
-                });
+                return retry(ApiError::Unauthorized { why: INVALID_SECRET });
             }
             Err(wait) => return retry(ApiError::TooManyAttempts { wait }),
         };
         let secret = verified.reveal();
         let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
-        let cookie = self
-            .tickets
-            .issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
+        let cookie = self.tickets.issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
         let Some(cookie) = cookie else {
-            return retry(ApiError::Unauthorized {
-                why: INVALID_SECRET,
-            });
+            return retry(ApiError::Unauthorized { why: INVALID_SECRET });
         };
         if let Err(error) = self.check_may_view(role, call, secret) {
             return retry(error);
@@ -96,9 +86,7 @@ impl AdminServer {
     /// Checks that the secret allows viewing the console. An access key may allow only publishing.
     fn check_may_view(&self, role: Role, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
-        let invalid = ApiError::Unauthorized {
-            why: INVALID_SECRET,
-        };
+        let invalid = ApiError::Unauthorized { why: INVALID_SECRET };
         let head = with_bearer(head, secret).ok_or(invalid)?;
         let overview = routes::find(role, &Method::GET, console::ROOT)?.route;
         let checked = access::check(&self.access, overview, &head, peer, &self.node.meta());
@@ -110,9 +98,7 @@ impl AdminServer {
 pub(super) fn sign_out(call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_origin(&call.request.head)?;
     let mut response = console::redirect("");
-    response
-        .headers_mut()
-        .insert(SET_COOKIE, Tickets::clear_cookie());
+    response.headers_mut().insert(SET_COOKIE, Tickets::clear_cookie());
     Ok(response)
 }
 

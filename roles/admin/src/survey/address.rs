@@ -32,10 +32,7 @@ impl AddressSearch {
             _ if text.ends_with('.') => Pattern::Prefix(text.to_ascii_lowercase()),
             _ => Pattern::Host(canonical_host(text)),
         };
-        Self {
-            text: text.to_owned(),
-            pattern,
-        }
+        Self { text: text.to_owned(), pattern }
     }
 
     /// Whether a client connects from the address.

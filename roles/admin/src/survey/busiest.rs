@@ -18,10 +18,7 @@ pub(crate) async fn local_busiest(
     let mut all = Vec::new();
     for core in gather::cores(node) {
         let name_filter = name_filter.to_owned();
-        match node
-            .query_core(core, Query::Busiest { name_filter })
-            .await?
-        {
+        match node.query_core(core, Query::Busiest { name_filter }).await? {
             QueryResult::Busiest(rows) => all.extend(rows),
             other => return Err(gather::unexpected_answer(core, &other)),
         }
@@ -48,10 +45,7 @@ pub(crate) async fn local_subscriber_counts(
     let mut counts = BTreeMap::<_, u64>::new();
     for core in gather::cores(node) {
         let topics = Arc::clone(&topics);
-        match node
-            .query_core(core, Query::SubscribedTo { topics })
-            .await?
-        {
+        match node.query_core(core, Query::SubscribedTo { topics }).await? {
             QueryResult::Subscribed(slice) => slice.rows.into_iter().for_each(|row| {
                 *counts.entry(row.data_info_id).or_default() += row.clients;
             }),
@@ -105,20 +99,12 @@ mod tests {
 
     #[test]
     fn rows_from_two_owners_merge_with_the_newer_datum() {
-        let rows = [
-            row("quiet", 0.0, 9),
-            row("moved", 1.0, 3),
-            row("busy", 1.5, 1),
-            row("moved", 2.0, 2),
-        ];
+        let rows =
+            [row("quiet", 0.0, 9), row("moved", 1.0, 3), row("busy", 1.5, 1), row("moved", 2.0, 2)];
 
         let most = merge_busiest(rows);
 
-        let expected = [
-            row("moved", 3.0, 3),
-            row("busy", 1.5, 1),
-            row("quiet", 0.0, 9),
-        ];
+        let expected = [row("moved", 3.0, 3), row("busy", 1.5, 1), row("quiet", 0.0, 9)];
         assert_eq!(most, expected);
     }
 }

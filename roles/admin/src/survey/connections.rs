@@ -83,14 +83,8 @@ pub(crate) async fn local_connections(
     node: &dyn AdminNode,
     filter: &ConnectionFilter,
 ) -> Result<ConnectionMatches, QueryError> {
-    let mut connected = ConnectionMatches {
-        count: 0,
-        first: FirstRows::new(),
-    };
-    let query = |after| Query::Connections {
-        address: None,
-        after,
-    };
+    let mut connected = ConnectionMatches { count: 0, first: FirstRows::new() };
+    let query = |after| Query::Connections { address: None, after };
     for_each(node, deadline(node), query, async |row: ConnectionRow| {
         if filter.matches(&row) {
             connected.count += 1;

@@ -40,11 +40,10 @@ impl HealthFilter {
 
     pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
         let mut all = [Self::Unhealthy, Self::Down, Self::Healthy].into_iter();
-        all.find(|it| it.as_str() == text)
-            .ok_or_else(|| ApiError::Parameter {
-                name: "health",
-                why: format!("must be unhealthy, down or healthy, not {text:?}"),
-            })
+        all.find(|it| it.as_str() == text).ok_or_else(|| ApiError::Parameter {
+            name: "health",
+            why: format!("must be unhealthy, down or healthy, not {text:?}"),
+        })
     }
 
     pub(super) fn matches(self, summary: &ServiceSummary) -> bool {
@@ -58,12 +57,10 @@ impl HealthFilter {
 
 /// Sorts the lowest healthy share first, then the most failed instances. Unknown health is last.
 pub(super) fn rank(summary: &ServiceSummary) -> (u128, Reverse<u64>) {
-    summary
-        .known_health()
-        .map_or((u128::MAX, Reverse(0)), |it| {
-            let share = (u128::from(it.healthy) << 64) / u128::from(it.instances.max(1));
-            (share, Reverse(it.instances.saturating_sub(it.healthy)))
-        })
+    summary.known_health().map_or((u128::MAX, Reverse(0)), |it| {
+        let share = (u128::from(it.healthy) << 64) / u128::from(it.instances.max(1));
+        (share, Reverse(it.instances.saturating_sub(it.healthy)))
+    })
 }
 
 /// The instance counts of services, each from the node with its newest list. A node that does not

@@ -36,20 +36,14 @@ pub(crate) async fn cluster_listeners(node: &dyn AdminNode, key: &ConfigKey) -> 
         }
         list.merge(of_node);
     }
-    ClusterListeners {
-        list,
-        unanswered: results.unresponsive,
-    }
+    ClusterListeners { list, unanswered: results.unresponsive }
 }
 
 pub(super) async fn local_listeners(
     node: &dyn AdminNode,
     key: &ConfigKey,
 ) -> Result<ListenerList, QueryError> {
-    let (mut list, query) = (
-        ListenerList::default(),
-        Query::Listeners(Arc::new(key.clone())),
-    );
+    let (mut list, query) = (ListenerList::default(), Query::Listeners(Arc::new(key.clone())));
     for core in cores(node) {
         match node.query_core(core, query.clone()).await? {
             QueryResult::Listeners(of_core) => list.merge(of_core),

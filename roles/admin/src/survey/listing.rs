@@ -63,13 +63,7 @@ impl ServiceOrder {
     }
 
     fn parse(text: &str) -> Result<Self, ApiError> {
-        let all = [
-            Self::Name,
-            Self::Health,
-            Self::Publishers,
-            Self::Subscribers,
-            Self::Changed,
-        ];
+        let all = [Self::Name, Self::Health, Self::Publishers, Self::Subscribers, Self::Changed];
         let found = all.into_iter().find(|it| it.as_str() == text);
         found.ok_or_else(|| ApiError::Parameter {
             name: "sort",
@@ -96,10 +90,7 @@ impl ServiceSearch {
             },
             group: text("group"),
             address: text("address"),
-            health: params
-                .value("health")
-                .map(HealthFilter::parse)
-                .transpose()?,
+            health: params.value("health").map(HealthFilter::parse).transpose()?,
             order: order.unwrap_or_default(),
             is_reversed: params.boolean("reverse")?.unwrap_or(false),
         })
@@ -222,10 +213,7 @@ impl<'a> ServiceListing<'a> {
         let (mut scan, mut found) = (ClusterScan::new(node, filter.clone()), Matches::new());
         let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
         let by_address = address.as_ref().map(|_| ScanTable::Listed);
-        for table in by_address
-            .into_iter()
-            .chain([ScanTable::Datums, ScanTable::Subscribed])
-        {
+        for table in by_address.into_iter().chain([ScanTable::Datums, ScanTable::Subscribed]) {
             let each = async |_: Name, row: ScanRow| self.merge(&mut found, address.as_ref(), row);
             scan.read(table, each).await?;
         }
@@ -268,9 +256,7 @@ impl<'a> ServiceListing<'a> {
                 let mut values = publisher.values.iter();
                 let value = values.find(|value| address.is_some_and(|it| it.matches_value(value)));
                 let value = value.or(publisher.values.first());
-                let value = value
-                    .and_then(|it| it.split('?').next())
-                    .unwrap_or_default();
+                let value = value.and_then(|it| it.split('?').next()).unwrap_or_default();
                 let value = value.chars().take(PROVIDER_CHARS_MAX).collect();
                 if providers.len() < PROVIDERS_MAX && !providers.contains(&value) {
                     providers.push(value);

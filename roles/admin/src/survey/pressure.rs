@@ -35,10 +35,7 @@ impl ClusterPressure {
             if listed.is_none() {
                 all.add_notices("this node", own);
             }
-            let reports = listed
-                .map(|it| (it, Ok(own)))
-                .into_iter()
-                .chain(others.await);
+            let reports = listed.map(|it| (it, Ok(own))).into_iter().chain(others.await);
             for (member, report) in reports {
                 if let Ok(report) = report {
                     all.by_node.insert(member.id, report);
@@ -50,11 +47,6 @@ impl ClusterPressure {
     }
 
     fn add_notices(&mut self, subject: &str, report: NodePressure) {
-        self.notices.extend(
-            report
-                .phrases()
-                .iter()
-                .map(|phrase| format!("{subject} {phrase}")),
-        );
+        self.notices.extend(report.phrases().iter().map(|phrase| format!("{subject} {phrase}")));
     }
 }

@@ -106,11 +106,7 @@ impl<'a> ClusterScan<'a> {
     }
 
     fn request(&self, table: ScanTable, from: ScanPosition) -> ScanRequest {
-        ScanRequest {
-            table,
-            filter: self.filter.clone(),
-            from,
-        }
+        ScanRequest { table, filter: self.filter.clone(), from }
     }
 }
 
@@ -144,9 +140,7 @@ impl<'a> ResultBudget<'a> {
             }
         }
         if self.bytes <= limits::LISTING_BYTES_MAX {
-            let grown = self
-                .listings
-                .grow(self.node.monotonic(), &mut self.reserved, self.bytes);
+            let grown = self.listings.grow(self.node.monotonic(), &mut self.reserved, self.bytes);
             return grown.map_err(|_| large_response_busy());
         }
         let limit = limits::LISTING_BYTES_MAX >> 20;

@@ -74,24 +74,16 @@ pub(crate) async fn local_service(
     let of = || Selection::DataInfoId(id.clone());
     if let Some(datum) = find_datum(node, id).await? {
         (detail.version, detail.publishers) = (datum.version, datum.publishers);
-        let query = |after| Query::StoredPublishers {
-            selection: of(),
-            after,
-        };
+        let query = |after| Query::StoredPublishers { selection: of(), after };
         for_each(node, until, query, async |row: PublisherRow| {
             if detail.listed.len() < limits::CONSOLE_REGISTRATIONS_MAX {
-                detail
-                    .listed
-                    .push(Registrant::new(row.registration, row.boxes));
+                detail.listed.push(Registrant::new(row.registration, row.boxes));
             }
             Ok(())
         })
         .await?;
     }
-    let query = |after| Query::Subscribers {
-        selection: of(),
-        after,
-    };
+    let query = |after| Query::Subscribers { selection: of(), after };
     for_each(node, until, query, async |row: SubscriberRow| {
         detail.subscribers += 1;
         if detail.consumers.len() < limits::CONSOLE_REGISTRATIONS_MAX {

@@ -104,10 +104,7 @@ pub(crate) async fn local_services(
     .await?;
     let query = |after| Query::Subscribed { after };
     for_each(node, until, query, async |row: SubscribedRow| {
-        let summary = ServiceSummary {
-            clients: row.clients,
-            ..ServiceSummary::default()
-        };
+        let summary = ServiceSummary { clients: row.clients, ..ServiceSummary::default() };
         if !row.is_lookup {
             add(&row.data_info_id, summary);
         }
@@ -151,10 +148,8 @@ pub(super) async fn count_health(
     id: &DataInfoId,
 ) -> Result<HealthCounts, QueryError> {
     let mut counts = HealthCounts::default();
-    let query = |after| Query::StoredPublishers {
-        selection: Selection::DataInfoId(id.clone()),
-        after,
-    };
+    let query =
+        |after| Query::StoredPublishers { selection: Selection::DataInfoId(id.clone()), after };
     for_each(node, until, query, async |row: SharedPublisher| {
         counts.add(node, &row);
         Ok(())

@@ -14,14 +14,8 @@ fn connections_are_disabled_in_the_formats_of_both_versions() {
     }] });
 
     for body in [five, six.to_string()] {
-        assert!(
-            port.post("/api/clients/off", &body)
-                .is_ok("application/json", DONE)
-        );
-        assert!(
-            port.post("/api/clients/on", &body)
-                .is_ok("application/json", DONE)
-        );
+        assert!(port.post("/api/clients/off", &body).is_ok("application/json", DONE));
+        assert!(port.post("/api/clients/on", &body).is_ok("application/json", DONE));
     }
 
     let (off, on) = (
@@ -37,16 +31,14 @@ fn a_request_without_connections_gets_sofaregistrys_message() {
     let none = "{\"success\":false,\"message\":\"ConnectIds can not be null.\"}";
 
     let nothing = port.post("/api/clients/off", "");
-    assert!(nothing.is_ok(
-        "application/json",
-        "{\"success\":false,\"message\":\"Request can not be null.\"}"
-    ));
+    assert!(
+        nothing.is_ok(
+            "application/json",
+            "{\"success\":false,\"message\":\"Request can not be null.\"}"
+        )
+    );
     for body in ["{}", "{\"connectIds\":[]}", "{\"connectIds\":null}"] {
-        assert!(
-            port.post("/api/clients/off", body)
-                .is_ok("application/json", none),
-            "{body}"
-        );
+        assert!(port.post("/api/clients/off", body).is_ok("application/json", none), "{body}");
     }
 }
 
@@ -78,13 +70,9 @@ fn addresses_stay_disabled_until_enabled() {
     let port = TestPort::of(&node, META).with("content-type", "application/x-www-form-urlencoded");
     let query = || port.get("/api/clientManager/query").body;
 
-    assert_eq!(
-        query(),
-        "{\"success\":false,\"message\":\"data not found\",\"data\":null}"
-    );
+    assert_eq!(query(), "{\"success\":false,\"message\":\"data not found\",\"data\":null}");
     assert!(
-        port.post("/api/clientManager/clientOff", "ips=127.0.0.1")
-            .is_ok("application/json", DONE)
+        port.post("/api/clientManager/clientOff", "ips=127.0.0.1").is_ok("application/json", DONE)
     );
     assert_eq!(
         query(),
@@ -93,18 +81,14 @@ fn addresses_stay_disabled_until_enabled() {
     );
     assert!(node.is_off("127.0.0.1", "pay"));
     assert!(
-        port.post("/api/clientManager/clientOpen", "ips=127.0.0.1")
-            .is_ok("application/json", DONE)
+        port.post("/api/clientManager/clientOpen", "ips=127.0.0.1").is_ok("application/json", DONE)
     );
     assert_eq!(
         query(),
         "{\"success\":true,\"message\":null,\"data\":{\"version\":2,\"clientOffAddress\":{},\"reduces\":[]}}"
     );
     let no_addresses = "{\"success\":false,\"message\":\"ips is empty\"}";
-    assert!(
-        port.post("/api/clientManager/clientOff", "")
-            .is_ok("application/json", no_addresses)
-    );
+    assert!(port.post("/api/clientManager/clientOff", "").is_ok("application/json", no_addresses));
     assert_eq!(
         port.post("/api/clientManager/clientOff", "ips=host").status,
         StatusCode::BAD_REQUEST
@@ -117,26 +101,17 @@ fn one_side_of_a_client_can_be_off() {
     let port = TestPort::of(&node, META);
     let ips = "ips=[{\"address\":\"1.1.1.1\",\"pub\":true,\"sub\":false}]";
 
-    assert!(
-        port.post("/api/clientManager/clientOffWithSub", ips)
-            .is_ok("application/json", DONE)
-    );
+    assert!(port.post("/api/clientManager/clientOffWithSub", ips).is_ok("application/json", DONE));
 
     let client = OffClient {
         ip: "1.1.1.1".parse().expect("an address"),
         publishers: true,
         subscribers: false,
     };
-    assert!(
-        node.meta
-            .borrow()
-            .clients_off()
-            .any(|off| off.client == client)
-    );
+    assert!(node.meta.borrow().clients_off().any(|off| off.client == client));
     for body in ["ips=1.1.1.1", "ips=[{\"address\":\"1.1.1.1\"}]", "ips=[7]"] {
         assert_eq!(
-            port.post("/api/clientManager/clientOffWithSub", body)
-                .status,
+            port.post("/api/clientManager/clientOffWithSub", body).status,
             StatusCode::BAD_REQUEST
         );
     }
@@ -148,29 +123,19 @@ fn the_session_port_disables_clients_once_or_persistently() {
     let port = TestPort::of(&node, SESSION);
 
     assert!(
-        port.post("/api/clientManager/clientOff", "ips=127.0.0.9")
-            .is_ok("application/json", DONE)
+        port.post("/api/clientManager/clientOff", "ips=127.0.0.9").is_ok("application/json", DONE)
     );
     let ip = "127.0.0.9".parse().expect("an address");
     assert_eq!(
         *node.commands.borrow(),
-        [AdminCommand::DropRegistrations(
-            ClientSelector::by_addresses([ip])
-        )]
+        [AdminCommand::DropRegistrations(ClientSelector::by_addresses([ip]))]
     );
     assert!(!node.is_off("127.0.0.9", "pay"));
 
-    let persistent = port.post(
-        "/api/clientManager/persistence/clientOff",
-        "ips=127.0.0.9;127.0.0.8",
-    );
-    assert!(persistent.is_ok(
-        "application/json",
-        "{\"success\":true,\"message\":null,\"data\":1}"
-    ));
-    let zone = port
-        .post("/api/clientManager/zone/queryClientOff", "")
-        .json();
+    let persistent =
+        port.post("/api/clientManager/persistence/clientOff", "ips=127.0.0.9;127.0.0.8");
+    assert!(persistent.is_ok("application/json", "{\"success\":true,\"message\":null,\"data\":1}"));
+    let zone = port.post("/api/clientManager/zone/queryClientOff", "").json();
     assert_eq!(
         zone["data"]["127.0.0.1"],
         json!({ "success": true, "ips": ["127.0.0.8", "127.0.0.9"] })
@@ -205,20 +170,14 @@ fn an_application_is_disabled_and_enabled_once_on_this_node() {
 
     for turn in ["clientOff", "clientOpen"] {
         let path = format!("/api/clientManager/{turn}");
-        assert!(
-            port.post(&path, "ips=127.0.0.9&app=pay")
-                .is_ok("application/json", DONE)
-        );
+        assert!(port.post(&path, "ips=127.0.0.9&app=pay").is_ok("application/json", DONE));
     }
 
     let ip = "127.0.0.9".parse().expect("an address");
     let pay = ClientSelector::by_apps([(ip, "pay".into())]);
     assert_eq!(
         *node.commands.borrow(),
-        [
-            AdminCommand::DropRegistrations(pay.clone()),
-            AdminCommand::Reconnect(pay)
-        ]
+        [AdminCommand::DropRegistrations(pay.clone()), AdminCommand::Reconnect(pay)]
     );
     assert!(!node.is_off("127.0.0.9", "pay"));
 }
@@ -231,10 +190,7 @@ fn disabled_addresses_and_applications_are_listed_separately() {
                {\"address\":\"1.1.1.2\",\"sub\":true,\"app\":\"pay\"},\
                {\"address\":\"1.1.1.3\",\"pub\":true,\"app\":null}]";
 
-    assert!(
-        port.post("/api/clientManager/clientOffWithSub", ips)
-            .is_ok("application/json", DONE)
-    );
+    assert!(port.post("/api/clientManager/clientOffWithSub", ips).is_ok("application/json", DONE));
 
     assert!(node.is_off("1.1.1.1", "pay") && node.is_off("1.1.1.3", "pay"));
     assert!(!node.is_off("1.1.1.2", "pay"), "only its subscribers are");
@@ -267,11 +223,7 @@ fn an_invalid_application_name_disables_no_client() {
     for (path, form) in &no_app {
         let response = meta.post(&format!("/api/clientManager/{path}"), form);
         assert_eq!(response.status, StatusCode::BAD_REQUEST, "{form}");
-        assert!(
-            response.body.contains("parameter app "),
-            "{}",
-            response.body
-        );
+        assert!(response.body.contains("parameter app "), "{}", response.body);
     }
     let here = TestPort::of(&node, SESSION).post("/api/clientManager/clientOff", &no_app[0].1);
 

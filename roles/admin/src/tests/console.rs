@@ -17,12 +17,7 @@ const ORIGIN: (&str, &str) = ("origin", "http://127.0.0.1:9615");
 /// The port as a browser uses it, with a cookie if it has one.
 fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
     let mut headers = HeaderMap::new();
-    for (name, value) in [
-        HOST,
-        ORIGIN,
-        ("user-agent", "Mozilla/5.0"),
-        ("cookie", cookie),
-    ] {
+    for (name, value) in [HOST, ORIGIN, ("user-agent", "Mozilla/5.0"), ("cookie", cookie)] {
         headers.insert(name, value.parse().expect("a header value"));
     }
     TestPort {
@@ -74,11 +69,8 @@ fn client_supplied_names_are_escaped_on_every_page() {
         let connection = &mut cores[0].connections[0];
         (connection.app, connection.zone) = (Some(HOSTILE.into()), Some(HOSTILE.into()));
     }
-    let put = MetaCommand::Put {
-        data_info_id: fake::id(HOSTILE),
-        version: 1,
-        value: HOSTILE.into(),
-    };
+    let put =
+        MetaCommand::Put { data_info_id: fake::id(HOSTILE), version: 1, value: HOSTILE.into() };
     node.apply(put).expect("there is room");
     let port = browser(&with_token(&node), "");
     let encoded = "%3Cscript%3Ealert(%271%27)%3C%2Fscript%3E%22%26";
@@ -98,21 +90,9 @@ fn client_supplied_names_are_escaped_on_every_page() {
         format!("/console/sign-in?next={encoded}"),
     ] {
         let response = port.get(&path);
-        assert!(
-            response.body.contains("&lt;script&gt;alert"),
-            "{path}: {}",
-            response.body
-        );
-        assert!(
-            !response.body.contains("<script>alert"),
-            "{path}: {}",
-            response.body
-        );
-        assert!(
-            !response.body.contains("</script>\"&"),
-            "{path}: {}",
-            response.body
-        );
+        assert!(response.body.contains("&lt;script&gt;alert"), "{path}: {}", response.body);
+        assert!(!response.body.contains("<script>alert"), "{path}: {}", response.body);
+        assert!(!response.body.contains("</script>\"&"), "{path}: {}", response.body);
         let policy = response.headers["content-security-policy"].to_str();
         assert!(policy.is_ok_and(|it| it.contains("script-src 'self'") && !it.contains("unsafe")));
     }
@@ -124,18 +104,12 @@ fn a_page_has_no_script_or_style_of_its_own() {
 
     for path in ["", "/services", "/connections", "/operators", "/sign-in"] {
         let page = port.get(&format!("/console{path}"));
-        assert!(
-            page.status == StatusCode::OK && page.body.contains("<h1"),
-            "{page:?}"
-        );
+        assert!(page.status == StatusCode::OK && page.body.contains("<h1"), "{page:?}");
         for inline in [" style=", "<style", " onclick=", "javascript:"] {
             assert!(!page.body.contains(inline), "{path}: {inline}");
         }
         for outside in ["http://", "https://", "//"] {
-            assert!(
-                !page.body.contains(&format!("=\"{outside}")),
-                "{path}: {outside}"
-            );
+            assert!(!page.body.contains(&format!("=\"{outside}")), "{path}: {outside}");
         }
     }
     for file in ["style.css", "live.js", "icon.svg"] {
@@ -153,9 +127,7 @@ fn services_are_found_by_a_part_of_their_name_and_come_in_pages() {
     };
     let services: Vec<_> = (0..1_000).map(datum).collect();
     for (index, service) in services.iter().rev().enumerate() {
-        node.cores.borrow_mut()[index % 2]
-            .datums
-            .push(service.clone());
+        node.cores.borrow_mut()[index % 2].datums.push(service.clone());
     }
     let port = browser(&with_token(&node), "");
     let mut path = "/console/services?named=SERVICE01".to_owned();
@@ -227,34 +199,23 @@ fn a_browser_changes_nothing_before_sign_in() {
         |cookie: &str| browser(&admin, cookie).post("/console/clients/off", "ips=10.0.0.7&app=pay");
 
     let confirmation = browser(&admin, "").get("/console/clients/off?ips=10.0.0.7&app=pay");
-    assert!(
-        !confirmation.body.contains("Disable clients</button>"),
-        "{}",
-        confirmation.body
-    );
+    assert!(!confirmation.body.contains("Disable clients</button>"), "{}", confirmation.body);
     assert_eq!(off("").status, StatusCode::FORBIDDEN);
     assert!(!node.is_off("10.0.0.7", "pay"));
 
     assert_eq!(sign_in(&admin, "another-horse-battery"), None);
     let cookie = sign_in(&admin, TOKEN).expect("the right secret");
     let confirmation = browser(&admin, &cookie).get("/console/clients/off?ips=10.0.0.7&app=pay");
-    assert!(
-        confirmation.body.contains("Disable clients</button>"),
-        "{}",
-        confirmation.body
-    );
+    assert!(confirmation.body.contains("Disable clients</button>"), "{}", confirmation.body);
     assert!(!node.is_off("10.0.0.7", "pay"), "it only asks");
 
     let done = off(&cookie);
     assert_eq!(done.status, StatusCode::SEE_OTHER);
     assert!(node.is_off("10.0.0.7", "pay"));
     let page = browser(&admin, &cookie).get(done.headers["location"].to_str().expect("text"));
-    for expected in [
-        "2 clients affected",
-        "/console/clients/off",
-        "ips=10.0.0.7",
-        "by token from 10.0.0.9",
-    ] {
+    for expected in
+        ["2 clients affected", "/console/clients/off", "ips=10.0.0.7", "by token from 10.0.0.9"]
+    {
         assert!(page.body.contains(expected), "{expected}: {}", page.body);
     }
 

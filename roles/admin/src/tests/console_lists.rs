@@ -12,19 +12,11 @@ fn publish(node: &FakeNode, id: DataInfoId, values: Vec<String>) {
     let mut publisher = cores[0].publishers[0].clone();
     (publisher.registration.data_info_id, publisher.boxes) = (id.clone(), values);
     cores[1].publishers.push(publisher);
-    cores[1].datums.push(DatumRow {
-        data_info_id: id,
-        version: 7,
-        publishers: 1,
-    });
+    cores[1].datums.push(DatumRow { data_info_id: id, version: 7, publishers: 1 });
 }
 
 fn put(node: &FakeNode, data_info_id: DataInfoId, value: &str) {
-    let put = MetaCommand::Put {
-        data_info_id,
-        version: 1,
-        value: value.into(),
-    };
+    let put = MetaCommand::Put { data_info_id, version: 1, value: value.into() };
     node.apply(put).expect("there is room");
 }
 
@@ -32,9 +24,8 @@ fn put(node: &FakeNode, data_info_id: DataInfoId, value: &str) {
 fn numbers(port: &TestPort, path: &str, prefix: &str) -> Vec<u32> {
     let page = port.get(path).body;
     let rows = page.split(prefix).skip(1);
-    let mut found: Vec<u32> = rows
-        .filter_map(|it| it.split([':', '<']).next()?.parse().ok())
-        .collect();
+    let mut found: Vec<u32> =
+        rows.filter_map(|it| it.split([':', '<']).next()?.parse().ok()).collect();
     if let Some((_, rest)) = page.split_once("rel=\"next\" href=\"") {
         let next = rest.split(['"', '#']).next().expect("a link");
         found.extend(numbers(port, &next.replace("&amp;", "&"), prefix));
@@ -59,11 +50,7 @@ fn instances_are_paged_in_address_order_and_filtered() {
         ("state=unhealthy", vec![248, 249]),
         ("state=offline", vec![]),
     ] {
-        assert_eq!(
-            numbers(&port, &path(query), "\"row\">10.1.0."),
-            expected,
-            "{query}"
-        );
+        assert_eq!(numbers(&port, &path(query), "\"row\">10.1.0."), expected, "{query}");
     }
     assert_eq!(port.get(&path("state=ill")).status, StatusCode::BAD_REQUEST);
 }
@@ -97,21 +84,14 @@ fn stored_values_are_paged_and_filtered() {
     let mut all = numbers(&port, "/console/operators", "<summary>value");
     all.sort_unstable();
     assert_eq!(all, Vec::from_iter(0..230));
-    assert_eq!(
-        numbers(&port, "/console/operators?values=e229", "<summary>value"),
-        [229]
-    );
+    assert_eq!(numbers(&port, "/console/operators?values=e229", "<summary>value"), [229]);
 }
 
 #[test]
 fn services_and_config_offer_namespaces_by_the_same_names() {
     let node = golden();
     for (id, name) in [("a1", "Staging"), ("b1", "Test"), ("b2", "Test")] {
-        put(
-            &node,
-            namespaces::id(id),
-            &json!({ "name": name }).to_string(),
-        );
+        put(&node, namespaces::id(id), &json!({ "name": name }).to_string());
     }
     let port = TestPort::of(&node, SESSION);
 

@@ -19,10 +19,7 @@ fn a_datum_has_sofaregistrys_fields_in_order() {
         "version": 8_162_278_206_996_480_i64, "containsUnPub": false,
     } });
 
-    assert!(
-        port.get(QUERY)
-            .is_ok("application/json", &datum.to_string())
-    );
+    assert!(port.get(QUERY).is_ok("application/json", &datum.to_string()));
     let own = format!("{QUERY}&dataCenter=DefaultDataCenter");
     assert!(port.get(&own).is_ok("application/json", &datum.to_string()));
 }
@@ -61,24 +58,14 @@ fn publishers_of_a_connection_are_found_in_both_spellings() {
     let publishers = json!({ "7d81966d-0d1f-4d69-aff9-1d8af914796d": session::publisher() });
 
     let five = port.post("/digest/connect/query", "{\"127.0.0.1\":\"58568\"}");
-    let six = port.post(
-        "/digest/connect/query",
-        "{\"127.0.0.1:58568\":\"127.0.0.1:9600\"}",
-    );
+    let six = port.post("/digest/connect/query", "{\"127.0.0.1:58568\":\"127.0.0.1:9600\"}");
 
     assert_eq!(five.json(), json!({ "127.0.0.1:58568": publishers }));
-    assert_eq!(
-        six.json(),
-        json!({ "127.0.0.1:58568_127.0.0.1:9600": publishers })
-    );
+    assert_eq!(six.json(), json!({ "127.0.0.1:58568_127.0.0.1:9600": publishers }));
     assert!(
-        port.post("/digest/connect/query", "{\"127.0.0.1\":\"1\"}")
-            .is_ok("application/json", "{}")
+        port.post("/digest/connect/query", "{\"127.0.0.1\":\"1\"}").is_ok("application/json", "{}")
     );
-    assert!(
-        port.post("/digest/connect/query", "{}")
-            .is_ok("application/json", "{}")
-    );
+    assert!(port.post("/digest/connect/query", "{}").is_ok("application/json", "{}"));
 }
 
 #[test]
@@ -88,20 +75,11 @@ fn datums_are_counted_and_listed() {
 
     let line = "CacheDigest [Datum] size of datum in DefaultDataCenter is 1,\
                 [Publisher] size of publisher in DefaultDataCenter is 1";
-    assert!(
-        port.get("/digest/datum/count")
-            .is_ok("application/json", line)
-    );
+    assert!(port.get("/digest/datum/count").is_ok("application/json", line));
     let fresh = TestPort::of(&empty(), DATA).get("/digest/datum/count");
     assert!(fresh.is_ok("application/json", "CacheDigest datum cache is empty"));
-    assert_eq!(
-        port.get("/datum/api/getDatumSizes").json(),
-        json!({ "DefaultDataCenter": 1 })
-    );
-    assert_eq!(
-        port.get("/datum/api/summary/query").json(),
-        json!({ id: 1 })
-    );
+    assert_eq!(port.get("/datum/api/getDatumSizes").json(), json!({ "DefaultDataCenter": 1 }));
+    assert_eq!(port.get("/datum/api/summary/query").json(), json!({ id: 1 }));
     assert_eq!(
         port.get("/digest/datum/getDataInfoIdList").json(),
         json!([format!("DefaultDataCenter,{id},1")])
@@ -125,16 +103,10 @@ fn publishing(connections: usize, each: usize, text: &str) -> FakeNode {
         let regist_id = format!("pub-{connection}-{number}");
         let mut registration = fake::registration("s", &regist_id, 1);
         registration.address = at(&format!("10.0.0.1:{}", 1_000 + connection));
-        PublisherRow {
-            registration,
-            boxes: vec![text.to_owned()],
-        }
+        PublisherRow { registration, boxes: vec![text.to_owned()] }
     };
     let rows = (0..each).flat_map(|number| (0..connections).map(move |at| row(at, number)));
-    fake::with_cores(vec![FakeCore {
-        publishers: rows.collect(),
-        ..FakeCore::default()
-    }])
+    fake::with_cores(vec![FakeCore { publishers: rows.collect(), ..FakeCore::default() }])
 }
 
 /// A request body that names the first `connections` connections.
@@ -173,15 +145,9 @@ fn connections_over_the_memory_limit_take_several_scans() {
     let parsed = response.json();
     let parsed = parsed.as_object().expect("an object");
     let prefixes: Vec<_> = parsed.keys().map(|connect_id| &connect_id[..13]).collect();
-    let expected: Vec<_> = (0..7)
-        .map(|at| format!("10.0.0.1:{}", 1_000 + at))
-        .collect();
+    let expected: Vec<_> = (0..7).map(|at| format!("10.0.0.1:{}", 1_000 + at)).collect();
     assert_eq!(prefixes, expected);
-    assert!(
-        parsed
-            .values()
-            .all(|it| it.as_object().is_some_and(|it| it.len() == 3))
-    );
+    assert!(parsed.values().all(|it| it.as_object().is_some_and(|it| it.len() == 3)));
     assert_eq!(node.queries.get(), 4 * walk, "two at a time");
 }
 
@@ -189,14 +155,9 @@ fn connections_over_the_memory_limit_take_several_scans() {
 fn grouped_publishers_need_the_memory_for_listings() {
     let node = Rc::new(publishing(2, 2, &"x".repeat(data::GROUPED_BYTES_MAX / 8)));
     let listings = node.facts().listings;
-    let status = || {
-        TestPort::of(&node, DATA)
-            .post("/digest/connect/query", &first(2))
-            .status
-    };
-    let unread: Vec<_> = (0..100)
-        .map_while(|_| listings.reserve(node.monotonic(), 1 << 20).ok())
-        .collect();
+    let status = || TestPort::of(&node, DATA).post("/digest/connect/query", &first(2)).status;
+    let unread: Vec<_> =
+        (0..100).map_while(|_| listings.reserve(node.monotonic(), 1 << 20).ok()).collect();
 
     assert_eq!(status(), StatusCode::SERVICE_UNAVAILABLE);
     drop(unread);
@@ -213,11 +174,7 @@ fn a_single_connection_over_the_memory_limit_is_returned() {
     let parsed = response.json();
     let parsed = parsed.as_object().expect("an object");
     assert_eq!(parsed.len(), 2);
-    assert!(
-        parsed
-            .values()
-            .all(|it| it.as_object().is_some_and(|it| it.len() == 2))
-    );
+    assert!(parsed.values().all(|it| it.as_object().is_some_and(|it| it.len() == 2)));
 }
 
 #[test]

@@ -9,26 +9,13 @@ use super::*;
 fn servers_are_listed_in_the_format_that_clients_parse() {
     let port = TestPort::of(&golden(), SESSION);
 
+    assert!(port.get("/api/servers/query").is_ok("text/plain", "127.0.0.1:9600"));
+    assert!(port.get("/api/servers/query.json").is_ok("application/json", "[\"127.0.0.1:9600\"]"));
     assert!(
-        port.get("/api/servers/query")
-            .is_ok("text/plain", "127.0.0.1:9600")
+        port.get("/api/servers/queryWithWeight").is_ok("text/plain", "127.0.0.1:9600?weight=1")
     );
-    assert!(
-        port.get("/api/servers/query.json")
-            .is_ok("application/json", "[\"127.0.0.1:9600\"]")
-    );
-    assert!(
-        port.get("/api/servers/queryWithWeight")
-            .is_ok("text/plain", "127.0.0.1:9600?weight=1")
-    );
-    assert!(
-        port.get("/api/servers/connectionNum")
-            .is_ok("text/plain", "1")
-    );
-    assert!(
-        port.get("/api/servers/dataCenter")
-            .is_ok("application/json", "[\"127.0.0.1:9600\"]")
-    );
+    assert!(port.get("/api/servers/connectionNum").is_ok("text/plain", "1"));
+    assert!(port.get("/api/servers/dataCenter").is_ok("application/json", "[\"127.0.0.1:9600\"]"));
     assert!(port.get("/api/servers/alive").is_ok("text/plain", "OK"));
     assert!(
         port.with("accept", "application/json")
@@ -43,19 +30,9 @@ fn the_parameters_of_the_real_clients_are_taken() {
     let java = "?env=null&zone=DEFAULT_ZONE&dataCenter=DefaultDataCenter&appName=golden-app&instanceId=null";
     let node = "?env=&zone=DEFAULT_ZONE&dataCenter=DefaultDataCenter&appName=app&instanceId=";
 
-    for query in [
-        java,
-        node,
-        "?zone=null",
-        "?zone=",
-        "?zone=default_zone",
-        "?appName=100%&zone",
-    ] {
+    for query in [java, node, "?zone=null", "?zone=", "?zone=default_zone", "?appName=100%&zone"] {
         let response = port.get(&format!("/api/servers/query{query}"));
-        assert!(
-            response.is_ok("text/plain", "127.0.0.1:9600"),
-            "{query}: {response:?}"
-        );
+        assert!(response.is_ok("text/plain", "127.0.0.1:9600"), "{query}: {response:?}");
     }
 }
 
@@ -89,14 +66,8 @@ fn a_zone_has_its_own_servers_and_without_any_all() {
         vec![other("10.0.0.2", "SHANGHAI"), other("::2", "DEFAULT_ZONE")];
     let port = TestPort::of(&node, SESSION);
 
-    assert_eq!(
-        port.get("/api/servers/query").body,
-        "127.0.0.1:9600;[::2]:9700"
-    );
-    assert_eq!(
-        port.get("/api/servers/query?zone=shanghai").body,
-        "10.0.0.2:9700"
-    );
+    assert_eq!(port.get("/api/servers/query").body, "127.0.0.1:9600;[::2]:9700");
+    assert_eq!(port.get("/api/servers/query?zone=shanghai").body, "10.0.0.2:9700");
     assert_eq!(
         port.get("/api/servers/queryWithWeight?zone=Shanghai").body,
         "10.0.0.2:9700?weight=80"
@@ -112,10 +83,7 @@ fn no_ready_server_outweighs_all_others() {
 
     let weighted = TestPort::of(&node, SESSION).get("/api/servers/queryWithWeight");
 
-    assert_eq!(
-        weighted.body,
-        "127.0.0.1:9600?weight=1;10.0.0.2:9700?weight=1"
-    );
+    assert_eq!(weighted.body, "127.0.0.1:9600?weight=1;10.0.0.2:9700?weight=1");
 }
 
 #[test]
@@ -127,14 +95,9 @@ fn underloaded_servers_are_listed_with_one_fallback() {
     node.facts.borrow_mut().peers = vec![other("10.0.0.2", zone), empty];
     let port = TestPort::of(&node, SESSION);
 
-    let listed: BTreeSet<_> = (0..100)
-        .map(|_| port.get("/api/servers/query").body)
-        .collect();
+    let listed: BTreeSet<_> = (0..100).map(|_| port.get("/api/servers/query").body).collect();
 
-    let each_time_one = [
-        "10.0.0.9:9700;10.0.0.2:9700",
-        "10.0.0.9:9700;127.0.0.1:9600",
-    ];
+    let each_time_one = ["10.0.0.9:9700;10.0.0.2:9700", "10.0.0.9:9700;127.0.0.1:9600"];
     assert_eq!(listed, each_time_one.map(str::to_owned).into());
     let all = port.get("/api/servers/dataCenter").body;
     assert_eq!(all.matches(':').count(), 3, "{all}");
@@ -160,11 +123,9 @@ fn an_unready_node_names_itself_last_in_every_response() {
     assert_eq!(port.get("/api/servers/query").body, "127.0.0.1:9600");
 
     for zone in ["DEFAULT_ZONE", "SHANGHAI"] {
-        for preference in [
-            DiscoveryPreference::First,
-            DiscoveryPreference::Normal,
-            DiscoveryPreference::Last,
-        ] {
+        for preference in
+            [DiscoveryPreference::First, DiscoveryPreference::Normal, DiscoveryPreference::Last]
+        {
             let peer = other("10.0.0.2", zone);
             node.facts.borrow_mut().peers = vec![NodeEntry { preference, ..peer }];
             for query in ["", "?zone=SHANGHAI", "?zone=NO_SUCH_ZONE"] {
@@ -187,10 +148,7 @@ fn a_draining_node_does_not_list_itself() {
     let port = TestPort::of(&node, SESSION);
 
     assert!(port.get("/api/servers/query").is_ok("text/plain", ""));
-    assert!(
-        port.get("/api/servers/query.json")
-            .is_ok("application/json", "[]")
-    );
+    assert!(port.get("/api/servers/query.json").is_ok("application/json", "[]"));
     node.facts.borrow_mut().peers = vec![other("10.0.0.2", "SHANGHAI")];
     assert_eq!(port.get("/api/servers/query").body, "10.0.0.2:9700");
 }
@@ -205,41 +163,24 @@ fn discovered(
 ) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);
-    node.facts.borrow_mut().advertise = advertise.map(|(host, port)| AdvertisedBolt {
-        host: host.into(),
-        port,
-    });
-    TestPort::of(&node, SESSION)
-        .between(peer, local)
-        .get("/api/servers/query")
-        .body
+    node.facts.borrow_mut().advertise =
+        advertise.map(|(host, port)| AdvertisedBolt { host: host.into(), port });
+    TestPort::of(&node, SESSION).between(peer, local).get("/api/servers/query").body
 }
 
 #[test]
 fn a_client_gets_the_address_it_connected_to() {
     let (near, far, six) = ("127.0.0.1:1", "10.0.0.9:1", "[fd00::9]:1");
 
-    assert_eq!(
-        discovered("0.0.0.0:9611", None, far, "10.0.0.1:9603"),
-        "10.0.0.1:9611"
-    );
-    assert_eq!(
-        discovered("[::]:9600", None, six, "[fd00::1]:9603"),
-        "[fd00::1]:9600"
-    );
+    assert_eq!(discovered("0.0.0.0:9611", None, far, "10.0.0.1:9603"), "10.0.0.1:9611");
+    assert_eq!(discovered("[::]:9600", None, six, "[fd00::1]:9603"), "[fd00::1]:9600");
     assert_eq!(
         discovered("[::]:9600", None, "[::1]:1", "[::1]:9603"),
         "127.0.0.1:9600",
         "which Java can parse"
     );
-    assert_eq!(
-        discovered("0.0.0.0:9600", None, near, "127.0.0.1:9603"),
-        "127.0.0.1:9600"
-    );
-    assert_eq!(
-        discovered("0.0.0.0:9600", None, "[::1]:1", "[::1]:9603"),
-        "127.0.0.1:9600"
-    );
+    assert_eq!(discovered("0.0.0.0:9600", None, near, "127.0.0.1:9603"), "127.0.0.1:9600");
+    assert_eq!(discovered("0.0.0.0:9600", None, "[::1]:1", "[::1]:9603"), "127.0.0.1:9600");
 }
 
 #[test]
@@ -263,10 +204,7 @@ fn a_tunnelled_client_gets_only_its_tunnel() {
 
 #[test]
 fn a_port_bound_to_one_address_is_listed_with_it() {
-    assert_eq!(
-        discovered("10.0.0.5:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
-        "10.0.0.5:9600"
-    );
+    assert_eq!(discovered("10.0.0.5:9600", None, "127.0.0.1:1", "127.0.0.1:9603"), "10.0.0.5:9600");
     assert_eq!(
         discovered("127.0.0.1:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
         "127.0.0.1:9600"
@@ -278,21 +216,11 @@ fn an_advertised_address_goes_first() {
     let far = ("10.0.0.9:1", "10.0.0.1:9603");
 
     assert_eq!(
-        discovered(
-            "0.0.0.0:9600",
-            Some(("registry.example", None)),
-            far.0,
-            far.1
-        ),
+        discovered("0.0.0.0:9600", Some(("registry.example", None)), far.0, far.1),
         "registry.example:9600"
     );
     assert_eq!(
-        discovered(
-            "0.0.0.0:9600",
-            Some(("10.1.1.1", Some(30600))),
-            far.0,
-            far.1
-        ),
+        discovered("0.0.0.0:9600", Some(("10.1.1.1", Some(30600))), far.0, far.1),
         "10.1.1.1:30600"
     );
 }
@@ -301,19 +229,13 @@ fn an_advertised_address_goes_first() {
 fn an_unreachable_address_is_never_listed() {
     let far = ("10.0.0.9:1", "10.0.0.1:9603");
 
-    assert_eq!(
-        discovered("0.0.0.0:9600", Some(("0.0.0.0", None)), far.0, far.1),
-        "10.0.0.1:9600"
-    );
+    assert_eq!(discovered("0.0.0.0:9600", Some(("0.0.0.0", None)), far.0, far.1), "10.0.0.1:9600");
     assert_eq!(
         discovered("0.0.0.0:9600", Some(("127.0.0.1", None)), far.0, far.1),
         "10.0.0.1:9600"
     );
     assert_eq!(discovered("127.0.0.1:9600", None, far.0, far.1), "");
-    assert_eq!(
-        discovered("0.0.0.0:9600", None, "10.0.0.9:1", "127.0.0.1:9603"),
-        ""
-    );
+    assert_eq!(discovered("0.0.0.0:9600", None, "10.0.0.9:1", "127.0.0.1:9603"), "");
 }
 
 /// The discovery response on an interface with these addresses, for a request with this `Host`
@@ -321,9 +243,7 @@ fn an_unreachable_address_is_never_listed() {
 fn discovered_on(interface: &[&str], host: &'static str, bolt: &str, local: &str) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);
-    let addresses = interface
-        .iter()
-        .map(|ip| ip.parse::<IpAddr>().expect("an address"));
+    let addresses = interface.iter().map(|ip| ip.parse::<IpAddr>().expect("an address"));
     node.interface.borrow_mut().extend(addresses);
     TestPort::of(&node, SESSION)
         .between("[fd00::9]:1", local)

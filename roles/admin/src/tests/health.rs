@@ -42,24 +42,14 @@ fn an_unready_role_returns_500_and_503() {
         node.facts.borrow_mut().phase = phase;
         [SESSION, META, DATA].map(|role| {
             let port = TestPort::of(&node, role);
-            (
-                port.get("/health/check").status.as_u16(),
-                port.get("/readyz").status.as_u16(),
-            )
+            (port.get("/health/check").status.as_u16(), port.get("/readyz").status.as_u16())
         })
     };
 
     assert_eq!(phases(NodePhase::Starting), [(500, 503); 3]);
-    assert_eq!(
-        phases(NodePhase::Draining),
-        [(500, 503), (200, 200), (200, 200)]
-    );
+    assert_eq!(phases(NodePhase::Draining), [(500, 503), (200, 200), (200, 200)]);
     assert_eq!(phases(NodePhase::Serving), [(200, 200); 3]);
-    assert!(
-        TestPort::of(&node, DATA)
-            .get("/livez")
-            .is_ok("text/plain", "ok")
-    );
+    assert!(TestPort::of(&node, DATA).get("/livez").is_ok("text/plain", "ok"));
 }
 
 #[test]
@@ -105,19 +95,13 @@ fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
         voter_addresses: [(NodeId(3), "10.0.0.3:9610".to_owned())].into(),
         ..RaftStatus::default()
     };
-    node.cluster.replace(Some(ClusterFacts {
-        health: Some(health),
-        ..fake::two_nodes()
-    }));
+    node.cluster.replace(Some(ClusterFacts { health: Some(health), ..fake::two_nodes() }));
     let port = TestPort::of(&node, META);
 
     let cluster = port.get("/api/cluster").json();
     assert_eq!(cluster["runtime"], "io_uring");
     assert_eq!(cluster["warnings"], json!(["links are not encrypted"]));
-    assert_eq!(
-        cluster["raft"]["addresses"],
-        json!({ "0000000000000003": "10.0.0.3:9610" })
-    );
+    assert_eq!(cluster["raft"]["addresses"], json!({ "0000000000000003": "10.0.0.3:9610" }));
     let page = port.get("/console").body;
     for text in [
         "meta node 10.0.0.3:9610 is down",
@@ -128,10 +112,7 @@ fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
     }
     let unknown = port.post("/api/cluster/drain?node=n4", "");
     assert_eq!(unknown.status, StatusCode::BAD_REQUEST);
-    assert_eq!(
-        unknown.json()["message"],
-        "unknown node \"n4\"; see `rollcall status`"
-    );
+    assert_eq!(unknown.json()["message"], "unknown node \"n4\"; see `rollcall status`");
 }
 
 #[test]
@@ -155,10 +136,7 @@ fn an_isolated_node_is_unready_on_every_port_and_shows_its_degraded_mode() {
     assert_eq!(cluster["ready"], false);
     assert_eq!(cluster["degradedMode"], true);
     assert_eq!(cluster["troubles"], json!(["cut off"]));
-    assert_eq!(
-        cluster["faults"][0],
-        "node n1 (10.0.0.1:9610) is unready: cut off"
-    );
+    assert_eq!(cluster["faults"][0], "node n1 (10.0.0.1:9610) is unready: cut off");
     assert!(port.get("/console").body.contains("in degraded mode"));
     let metrics = port.get("/metrics").body;
     assert!(metrics.contains("\nrollcall_ready 0\n"));
@@ -224,27 +202,12 @@ fn every_tool_reports_stopped_pushes_incomplete_slots_and_missing_replicas() {
     };
     for (slots, is_push_stopped, fault) in [
         (slots(0, 0), false, None),
-        (
-            slots(0, 0),
-            true,
-            Some(("pushes_stopped", "pushes are stopped")),
-        ),
-        (
-            slots(5, 0),
-            false,
-            Some(("slots_incomplete", "5 slots are incomplete")),
-        ),
-        (
-            slots(0, 7),
-            false,
-            Some(("replicas_missing", "fewer than 3 copies")),
-        ),
+        (slots(0, 0), true, Some(("pushes_stopped", "pushes are stopped"))),
+        (slots(5, 0), false, Some(("slots_incomplete", "5 slots are incomplete"))),
+        (slots(0, 7), false, Some(("replicas_missing", "fewer than 3 copies"))),
     ] {
         let node = golden();
-        node.cluster.replace(Some(ClusterFacts {
-            slots: Some(slots),
-            ..fake::two_nodes()
-        }));
+        node.cluster.replace(Some(ClusterFacts { slots: Some(slots), ..fake::two_nodes() }));
         if is_push_stopped {
             TestPort::of(&node, META).get("/stopPushDataSwitch/open");
         }
@@ -254,15 +217,9 @@ fn every_tool_reports_stopped_pushes_incomplete_slots_and_missing_replicas() {
 
         assert_eq!(api.json()["healthy"], fault.is_none());
         assert_eq!(page.body.contains("health well"), fault.is_none());
-        assert_eq!(
-            metrics.body.contains("\nrollcall_healthy 1\n"),
-            fault.is_none()
-        );
+        assert_eq!(metrics.body.contains("\nrollcall_healthy 1\n"), fault.is_none());
         if let Some((kind, text)) = fault {
-            assert!(
-                api.body.contains(text) && page.body.contains(text),
-                "{text}"
-            );
+            assert!(api.body.contains(text) && page.body.contains(text), "{text}");
             let sample = format!("rollcall_faults{{kind=\"{kind}\"}} 1\n");
             assert!(metrics.body.contains(&sample), "{kind}");
         }
@@ -277,18 +234,9 @@ fn absent_nodes_are_named_without_a_leader_and_only_those_without_a_vote_are_for
         let mut node = fake::two_nodes().nodes.remove(1);
         (node.id, node.name) = (NodeId(number), format!("n{number}").into());
         node.roles.meta = meta;
-        AbsentNode {
-            node,
-            since_ms: 1,
-            has_failed,
-            is_silent: false,
-        }
+        AbsentNode { node, since_ms: 1, has_failed, is_silent: false }
     };
-    cluster.absent = vec![
-        absent(3, true, true),
-        absent(4, false, true),
-        absent(5, false, false),
-    ];
+    cluster.absent = vec![absent(3, true, true), absent(4, false, true), absent(5, false, false)];
     cluster.leader = None;
     node.cluster.replace(Some(cluster));
     let port = TestPort::of(&node, META);
@@ -318,10 +266,7 @@ fn the_probe_of_a_rolling_update_needs_readiness_and_the_replicas() {
     let probes = || ["/readyz", "/readyz/replicated"].map(|it| port.get(it).status.as_u16());
     assert_eq!(probes(), [200, 200], "a standalone node");
 
-    node.cluster.replace(Some(ClusterFacts {
-        has_been_replicated: false,
-        ..fake::two_nodes()
-    }));
+    node.cluster.replace(Some(ClusterFacts { has_been_replicated: false, ..fake::two_nodes() }));
     assert_eq!(probes(), [200, 503]);
     node.cluster.replace(Some(fake::two_nodes()));
     for (loading, status) in [(5, 503), (0, 200), (5, 200)] {

@@ -40,27 +40,16 @@ fn nodes_have_sofaregistrys_fields_in_order() {
 fn the_push_switch_is_reported_on_both_ports() {
     let node = golden();
     let (meta, session) = (TestPort::of(&node, META), TestPort::of(&node, SESSION));
-    let reported = || {
-        (
-            meta.get("/digest/pushSwitch").body,
-            session.get("/digest/pushSwitch").body,
-        )
-    };
+    let reported = || (meta.get("/digest/pushSwitch").body, session.get("/digest/pushSwitch").body);
     let (open, closed) = ("{\"pushSwitch\":\"open\"}", "{\"pushSwitch\":\"closed\"}");
 
     let never = r#"{"msg":"OperationStatus is NOTFOUND","pushSwitch":"open","stopPush":"false"}"#;
     let stopped = r#"{"pushSwitch":"closed","stopPush":"true"}"#;
     let resumed = r#"{"pushSwitch":"open","stopPush":"false"}"#;
     assert_eq!(reported(), (never.into(), open.into()));
-    assert!(
-        meta.get("/stopPushDataSwitch/open")
-            .is_ok("application/json", SUCCESS)
-    );
+    assert!(meta.get("/stopPushDataSwitch/open").is_ok("application/json", SUCCESS));
     assert_eq!(reported(), (stopped.into(), closed.into()));
-    assert!(
-        meta.get("/stopPushDataSwitch/close")
-            .is_ok("application/json", SUCCESS)
-    );
+    assert!(meta.get("/stopPushDataSwitch/close").is_ok("application/json", SUCCESS));
     assert_eq!(reported(), (resumed.into(), open.into()));
 }
 
@@ -72,13 +61,7 @@ fn gray_open_takes_only_addresses_and_ends_with_the_next_change_of_the_switch() 
     let ips = r#"{"ips":["10.0.0.7"]}"#;
 
     assert_eq!(gray_open(ips), StatusCode::OK);
-    for body in [
-        "",
-        "[]",
-        r#"{"ips":"10.0.0.8"}"#,
-        r#"{"ips":["host"]}"#,
-        r#"{"ip":[]}"#,
-    ] {
+    for body in ["", "[]", r#"{"ips":"10.0.0.8"}"#, r#"{"ips":["host"]}"#, r#"{"ip":[]}"#] {
         assert_eq!(gray_open(body), StatusCode::BAD_REQUEST, "{body}");
     }
     assert_eq!(listed(), ips);
@@ -95,24 +78,15 @@ fn the_renew_switches_turn_together_and_apart() {
         assert!(port.get(path).is_ok("application/json", SUCCESS), "{path}");
         let reported = port.get("/renewSwitch/get").json();
         let text = |name: &str| reported[name].as_str().expect("a text").to_owned();
-        (
-            text("enableDataDatumExpire"),
-            text("enableDataRenewSnapshot"),
-        )
+        (text("enableDataDatumExpire"), text("enableDataRenewSnapshot"))
     };
     let texts = |expire: &str, renew: &str| (expire.to_owned(), renew.to_owned());
 
     let never = "{\"enableDataDatumExpire\":\"null\",\"enableDataRenewSnapshot\":\"null\"}";
-    assert!(
-        port.get("/renewSwitch/get")
-            .is_ok("application/json", never)
-    );
+    assert!(port.get("/renewSwitch/get").is_ok("application/json", never));
     assert_eq!(turned("/renewSwitch/disable"), texts("false", "false"));
     assert_eq!(turned("/renewSwitch/enable"), texts("true", "true"));
-    assert_eq!(
-        turned("/renewSwitch/session/disable"),
-        texts("true", "false")
-    );
+    assert_eq!(turned("/renewSwitch/session/disable"), texts("true", "false"));
     assert_eq!(turned("/renewSwitch/session/enable"), texts("true", "true"));
     assert_eq!(turned("/renewSwitch/data/disable"), texts("false", "true"));
     assert_eq!(turned("/renewSwitch/data/enable"), texts("true", "true"));
@@ -143,12 +117,10 @@ fn a_value_is_put_queried_and_removed() {
     let query = "/persistentData/query?dataInfoId=com.example.golden.Config%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP";
 
     assert!(
-        port.post("/persistentData/put", &value(1024, "hello"))
-            .is_ok("application/json", SUCCESS)
+        port.post("/persistentData/put", &value(1024, "hello")).is_ok("application/json", SUCCESS)
     );
     assert!(
-        port.post("/persistentData/put", &value(1024, "hello"))
-            .is_ok("application/json", SUCCESS)
+        port.post("/persistentData/put", &value(1024, "hello")).is_ok("application/json", SUCCESS)
     );
     let older = port.post("/persistentData/put", &value(1000, "older"));
     let why = "{\"success\":false,\"message\":\"version 1000 is not newer than 1024\"}";
@@ -157,8 +129,7 @@ fn a_value_is_put_queried_and_removed() {
                  \"group\":\"DEFAULT_GROUP\",\"instanceId\":\"DEFAULT_INSTANCE_ID\",\"version\":1024,\"data\":\"hello\"}}";
     assert!(port.get(query).is_ok("application/json", expected_body));
     assert!(
-        port.post("/persistentData/remove", &value(1025, ""))
-            .is_ok("application/json", SUCCESS)
+        port.post("/persistentData/remove", &value(1025, "")).is_ok("application/json", SUCCESS)
     );
     assert_eq!(port.get(query).json()["data"], Value::Null);
 }
@@ -204,24 +175,15 @@ fn a_blacklist_replaces_the_one_before() {
     let node = golden();
     let port = TestPort::of(&node, META);
     let lists = r#"{"FORBIDDEN_PUB":{"IP_FULL":["1.1.1.1","10.15.233.150"]},"FORBIDDEN_SUB_BY_PREFIX":{"IP_FULL":["1.1.1.1"]}}"#;
-    let is_forbidden = |side, ip: &str| {
-        node.meta
-            .borrow()
-            .is_blacklisted(side, ip.parse().expect("an address"))
-    };
+    let is_forbidden =
+        |side, ip: &str| node.meta.borrow().is_blacklisted(side, ip.parse().expect("an address"));
 
-    assert!(
-        port.post("/blacklist/update", lists)
-            .is_ok("application/json", SUCCESS)
-    );
+    assert!(port.post("/blacklist/update", lists).is_ok("application/json", SUCCESS));
     assert!(
         is_forbidden(RegistrationSide::Publisher, "10.15.233.150")
             && !is_forbidden(RegistrationSide::Subscriber, "10.15.233.150")
     );
-    assert!(
-        port.post("/blacklist/update", "{}")
-            .is_ok("application/json", SUCCESS)
-    );
+    assert!(port.post("/blacklist/update", "{}").is_ok("application/json", SUCCESS));
     assert!(!is_forbidden(RegistrationSide::Publisher, "10.15.233.150"));
 }
 
@@ -254,18 +216,9 @@ fn sessions_stop_only_after_pushing_was_stopped() {
     port.get("/stopPushDataSwitch/open");
     let late = port.post("/shutdown/update", "shutdown=true").json();
 
-    assert_eq!(
-        (&early["success"], &late["success"]),
-        (&json!(false), &json!(true))
-    );
-    assert_eq!(
-        port.get("/shutdown/query").json(),
-        json!({ "switch": "true" })
-    );
-    assert_eq!(
-        port.post("/shutdown/update", "shutdown=maybe").status,
-        StatusCode::BAD_REQUEST
-    );
+    assert_eq!((&early["success"], &late["success"]), (&json!(false), &json!(true)));
+    assert_eq!(port.get("/shutdown/query").json(), json!({ "switch": "true" }));
+    assert_eq!(port.post("/shutdown/update", "shutdown=maybe").status, StatusCode::BAD_REQUEST);
 }
 
 #[test]
@@ -290,10 +243,7 @@ fn a_lagging_node_removes_a_data_center_that_it_has_not_seen_yet() {
 
     let node = golden();
     node.cluster.replace(Some(crate::fake::two_nodes()));
-    let west = Center {
-        name: "west".into(),
-        servers: vec!["10.1.0.1:9600".into()],
-    };
+    let west = Center { name: "west".into(), servers: vec!["10.1.0.1:9600".into()] };
     let added = rollcall_core::meta::MetaCommand::Put {
         data_info_id: Center::id("west"),
         version: 1,

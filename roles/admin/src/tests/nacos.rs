@@ -38,10 +38,7 @@ fn only_nacos_connections_are_listed_by_id() {
 
     assert_eq!(current.as_object().map(|all| all.len()), Some(2));
     let meta = &current[NAME]["metaInfo"];
-    assert_eq!(
-        (&meta["clientIp"], &meta["sdkSource"]),
-        (&json!("10.0.0.7"), &json!(true))
-    );
+    assert_eq!((&meta["clientIp"], &meta["sdkSource"]), (&json!("10.0.0.7"), &json!(true)));
     assert_eq!((&wrapped["code"], &wrapped["data"]), (&json!(0), &current));
     let list = port.get("/nacos/v2/ns/client/list").json();
     assert_eq!(list["data"], json!([NAME, "1_10.0.0.8_1"]));
@@ -75,10 +72,7 @@ fn moving_clients_needs_permission() {
         panic!("{departures:?}")
     };
     assert_eq!(*client, at("10.0.0.7:51234"));
-    let all = Redirect {
-        to: Some("10.0.0.2:8848".into()),
-        fraction: 1.0,
-    };
+    let all = Redirect { to: Some("10.0.0.2:8848".into()), fraction: 1.0 };
     assert_eq!(part.redirects, [all]);
 }
 
@@ -99,9 +93,7 @@ fn a_redirect_names_the_nacos_listener_of_the_other_node() {
         let transfers = [(cluster.nodes[1].id, 1)].into();
         node.cluster.replace(Some(cluster));
         node.facts.borrow_mut().nacos = Some(at("0.0.0.0:8848"));
-        node.peer_answers
-            .borrow_mut()
-            .extend(answer.map(str::to_owned));
+        node.peer_answers.borrow_mut().extend(answer.map(str::to_owned));
 
         let redirects = pin!(crate::redirects(&node, &transfers, 4));
         let redirects = redirects.poll(&mut Context::from_waker(Waker::noop()));
@@ -126,13 +118,7 @@ fn the_cluster_view_counts_the_clients_of_each_node() {
 
     let cluster = port.get("/nacos/v2/core/loader/cluster").json();
 
-    assert_eq!(
-        (&cluster["memberCount"], &cluster["completed"]),
-        (&json!(1), &json!(true))
-    );
-    assert_eq!(
-        cluster["detail"][0]["metric"]["conCount"],
-        cluster["total"].to_string()
-    );
+    assert_eq!((&cluster["memberCount"], &cluster["completed"]), (&json!(1), &json!(true)));
+    assert_eq!(cluster["detail"][0]["metric"]["conCount"], cluster["total"].to_string());
     assert_eq!(cluster["detail"][0]["conCount"], cluster["total"]);
 }

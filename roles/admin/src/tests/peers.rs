@@ -10,8 +10,7 @@ const RAW_VALUE: &str = "$serde_json::private::RawValue";
 fn with_peer(answers: &[Value]) -> TestPort {
     let node = golden();
     node.cluster.replace(Some(fake::two_nodes()));
-    node.peer_answers
-        .replace(answers.iter().map(Value::to_string).collect());
+    node.peer_answers.replace(answers.iter().map(Value::to_string).collect());
     TestPort::of(&node, SESSION)
 }
 
@@ -64,26 +63,15 @@ fn nacos_load_totals_saturate() {
     });
     let port = TestPort::of(&node, SESSION);
 
-    assert_eq!(
-        port.get("/nacos/v2/core/loader/cluster").json()["total"],
-        u64::MAX
-    );
-    assert_eq!(
-        port.get("/nacos/v2/core/loader/smartReloadCluster").body,
-        "Ok"
-    );
+    assert_eq!(port.get("/nacos/v2/core/loader/cluster").json()["total"], u64::MAX);
+    assert_eq!(port.get("/nacos/v2/core/loader/smartReloadCluster").body, "Ok");
 }
 
 #[test]
 fn an_unreadable_answer_leaves_the_local_rows_and_names_the_peer() {
-    let page = with_peer(&[json!("nonsense")])
-        .get("/console/services")
-        .body;
+    let page = with_peer(&[json!("nonsense")]).get("/console/services").body;
 
-    assert!(
-        page.contains("Echo</a>") && page.contains("n2 did not"),
-        "{page}"
-    );
+    assert!(page.contains("Echo</a>") && page.contains("n2 did not"), "{page}");
 }
 
 #[test]

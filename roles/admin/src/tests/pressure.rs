@@ -45,8 +45,7 @@ fn an_overloaded_node_reports_it_everywhere_and_passes_every_health_check() {
 fn another_node_is_named_if_it_sheds_load_and_is_unknown_if_it_is_silent() {
     let node = golden();
     node.cluster.replace(Some(fake::two_nodes()));
-    node.peer_answers
-        .replace(vec![r#"{"shedding":true}"#.to_owned()]);
+    node.peer_answers.replace(vec![r#"{"shedding":true}"#.to_owned()]);
 
     let [answered, silent] = [(); 2].map(|()| TestPort::of(&node, META).get("/api/cluster").json());
 

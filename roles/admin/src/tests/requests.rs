@@ -11,10 +11,7 @@ fn an_unknown_path_is_404_with_a_message() {
             let response = TestPort::of(&golden(), role).get(path);
             assert_eq!(response.status, StatusCode::NOT_FOUND);
             let message = format!("no such path on this port: {path}");
-            assert_eq!(
-                response.json(),
-                json!({ "success": false, "message": message })
-            );
+            assert_eq!(response.json(), json!({ "success": false, "message": message }));
         }
     }
 }
@@ -34,10 +31,7 @@ fn a_wrong_method_is_405_with_the_right_ones() {
             format!("method not allowed; allowed methods: {allow}")
         );
     }
-    assert_eq!(
-        (options.status, options.body.as_str()),
-        (StatusCode::NO_CONTENT, "")
-    );
+    assert_eq!((options.status, options.body.as_str()), (StatusCode::NO_CONTENT, ""));
     assert_eq!(options.headers["allow"], "GET, HEAD");
 }
 
@@ -47,11 +41,7 @@ fn a_bad_parameter_is_400_and_named() {
     let bad = [
         (SESSION, "/digest/pub/data/query", "dataInfoId"),
         (SESSION, "/digest/pub/data/query?dataInfoId=x", "dataInfoId"),
-        (
-            SESSION,
-            "/digest/nonsense/data/query?dataInfoId=a%23@%23b%23@%23c",
-            "type",
-        ),
+        (SESSION, "/digest/nonsense/data/query?dataInfoId=a%23@%23b%23@%23c", "type"),
         (SESSION, "/digest/nonsense/serverList/query", "type"),
         (SESSION, "/connections/details?address=x", "address"),
         (DATA, "/digest/nonsense/serverList/query", "type"),
@@ -63,14 +53,8 @@ fn a_bad_parameter_is_400_and_named() {
     for (role, path, name) in bad {
         let response = TestPort::of(&node, role).get(path);
         assert_eq!(response.status, StatusCode::BAD_REQUEST, "{path}");
-        let message = response.json()["message"]
-            .as_str()
-            .expect("a text")
-            .to_owned();
-        assert!(
-            message.starts_with(&format!("parameter {name} ")),
-            "{message}"
-        );
+        let message = response.json()["message"].as_str().expect("a text").to_owned();
+        assert!(message.starts_with(&format!("parameter {name} ")), "{message}");
     }
 }
 
@@ -84,11 +68,7 @@ fn a_bad_body_is_400_with_a_reason() {
         (DATA, "/digest/connect/query", "[]"),
         (DATA, "/digest/connect/query", "{\"127.0.0.1\":\"x\"}"),
         (META, "/persistentData/put", "{\"dataId\":\"x\""),
-        (
-            META,
-            "/persistentData/put",
-            "{\"dataId\":\"x\",\"extra\":1}",
-        ),
+        (META, "/persistentData/put", "{\"dataId\":\"x\",\"extra\":1}"),
         (META, "/persistentData/put", ""),
     ];
 
@@ -104,19 +84,10 @@ fn wrong_content_types_are_406_and_415() {
     let choosy = TestPort::of(&golden(), SESSION).with("accept", "text/html");
     let typed = TestPort::of(&golden(), SESSION).with("content-type", "text/plain");
 
-    assert_eq!(
-        choosy.get("/health/check").status,
-        StatusCode::NOT_ACCEPTABLE
-    );
-    assert_eq!(
-        choosy.get("/api/servers/query").status,
-        StatusCode::NOT_ACCEPTABLE
-    );
+    assert_eq!(choosy.get("/health/check").status, StatusCode::NOT_ACCEPTABLE);
+    assert_eq!(choosy.get("/api/servers/query").status, StatusCode::NOT_ACCEPTABLE);
     assert_eq!(choosy.get("/metrics").status, StatusCode::OK);
-    assert_eq!(
-        typed.post("/api/clients/off", "x").status,
-        StatusCode::UNSUPPORTED_MEDIA_TYPE
-    );
+    assert_eq!(typed.post("/api/clients/off", "x").status, StatusCode::UNSUPPORTED_MEDIA_TYPE);
     assert_eq!(
         typed.post("/api/clientManager/clientOff", "x").status,
         StatusCode::UNSUPPORTED_MEDIA_TYPE
@@ -132,9 +103,7 @@ fn remote_changes_need_the_token_and_reads_do_not() {
         port
     };
     let with_token = || AccessPolicy {
-        token: Some(rollcall_base::config::MaskedString::new(
-            "s3cret".to_owned(),
-        )),
+        token: Some(rollcall_base::config::MaskedString::new("s3cret".to_owned())),
         trust_loopback: false,
         ..AccessPolicy::default()
     };
@@ -148,17 +117,9 @@ fn remote_changes_need_the_token_and_reads_do_not() {
     assert_eq!(challenged.headers["www-authenticate"], "Bearer");
     assert!(!node.meta.borrow().is_push_stopped());
 
-    assert_eq!(
-        far(AccessPolicy::default())
-            .get("/digest/pushSwitch")
-            .status,
-        StatusCode::OK
-    );
+    assert_eq!(far(AccessPolicy::default()).get("/digest/pushSwitch").status, StatusCode::OK);
     let authorized = far(with_token()).with("authorization", "Bearer s3cret");
-    assert_eq!(
-        authorized.get("/stopPushDataSwitch/open").status,
-        StatusCode::OK
-    );
+    assert_eq!(authorized.get("/stopPushDataSwitch/open").status, StatusCode::OK);
     assert!(node.meta.borrow().is_push_stopped());
 }
 
@@ -170,17 +131,12 @@ fn requests_are_counted_by_role_and_status() {
 
     let text = port.get("/metrics");
 
-    assert_eq!(
-        text.content_type(),
-        "text/plain; version=0.0.4; charset=utf-8"
+    assert_eq!(text.content_type(), "text/plain; version=0.0.4; charset=utf-8");
+    assert!(
+        text.body.contains("rollcall_http_requests_total{role=\"session\",status=\"200\"} 1\n")
     );
     assert!(
-        text.body
-            .contains("rollcall_http_requests_total{role=\"session\",status=\"200\"} 1\n")
-    );
-    assert!(
-        text.body
-            .contains("rollcall_http_requests_total{role=\"session\",status=\"404\"} 1\n")
+        text.body.contains("rollcall_http_requests_total{role=\"session\",status=\"404\"} 1\n")
     );
 }
 
@@ -216,10 +172,7 @@ fn the_operate_role_cannot_store_a_key_as_a_value() {
         value: key.value(),
     };
     node.meta.borrow_mut().apply(put).expect("there is room");
-    let access = AccessPolicy {
-        root_secret: Some(root),
-        ..AccessPolicy::default()
-    };
+    let access = AccessPolicy { root_secret: Some(root), ..AccessPolicy::default() };
     let mut port = TestPort::of(&node, META);
     port.admin = AdminServer::new(Rc::new(Rc::clone(&node)), access);
     let authorized = format!("Bearer clerk:{secret}");
@@ -231,8 +184,5 @@ fn the_operate_role_cannot_store_a_key_as_a_value() {
 
     assert_eq!(put("notes"), StatusCode::OK);
     assert_eq!(put("ACCESS_KEY"), StatusCode::FORBIDDEN);
-    assert_eq!(
-        port.post("/api/access/add?name=chief", "").status,
-        StatusCode::FORBIDDEN
-    );
+    assert_eq!(port.post("/api/access/add?name=chief", "").status, StatusCode::FORBIDDEN);
 }

@@ -14,11 +14,7 @@ const UNDO: &str = "/api/config/rollback?dataId=a";
 
 fn entry(content: &str) -> Arc<ConfigEntry> {
     let key = record::key("", "", "a").expect("a key");
-    Arc::new(
-        ConfigRecord::new(&key, content.into())
-            .to_entry(1)
-            .expect("an entry"),
-    )
+    Arc::new(ConfigRecord::new(&key, content.into()).to_entry(1).expect("an entry"))
 }
 
 fn put(content: &str) -> MetaCommand {
@@ -31,13 +27,7 @@ fn put(content: &str) -> MetaCommand {
 /// A node whose only version changed an older entry from `good` to `bad`.
 fn node_with(current: &str, last_id: u64) -> Rc<FakeNode> {
     let node = empty();
-    for command in [
-        put(current),
-        MetaCommand::Upgrade(HistoryCursor {
-            history: 1,
-            last_id,
-        }),
-    ] {
+    for command in [put(current), MetaCommand::Upgrade(HistoryCursor { history: 1, last_id })] {
         node.meta.borrow_mut().apply(command).expect("room");
     }
     node.versions.borrow_mut().push(ConfigVersion {
@@ -53,11 +43,9 @@ fn node_with(current: &str, last_id: u64) -> Rc<FakeNode> {
 
 #[test]
 fn only_a_complete_history_tells_the_last_change() {
-    for (current, last_id, status, content) in [
-        ("bad", 1, 200, "good"),
-        ("bad", 3, 503, "bad"),
-        ("other", 1, 503, "other"),
-    ] {
+    for (current, last_id, status, content) in
+        [("bad", 1, 200, "good"), ("bad", 3, 503, "bad"), ("other", 1, 503, "other")]
+    {
         let port = TestPort::of(&node_with(current, last_id), META);
 
         assert_eq!(port.post(UNDO, "").status, status);

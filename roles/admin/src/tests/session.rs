@@ -29,24 +29,16 @@ fn extended(mut base: Value, more: Value) -> Value {
 }
 
 pub(super) fn publisher() -> Value {
-    let base = captured(
-        "com.example.golden.Echo",
-        "7d81966d-0d1f-4d69-aff9-1d8af914796d",
-        1,
-        json!(1),
-    );
+    let base =
+        captured("com.example.golden.Echo", "7d81966d-0d1f-4d69-aff9-1d8af914796d", 1, json!(1));
     let text = "10.0.0.1:12200?weight=100";
     let data = json!({ "bytes": "rO0ABXQAGTEwLjAuMC4xOjEyMjAwP3dlaWdodD0xMDA=", "serialization": 1, "object": text });
     extended(base, json!({ "dataList": [data], "publishType": "NORMAL" }))
 }
 
 fn subscriber() -> Value {
-    let base = captured(
-        "com.example.golden.Echo",
-        "942a31f0-439a-446f-934d-89c34ab02c0a",
-        1,
-        json!(null),
-    );
+    let base =
+        captured("com.example.golden.Echo", "942a31f0-439a-446f-934d-89c34ab02c0a", 1, json!(null));
     extended(base, json!({ "scope": "dataCenter", "elementType": null }))
 }
 
@@ -65,14 +57,8 @@ fn registrations_have_sofaregistrys_fields_in_order() {
     let port = TestPort::of(&golden(), SESSION);
     let query = |kind: &str| port.get(&format!("/digest/{kind}/data/query?dataInfoId={ECHO}"));
 
-    assert_eq!(
-        query("pub").body,
-        json!({ "PUB": [publisher()] }).to_string()
-    );
-    assert_eq!(
-        query("sub").body,
-        json!({ "SUB": [subscriber()] }).to_string()
-    );
+    assert_eq!(query("pub").body, json!({ "PUB": [publisher()] }).to_string());
+    assert_eq!(query("sub").body, json!({ "SUB": [subscriber()] }).to_string());
     assert_eq!(
         query("all").body,
         json!({ "SUB": [subscriber()], "PUB": [publisher()] }).to_string()
@@ -87,20 +73,13 @@ fn registrations_of_a_connection_are_found_in_both_spellings() {
         json!({ "SUB": [subscriber()], "WAT": [watcher()], "PUB": [publisher()] }).to_string();
 
     for connection in [CLIENT.to_owned(), format!("{CLIENT}_127.0.0.1:9600")] {
-        let response = port.post(
-            "/digest/all/connect/query",
-            &json!([connection]).to_string(),
-        );
+        let response = port.post("/digest/all/connect/query", &json!([connection]).to_string());
         assert!(response.is_ok("application/json", &all), "{response:?}");
     }
     assert!(
-        port.post("/digest/all/connect/query", "[\"127.0.0.1:1\"]")
-            .is_ok("application/json", "{}")
+        port.post("/digest/all/connect/query", "[\"127.0.0.1:1\"]").is_ok("application/json", "{}")
     );
-    assert!(
-        port.post("/digest/all/connect/query", "[]")
-            .is_ok("application/json", "{}")
-    );
+    assert!(port.post("/digest/all/connect/query", "[]").is_ok("application/json", "{}"));
 }
 
 #[test]
@@ -108,9 +87,7 @@ fn counts_are_those_of_all_cores() {
     let line = "Subscriber count: 1, Publisher count: 1, Watcher count: 1";
 
     assert!(
-        TestPort::of(&golden(), SESSION)
-            .get("/digest/data/count")
-            .is_ok("application/json", line)
+        TestPort::of(&golden(), SESSION).get("/digest/data/count").is_ok("application/json", line)
     );
     let choosy = TestPort::of(&golden(), SESSION).with("accept", "text/plain");
     assert!(choosy.get("/digest/data/count").is_ok("text/plain", line));
@@ -122,29 +99,12 @@ fn ids_and_their_checksum_match_sofaregistry() {
     let id = "com.example.golden.Echo#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP";
 
     assert_eq!(port.get("/digest/getDataInfoIdList").json(), json!([id]));
-    assert!(
-        port.get("/digest/checkSumDataInfoIdList")
-            .is_ok("application/json", "2054259957")
-    );
-    assert_eq!(
-        port.get("/digest/pub/getDataInfoIdListGroupByCount").json(),
-        json!([{ id: 1 }])
-    );
-    assert_eq!(
-        port.get("/digest/all/getDataInfoIdListGroupByCount").json()[0],
-        json!({ id: 2 })
-    );
+    assert!(port.get("/digest/checkSumDataInfoIdList").is_ok("application/json", "2054259957"));
+    assert_eq!(port.get("/digest/pub/getDataInfoIdListGroupByCount").json(), json!([{ id: 1 }]));
+    assert_eq!(port.get("/digest/all/getDataInfoIdListGroupByCount").json()[0], json!({ id: 2 }));
     let fresh = TestPort::of(&empty(), SESSION);
-    assert!(
-        fresh
-            .get("/digest/getDataInfoIdList")
-            .is_ok("application/json", "[]")
-    );
-    assert!(
-        fresh
-            .get("/digest/checkSumDataInfoIdList")
-            .is_ok("application/json", "0")
-    );
+    assert!(fresh.get("/digest/getDataInfoIdList").is_ok("application/json", "[]"));
+    assert!(fresh.get("/digest/checkSumDataInfoIdList").is_ok("application/json", "0"));
 }
 
 #[test]
@@ -153,10 +113,7 @@ fn hosts_of_a_role_are_listed() {
 
     for role in ["session", "data", "meta"] {
         let response = port.get(&format!("/digest/{role}/serverList/query"));
-        assert!(
-            response.is_ok("application/json", "[\"127.0.0.1\"]"),
-            "{response:?}"
-        );
+        assert!(response.is_ok("application/json", "[\"127.0.0.1\"]"), "{response:?}");
     }
 }
 
@@ -165,17 +122,12 @@ fn connections_are_listed_briefly_and_in_detail() {
     let port = TestPort::of(&golden(), SESSION);
 
     assert_eq!(port.get("/connections/query").json(), json!([CLIENT]));
-    let details = port
-        .get(&format!("/connections/details?address={CLIENT}"))
-        .json();
+    let details = port.get(&format!("/connections/details?address={CLIENT}")).json();
     assert_eq!(details, port.get("/connections/details").json());
     assert_eq!(details[0]["appName"], "golden-app");
     assert_eq!(details[0]["labels"], json!({ "zone": "DEFAULT_ZONE" }));
     assert_eq!(details[0]["receivedBytes"], 1200);
-    assert_eq!(
-        port.get("/connections/details?address=127.0.0.1:1").json(),
-        json!([])
-    );
+    assert_eq!(port.get("/connections/details?address=127.0.0.1:1").json(), json!([]));
     let brief = json!([{ "clientId": null, "sourceAddress": CLIENT, "appName": "golden-app" }]);
     let query = format!("/digest/data/zone/queryPublisher?dataInfoId={ECHO}");
     assert_eq!(port.get(&query).json()["data"], brief);
@@ -185,18 +137,11 @@ fn connections_are_listed_briefly_and_in_detail() {
 fn a_response_over_many_slices_is_complete() {
     let mut core = FakeCore::default();
     for number in 0..1000 {
-        core.connections
-            .push(fake::connection(&format!("10.0.0.1:{}", 1000 + number)));
+        core.connections.push(fake::connection(&format!("10.0.0.1:{}", 1000 + number)));
     }
-    let node = Rc::new(fake::with_cores(vec![
-        FakeCore::default(),
-        core,
-        FakeCore::default(),
-    ]));
+    let node = Rc::new(fake::with_cores(vec![FakeCore::default(), core, FakeCore::default()]));
 
-    let response = TestPort::of(&node, SESSION)
-        .get("/connections/details")
-        .json();
+    let response = TestPort::of(&node, SESSION).get("/connections/details").json();
 
     assert_eq!(response.as_array().map(Vec::len), Some(1000));
     assert_eq!(response[999]["address"], "10.0.0.1:1999");
@@ -204,19 +149,13 @@ fn a_response_over_many_slices_is_complete() {
 
 #[test]
 fn an_unresponsive_core_causes_an_error_not_a_partial_response() {
-    let node = Rc::new(FakeNode {
-        unresponsive: Some(CoreId(1)),
-        ..fake::golden()
-    });
+    let node = Rc::new(FakeNode { unresponsive: Some(CoreId(1)), ..fake::golden() });
     let port = TestPort::of(&node, SESSION);
 
     for path in ["/digest/data/count", "/connections/query"] {
         let response = port.get(path);
         assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
-        assert_eq!(
-            response.json()["message"],
-            "core 1 did not respond: it is busy"
-        );
+        assert_eq!(response.json()["message"], "core 1 did not respond: it is busy");
     }
     for path in ["/api/servers/query", "/api/servers/queryWithWeight"] {
         assert_eq!(port.get(path).status, StatusCode::OK, "{path}");
@@ -238,11 +177,7 @@ fn a_slow_response_fails_instead_of_being_truncated() {
 
     let response = TestPort::of(&node, SESSION).get("/connections/query");
 
-    assert_eq!(
-        response.status,
-        StatusCode::SERVICE_UNAVAILABLE,
-        "{response:?}"
-    );
+    assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{response:?}");
     assert!(node.queries.get() <= 100, "{}", node.queries.get());
 }
 
@@ -276,9 +211,5 @@ fn only_one_large_response_is_held_at_a_time() {
 
     assert_eq!(port.get(path).status, StatusCode::OK);
     assert_eq!(port.get(path).status, StatusCode::OK, "it is given back");
-    assert!(
-        TestPort::of(&empty(), SESSION)
-            .get(path)
-            .is_ok("application/json", "[]")
-    );
+    assert!(TestPort::of(&empty(), SESSION).get(path).is_ok("application/json", "[]"));
 }

@@ -68,9 +68,7 @@ impl AccessConfig {
 
     /// Whether `open` includes this port.
     pub fn is_open(&self, port: Port) -> bool {
-        self.open
-            .as_ref()
-            .is_some_and(|open| open.0.contains(&port))
+        self.open.as_ref().is_some_and(|open| open.0.contains(&port))
     }
 
     /// Whether clients need an access key even while none exists.

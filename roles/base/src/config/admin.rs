@@ -77,16 +77,9 @@ impl AdminConfig {
                 "allow_unauthenticated_admin",
                 "must be true or false",
             ),
-            host_names: settings
-                .parsed(section, "host_names", HostNames(Vec::new()), names)
-                .0,
+            host_names: settings.parsed(section, "host_names", HostNames(Vec::new()), names).0,
             cancel_address_from: settings
-                .parsed(
-                    section,
-                    "cancel_address_from",
-                    CancelAddresses(Vec::new()),
-                    addresses,
-                )
+                .parsed(section, "cancel_address_from", CancelAddresses(Vec::new()), addresses)
                 .0,
             sofaregistry_format: settings.parsed(
                 section,
@@ -104,10 +97,7 @@ impl FromStr for CancelAddresses {
     type Err = std::net::AddrParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        items(text)
-            .map(str::parse)
-            .collect::<Result<_, _>>()
-            .map(Self)
+        items(text).map(str::parse).collect::<Result<_, _>>().map(Self)
     }
 }
 

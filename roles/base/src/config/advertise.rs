@@ -28,10 +28,7 @@ impl Advertise {
     /// The same host without a port.
     #[must_use]
     pub fn without_port(&self) -> Self {
-        Self {
-            host: self.host.clone(),
-            port: None,
-        }
+        Self { host: self.host.clone(), port: None }
     }
 
     /// Formats the address as `host:port`. The port defaults to `listening`.
@@ -50,21 +47,13 @@ impl FromStr for Advertise {
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let (host, port) = split(text)?;
-        let port = port
-            .map(|port| port.parse().ok().filter(|port| *port != 0).ok_or(()))
-            .transpose()?;
+        let port =
+            port.map(|port| port.parse().ok().filter(|port| *port != 0).ok_or(())).transpose()?;
         let reachable = match host.parse::<IpAddr>() {
             Ok(address) => !address.is_unspecified() && !address.is_multicast(),
             Err(_) => is_host_name(host),
         };
-        if reachable {
-            Ok(Self {
-                host: host.to_owned(),
-                port,
-            })
-        } else {
-            Err(())
-        }
+        if reachable { Ok(Self { host: host.to_owned(), port }) } else { Err(()) }
     }
 }
 
@@ -89,9 +78,7 @@ fn split(text: &str) -> Result<(&str, Option<&str>), ()> {
         return Ok((text, None));
     }
     let Some(bracketed) = text.strip_prefix('[') else {
-        return Ok(text
-            .split_once(':')
-            .map_or((text, None), |(host, port)| (host, Some(port))));
+        return Ok(text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))));
     };
     let (host, rest) = bracketed.split_once(']').ok_or(())?;
     host.parse::<Ipv6Addr>().map_err(|_| ())?;
@@ -118,25 +105,14 @@ mod tests {
 
     #[test]
     fn hosts_and_addresses_come_with_or_without_a_port() {
-        let formatted = |text: &str| {
-            text.parse::<Advertise>()
-                .map(|advertise| advertise.with_port(9600))
-        };
+        let formatted =
+            |text: &str| text.parse::<Advertise>().map(|advertise| advertise.with_port(9600));
 
         assert_eq!(formatted("10.0.0.5").as_deref(), Ok("10.0.0.5:9600"));
         assert_eq!(formatted("10.0.0.5:19600").as_deref(), Ok("10.0.0.5:19600"));
-        assert_eq!(
-            formatted("registry-0.example").as_deref(),
-            Ok("registry-0.example:9600")
-        );
-        assert_eq!(
-            formatted("2001:db8::5").as_deref(),
-            Ok("[2001:db8::5]:9600")
-        );
-        assert_eq!(
-            formatted("[2001:db8::5]:1").as_deref(),
-            Ok("[2001:db8::5]:1")
-        );
+        assert_eq!(formatted("registry-0.example").as_deref(), Ok("registry-0.example:9600"));
+        assert_eq!(formatted("2001:db8::5").as_deref(), Ok("[2001:db8::5]:9600"));
+        assert_eq!(formatted("[2001:db8::5]:1").as_deref(), Ok("[2001:db8::5]:1"));
     }
 
     #[test]

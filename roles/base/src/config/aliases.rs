@@ -10,36 +10,20 @@ struct Alias {
 }
 
 static ALIASES: [Alias; 3] = [
-    Alias {
-        section: "session",
-        name: "connections_max_of",
-        key: "connection_limits",
-    },
-    Alias {
-        section: "tls",
-        name: "lets_strangers_in",
-        key: "client_certificate_optional",
-    },
-    Alias {
-        section: "log",
-        name: "follow_one_in",
-        key: "trace_one_in",
-    },
+    Alias { section: "session", name: "connections_max_of", key: "connection_limits" },
+    Alias { section: "tls", name: "lets_strangers_in", key: "client_certificate_optional" },
+    Alias { section: "log", name: "follow_one_in", key: "trace_one_in" },
 ];
 
 /// The key that `name` sets, which is `name` itself unless it is an alias.
 pub(super) fn resolve<'a>(section: &str, name: &'a str) -> &'a str {
-    let alias = ALIASES
-        .iter()
-        .find(|it| it.section == section && it.name == name);
+    let alias = ALIASES.iter().find(|it| it.section == section && it.name == name);
     alias.map_or(name, |it| it.key)
 }
 
 /// The alias of a key, if it has one.
 pub(super) fn of(section: &str, key: &str) -> Option<&'static str> {
-    let alias = ALIASES
-        .iter()
-        .find(|it| it.section == section && it.key == key);
+    let alias = ALIASES.iter().find(|it| it.section == section && it.key == key);
     alias.map(|it| it.name)
 }
 

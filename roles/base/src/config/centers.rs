@@ -32,10 +32,9 @@ impl DataCenters {
     fn add(&mut self, name: WireName, server: Box<str>) {
         match self.0.iter_mut().find(|it| *it.name == *name.0) {
             Some(center) => center.servers.push(server),
-            None => self.0.push(Center {
-                name: Name::from(name.0.as_str()),
-                servers: vec![server],
-            }),
+            None => {
+                self.0.push(Center { name: Name::from(name.0.as_str()), servers: vec![server] })
+            }
         }
     }
 }
@@ -47,10 +46,7 @@ impl FromStr for DataCenters {
         let mut centers = Self::default();
         for entry in items(text) {
             let (name, server) = entry.split_once('=').ok_or(())?;
-            centers.add(
-                name.trim().parse()?,
-                center_server(server.trim()).ok_or(())?,
-            );
+            centers.add(name.trim().parse()?, center_server(server.trim()).ok_or(())?);
             if centers.0.len() > limits::CENTERS_MAX {
                 return Err(());
             }

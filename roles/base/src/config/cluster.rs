@@ -74,9 +74,7 @@ impl ClusterConfig {
             secret_value: secret.value,
             secret: secret.secret,
             undecoded_secret: secret.undecoded,
-            meta: settings
-                .parsed(section, "meta", MetaNodes(Vec::new()), list)
-                .0,
+            meta: settings.parsed(section, "meta", MetaNodes(Vec::new()), list).0,
             listen: settings.parsed(section, "listen", listen, ADDRESS),
             advertise: settings.parsed_if_set(section, "advertise", reachable),
             copies: settings.number(section, "copies", 3, COPIES),
@@ -157,12 +155,7 @@ impl ClusterConfig {
         settings: &mut RawSettings,
     ) {
         let own = &*node.data_center;
-        if self
-            .data_centers
-            .0
-            .iter()
-            .any(|center| &*center.name == own)
-        {
+        if self.data_centers.0.iter().any(|center| &*center.name == own) {
             settings.conflict(format!(
                 "[cluster] data_centers contains {own}, which is this node's own [node] data_center: list only other data centers"
             ));
@@ -187,10 +180,7 @@ impl ClusterConfig {
             self.no_secret(links_authorized),
             self.not_in_the_list(node).filter(|_| is_resolved),
         ];
-        faults
-            .into_iter()
-            .flatten()
-            .for_each(|fault| settings.conflict(fault));
+        faults.into_iter().flatten().for_each(|fault| settings.conflict(fault));
     }
 
     fn too_many(&self) -> Option<String> {
@@ -286,11 +276,7 @@ impl ClusterConfig {
             self.name(),
             self.listen,
             self.advertised(),
-            if others.is_empty() {
-                "none".to_owned()
-            } else {
-                others.join(", ")
-            }
+            if others.is_empty() { "none".to_owned() } else { others.join(", ") }
         )
     }
 }

@@ -29,9 +29,8 @@ impl Config {
             ("meta", "http", &mut self.meta.http),
             ("data", "http", &mut self.data.http),
         ];
-        let (configured, defaults): (Vec<_>, Vec<_>) = required
-            .into_iter()
-            .partition(|(section, key, _)| settings.was_set(section, key));
+        let (configured, defaults): (Vec<_>, Vec<_>) =
+            required.into_iter().partition(|(section, key, _)| settings.was_set(section, key));
         let is_taken = |listen: Listen| configured.iter().any(|(.., it)| it.overlaps(listen));
         for (.., listen) in defaults {
             // `localhost` is two addresses, and a configured listener may have taken only the IPv6 one.

@@ -13,13 +13,7 @@ use super::settings::RawSettings;
 /// The variable that replaces the default of `[node] data_dir`.
 pub(super) const DEFAULT_VARIABLE: &str = "ROLLCALL_DEFAULT_DATA_DIR";
 /// A directory with any of these holds the data of a node.
-const DATA_FILES: [&str; 5] = [
-    "journal",
-    "node",
-    "raft.redb",
-    "operators.redb",
-    "access.root",
-];
+const DATA_FILES: [&str; 5] = ["journal", "node", "raft.redb", "operators.redb", "access.root"];
 
 /// The directory to use. `given` is the value of the source with the highest precedence.
 pub(super) fn choose(settings: &mut RawSettings, given: Option<PathBuf>) -> PathBuf {

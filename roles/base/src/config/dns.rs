@@ -41,9 +41,7 @@ impl FromStr for Domain {
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut name = Name::from_ascii(text).map_err(drop)?;
         name.set_fqdn(true);
-        names::is_valid_domain(&name)
-            .then_some(Self(name))
-            .ok_or(())
+        names::is_valid_domain(&name).then_some(Self(name)).ok_or(())
     }
 }
 
@@ -80,9 +78,7 @@ impl DnsConfig {
         let yes_or_no = "must be true or false";
         Self {
             listen: settings.parsed("dns", "listen", at, must),
-            domain: settings
-                .parsed_if_set("dns", "domain", domain)
-                .unwrap_or_default(),
+            domain: settings.parsed_if_set("dns", "domain", domain).unwrap_or_default(),
             ttl_s: settings.number("dns", "ttl_s", 0, 0..=60),
             zones: settings.parsed("dns", "zones", ZoneSetting::default(), zones),
             own_zone_only: settings.parsed("dns", "own_zone_only", false, yes_or_no),
@@ -98,8 +94,6 @@ impl DnsConfig {
 
 impl Default for Domain {
     fn default() -> Self {
-        "rollcall"
-            .parse()
-            .expect("the constant is a valid DNS name")
+        "rollcall".parse().expect("the constant is a valid DNS name")
     }
 }

@@ -96,11 +96,7 @@ pub enum SettingOrigin {
 impl SettingOrigin {
     /// A location in a file.
     pub fn file(file: &str, section: &str, key: &str) -> Self {
-        Self::File {
-            file: file.to_owned(),
-            section: section.to_owned(),
-            key: key.to_owned(),
-        }
+        Self::File { file: file.to_owned(), section: section.to_owned(), key: key.to_owned() }
     }
 
     /// The precedence of this source. A higher one overrides a lower one.

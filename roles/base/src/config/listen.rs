@@ -66,10 +66,7 @@ impl Listen {
 
     fn ips(self) -> impl Iterator<Item = IpAddr> {
         let second = self.second(self.port());
-        [self.first()]
-            .into_iter()
-            .chain(second)
-            .map(|address| address.ip())
+        [self.first()].into_iter().chain(second).map(|address| address.ip())
     }
 }
 
@@ -138,21 +135,10 @@ mod tests {
 
     #[test]
     fn display_round_trips() {
-        for text in [
-            "localhost:9600",
-            "localhost:0",
-            "127.0.0.1:9600",
-            "[::]:9600",
-        ] {
+        for text in ["localhost:9600", "localhost:0", "127.0.0.1:9600", "[::]:9600"] {
             assert_eq!(listen(text).to_string(), text);
         }
-        for text in [
-            "localhost",
-            "localhost:",
-            "localhost:70000",
-            "host:9600",
-            "9600",
-        ] {
+        for text in ["localhost", "localhost:", "localhost:70000", "host:9600", "9600"] {
             assert!(text.parse::<Listen>().is_err(), "{text}");
         }
     }
@@ -162,18 +148,10 @@ mod tests {
         let both = listen("localhost:9600");
 
         assert_eq!(both.first().to_string(), "127.0.0.1:9600");
-        assert_eq!(
-            both.second(9).map(|address| address.to_string()).as_deref(),
-            Some("[::1]:9")
-        );
+        assert_eq!(both.second(9).map(|address| address.to_string()).as_deref(), Some("[::1]:9"));
         assert!(both.is_loopback() && !both.is_specific_ipv6());
         assert_eq!(listen("127.0.0.1:9600").second(9600), None);
-        for other in [
-            "localhost:9600",
-            "127.0.0.1:9600",
-            "[::1]:9600",
-            "0.0.0.0:9600",
-        ] {
+        for other in ["localhost:9600", "127.0.0.1:9600", "[::1]:9600", "0.0.0.0:9600"] {
             assert!(both.overlaps(listen(other)), "{other}");
         }
         for other in ["localhost:9601", "10.0.0.1:9600"] {

@@ -57,10 +57,7 @@ impl FromStr for LogFilter {
         let bare = |part: &str| !part.contains(['=', '[', ':']);
         let level =
             |part: &str| part.eq_ignore_ascii_case("off") || part.parse::<tracing::Level>().is_ok();
-        let mistyped = text
-            .split(',')
-            .map(str::trim)
-            .any(|part| bare(part) && !level(part));
+        let mistyped = text.split(',').map(str::trim).any(|part| bare(part) && !level(part));
         if mistyped || EnvFilter::try_new(text).is_err() {
             Err(())
         } else {

@@ -26,10 +26,7 @@ impl MaskedString {
     /// Quotes around either do not count: from one file of variables, a shell removes them and Docker does not.
     pub fn matches(&self, candidate: &str) -> bool {
         let (secret, candidate) = (unquote(&self.0).as_bytes(), unquote(candidate).as_bytes());
-        let differing = secret
-            .iter()
-            .zip(candidate)
-            .fold(0, |bits, (a, b)| bits | (a ^ b));
+        let differing = secret.iter().zip(candidate).fold(0, |bits, (a, b)| bits | (a ^ b));
         secret.len() == candidate.len() && std::hint::black_box(differing) == 0
     }
 }

@@ -10,16 +10,8 @@ use super::settings::distance;
 pub const HTTP_VARIABLE: &str = "ROLLCALL_HTTP";
 const CONFIG_VARIABLE: &str = "ROLLCALL_CONFIG";
 /// What people try in place of [`HTTP_VARIABLE`].
-const HTTP_GUESSES: [&str; 8] = [
-    "http",
-    "httpaddr",
-    "addr",
-    "address",
-    "url",
-    "server",
-    "servers",
-    "endpoints",
-];
+const HTTP_GUESSES: [&str; 8] =
+    ["http", "httpaddr", "addr", "address", "url", "server", "servers", "endpoints"];
 
 /// The part of a variable's name after a prefix that resembles `ROLLCALL_`. `None` for a variable
 /// that is known, or belongs to someone else.
@@ -56,11 +48,7 @@ pub(super) fn intended<'a>(
     });
     let others = HTTP_GUESSES.map(|guess| (guess, HTTP_VARIABLE)).into_iter();
     let others = others.chain([("config", CONFIG_VARIABLE), ("configfile", CONFIG_VARIABLE)]);
-    let candidates = others
-        .map(|(guess, it)| (guess.to_owned(), it.to_owned()))
-        .chain(settings);
+    let candidates = others.map(|(guess, it)| (guess.to_owned(), it.to_owned())).chain(settings);
     let similar = candidates.filter_map(|(guess, variable)| Some((edits(&guess)?, variable)));
-    similar
-        .min_by_key(|(edits, _)| *edits)
-        .map(|(_, variable)| variable)
+    similar.min_by_key(|(edits, _)| *edits).map(|(_, variable)| variable)
 }

@@ -60,9 +60,7 @@ impl FromStr for TracedAddresses {
 impl NacosConfig {
     /// Whether either port is on.
     pub fn is_enabled(&self) -> bool {
-        [&self.http, &self.grpc]
-            .iter()
-            .any(|it| matches!(it, ListenOrOff::At(_)))
+        [&self.http, &self.grpc].iter().any(|it| matches!(it, ListenOrOff::At(_)))
     }
 
     /// How Nacos and SOFARegistry clients see each other's providers.

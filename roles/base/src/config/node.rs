@@ -215,11 +215,7 @@ impl FromStr for WireName {
     fn from_str(text: &str) -> Result<Self, ()> {
         let fits = !text.is_empty() && text.len() <= rollcall_core::limits::NAME_BYTES_MAX;
         let plain = !text.contains(|c: char| c.is_whitespace() || c.is_control());
-        if fits && plain {
-            Ok(Self(text.to_owned()))
-        } else {
-            Err(())
-        }
+        if fits && plain { Ok(Self(text.to_owned())) } else { Err(()) }
     }
 }
 
@@ -229,11 +225,7 @@ impl FromStr for NonEmptyPath {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        if text.is_empty() {
-            Err(())
-        } else {
-            Ok(Self(text.into()))
-        }
+        if text.is_empty() { Err(()) } else { Ok(Self(text.into())) }
     }
 }
 
@@ -260,7 +252,5 @@ fn failure_domain(settings: &mut RawSettings) -> String {
 
 fn name(settings: &mut RawSettings, key: &'static str, default: &str) -> String {
     let must = "must be a name of 1 to 1024 bytes without whitespace";
-    settings
-        .parsed("node", key, WireName(default.to_owned()), must)
-        .0
+    settings.parsed("node", key, WireName(default.to_owned()), must).0
 }

@@ -58,10 +58,7 @@ impl Overrides {
                 SettingOrigin::Flag(flag) => format!("the flag {flag}"),
                 SettingOrigin::File { .. } => return None,
             };
-            Some(format!(
-                "{} is ignored, because {by} overrides it",
-                it.origin
-            ))
+            Some(format!("{} is ignored, because {by} overrides it", it.origin))
         };
         self.0.values().filter_map(line).collect()
     }

@@ -19,16 +19,8 @@ const MASK: &str = "***";
 
 /// The parameters that select what a URL is about. A name may look like a secret, and a redirect
 /// that masked it would lead to something else.
-const SELECTORS: [&str; 8] = [
-    "serviceName",
-    "groupName",
-    "namespaceId",
-    "dataId",
-    "dataInfoId",
-    "group",
-    "namespace",
-    "id",
-];
+const SELECTORS: [&str; 8] =
+    ["serviceName", "groupName", "namespaceId", "dataId", "dataInfoId", "group", "namespace", "id"];
 
 /// The admin token and the cluster secret, unescaped. They can have any shape.
 static CONFIGURED: RwLock<Vec<Zeroizing<Vec<u8>>>> = RwLock::new(Vec::new());

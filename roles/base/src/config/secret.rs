@@ -42,25 +42,18 @@ fn source(
     section: &'static str,
     [key, file_key]: [&'static str; 2],
 ) -> Option<Source> {
-    match (
-        settings.text(section, key),
-        settings.path(section, file_key),
-    ) {
+    match (settings.text(section, key), settings.path(section, file_key)) {
         (Some((by_value, _)), Some((by_file, path))) if by_value.rank() <= by_file.rank() => {
             if by_value.rank() == by_file.rank() {
                 settings.conflict(format!(
                     "[{section}] {key} and {file_key} are both set: remove one of the two"
                 ));
             }
-            settings
-                .overrides
-                .on_effective_value(section, key, &by_file, None);
+            settings.overrides.on_effective_value(section, key, &by_file, None);
             Some(Source::File(by_file, path))
         }
         (Some((origin, value)), _) => {
-            settings
-                .overrides
-                .on_effective_value(section, file_key, &origin, None);
+            settings.overrides.on_effective_value(section, file_key, &origin, None);
             Some(Source::Value(origin, value))
         }
         (None, file) => file.map(|(origin, path)| Source::File(origin, path)),
@@ -150,10 +143,7 @@ fn read_secret_file(path: &Path, settings: &mut RawSettings) -> Result<Vec<u8>, 
         }
         // A sandbox makes the host's own files read-only, but only for this process.
         if fs::metadata("/").is_ok_and(|root| root.dev() == metadata.dev()) {
-            settings.warn(format!(
-                "[cluster] secret_file = {} {problem}",
-                path.display()
-            ));
+            settings.warn(format!("[cluster] secret_file = {} {problem}", path.display()));
         }
     }
     if metadata.len() > 2 * limits::LINK_SECRET_BYTES_MAX as u64 {

@@ -84,9 +84,7 @@ impl RawSettings {
     /// Adds the keys of a TOML file.
     pub fn add_file(&mut self, path: &Path) {
         let plain = path.to_str().filter(|_| !path.exists());
-        let path = plain.map_or(path, |it| {
-            Path::new(saved_text::unquote(saved_text::trim(it)))
-        });
+        let path = plain.map_or(path, |it| Path::new(saved_text::unquote(saved_text::trim(it))));
         self.directory = path.parent().map(Path::to_owned);
         match read_text(path) {
             Ok(text) => self.add_text(&path.display().to_string(), &text),
@@ -132,32 +130,20 @@ impl RawSettings {
             };
             let name = name.to_ascii_lowercase();
             let (section, key) = name.split_once("__").unwrap_or(("", &name));
-            self.insert(
-                SettingOrigin::Environment(variable.clone()),
-                section,
-                key,
-                value,
-            );
+            self.insert(SettingOrigin::Environment(variable.clone()), section, key, value);
         }
     }
 
     /// Adds the values of command-line flags.
     pub fn add_flags(&mut self, flags: impl IntoIterator<Item = FlagValue>) {
-        for FlagValue {
-            flag,
-            section,
-            key,
-            value,
-        } in flags
-        {
+        for FlagValue { flag, section, key, value } in flags {
             self.insert(SettingOrigin::Flag(flag), section, key, value);
         }
     }
 
     fn add_section(&mut self, file: &str, section: String, keys: toml::Table) {
         for (key, value) in keys {
-            self.overrides
-                .on_file_value(file, &section, &key, value_text(&value));
+            self.overrides.on_file_value(file, &section, &key, value_text(&value));
             self.insert(
                 SettingOrigin::file(file, &section, &key),
                 &section,
@@ -231,9 +217,7 @@ impl RawSettings {
         // `rollcall tls init` writes `tls/operator.toml`, which names `tls/operator.pem`.
         let by_name = path.file_name().filter(|_| self.is_for_command);
         let candidates = [path.as_os_str()].into_iter().chain(by_name);
-        let found = candidates
-            .map(|it| directory.join(it))
-            .find(|it| it.is_file());
+        let found = candidates.map(|it| directory.join(it)).find(|it| it.is_file());
         Some((origin, found.unwrap_or(path)))
     }
 
@@ -264,10 +248,7 @@ impl RawSettings {
             Ok(value) if value < low => self.reject(setting, &format!("must be {low} or more")),
             Ok(value) if value > high => self.reject(setting, &format!("must be {high} or less")),
             Ok(value) => return value,
-            Err(_) => self.reject(
-                setting,
-                &format!("must be a whole number from {low} to {high}"),
-            ),
+            Err(_) => self.reject(setting, &format!("must be a whole number from {low} to {high}")),
         }
         default
     }
@@ -290,8 +271,7 @@ impl RawSettings {
         section: &'static str,
         key: &'static str,
     ) -> Option<(SettingOrigin, String)> {
-        self.take(section, key)
-            .map(|setting| (setting.origin, setting.value))
+        self.take(section, key).map(|setting| (setting.origin, setting.value))
     }
 
     /// Records that a value is invalid.
@@ -319,9 +299,7 @@ impl RawSettings {
     }
 
     pub(super) fn has_unresolved(&self) -> bool {
-        self.errors
-            .iter()
-            .any(|it| matches!(it, ConfigError::Unresolved(_)))
+        self.errors.iter().any(|it| matches!(it, ConfigError::Unresolved(_)))
     }
 
     /// Records a setting that is accepted, but may not be what was meant.
@@ -334,11 +312,7 @@ impl RawSettings {
         self.warn_of_misspelled_variables();
         self.reject_unknown_sections();
         self.reject_unknown_keys();
-        if self.errors.is_empty() {
-            Ok(self.warnings)
-        } else {
-            Err(ConfigErrors(self.errors))
-        }
+        if self.errors.is_empty() { Ok(self.warnings) } else { Err(ConfigErrors(self.errors)) }
     }
 
     /// The keys that have been read.
@@ -359,8 +333,7 @@ impl RawSettings {
             let plain = self.plain_value(variable, &setting.value, (section, key));
             setting.value = plain.unwrap_or(setting.value);
         }
-        self.overrides
-            .on_effective_value(section, key, &setting.origin, Some(&setting.value));
+        self.overrides.on_effective_value(section, key, &setting.origin, Some(&setting.value));
         Some(setting)
     }
 
@@ -380,32 +353,22 @@ impl RawSettings {
                 return Some(trimmed.to_owned());
             }
             // Another name would be another cluster, with other secrets for its access keys.
-            ("cluster", "name") => (
-                trimmed,
-                "part of the name; all nodes must have them, or none",
-            ),
+            ("cluster", "name") => (trimmed, "part of the name; all nodes must have them, or none"),
             _ => (unquoted, "ignored; remove them"),
         };
-        self.warn(format!(
-            "the quotes around the value of {variable} are {effect}"
-        ));
+        self.warn(format!("the quotes around the value of {variable} are {effect}"));
         Some(plain.to_owned())
     }
 
     fn warn_of_misspelled_variables(&mut self) {
         for (variable, name) in std::mem::take(&mut self.suspects) {
             // A script may pass its own variable on to the right one.
-            let is_set = |it: &String| {
-                self.set
-                    .iter()
-                    .any(|key| environment_variable(key.0, key.1) == *it)
-            };
+            let is_set =
+                |it: &String| self.set.iter().any(|key| environment_variable(key.0, key.1) == *it);
             if let Some(intended) =
                 misspelled::intended(&name, self.keys()).filter(|it| !is_set(it))
             {
-                self.warn(format!(
-                    "the variable {variable} is ignored; did you mean {intended}?"
-                ));
+                self.warn(format!("the variable {variable} is ignored; did you mean {intended}?"));
             }
         }
     }
@@ -424,15 +387,10 @@ impl RawSettings {
                 continue;
             }
             self.values.retain(|(setting, _), _| *setting != section);
-            let nearest = nearest(
-                self.keys
-                    .iter()
-                    .map(|(valid, _)| (distance(valid, &section), *valid)),
-            );
-            self.errors.push(ConfigError::UnknownSection {
-                origin,
-                nearest: nearest.unwrap_or_default(),
-            });
+            let nearest =
+                nearest(self.keys.iter().map(|(valid, _)| (distance(valid, &section), *valid)));
+            self.errors
+                .push(ConfigError::UnknownSection { origin, nearest: nearest.unwrap_or_default() });
         }
     }
 
@@ -446,10 +404,7 @@ impl RawSettings {
             });
             let (section, key) = nearest(candidates).unwrap_or_default();
             let nearest = setting.origin.with_key(section, key);
-            self.errors.push(ConfigError::UnknownKey {
-                origin: setting.origin,
-                nearest,
-            });
+            self.errors.push(ConfigError::UnknownKey { origin: setting.origin, nearest });
         }
     }
 }
@@ -479,9 +434,7 @@ pub(super) fn distance(valid: &str, given: &str) -> usize {
 }
 
 fn nearest<T>(candidates: impl Iterator<Item = (usize, T)>) -> Option<T> {
-    candidates
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, candidate)| candidate)
+    candidates.min_by_key(|(distance, _)| *distance).map(|(_, candidate)| candidate)
 }
 
 /// The text a flag or variable would use for the same value.
@@ -494,9 +447,7 @@ fn value_text(value: &toml::Value) -> String {
 }
 
 fn syntax_error(file: &str, text: &str, error: &toml::de::Error) -> ConfigError {
-    let before = error
-        .span()
-        .map_or("", |span| text.get(..span.start).unwrap_or(text));
+    let before = error.span().map_or("", |span| text.get(..span.start).unwrap_or(text));
     ConfigError::Syntax {
         file: file.to_owned(),
         line: before.matches('\n').count() + 1,

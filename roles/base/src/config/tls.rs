@@ -57,11 +57,7 @@ impl TlsConfig {
         let [certificate, key, authority, client_authority] =
             files.map(|key| settings.path(section, key).map(|(_, path)| path));
         let usual = |has_all| {
-            if has_all {
-                TlsMode::Accept
-            } else {
-                TlsMode::Off
-            }
+            if has_all { TlsMode::Accept } else { TlsMode::Off }
         };
         let has_certificate = certificate.is_some();
         let has_authority = has_certificate && authority.is_some();
@@ -122,10 +118,7 @@ impl TlsConfig {
                 authority,
                 allows_anonymous: self.client_certificate_optional,
             }),
-            nodes: self
-                .authority
-                .clone()
-                .filter(|_| self.links != TlsMode::Off),
+            nodes: self.authority.clone().filter(|_| self.links != TlsMode::Off),
         })
     }
 
@@ -134,20 +127,15 @@ impl TlsConfig {
     pub fn trust(&self) -> Option<TlsClientFiles> {
         let identity = self.certificate.clone().zip(self.key.clone());
         let authority = self.authority.clone()?;
-        Some(TlsClientFiles {
-            authority,
-            identity,
-        })
+        Some(TlsClientFiles { authority, identity })
     }
 
     /// Like [`Self::trust`], for a command. The HTTP ports refuse a node's certificate, so with a
     /// node's settings it presents `client.pem` from the directory of `client_authority`.
     pub(crate) fn trust_of_command(&self) -> Option<TlsClientFiles> {
         let mut trust = self.trust()?;
-        let certificate = self
-            .certificate
-            .as_deref()
-            .and_then(|it| IssuedCertificate::read(it).ok());
+        let certificate =
+            self.certificate.as_deref().and_then(|it| IssuedCertificate::read(it).ok());
         let is_node = certificate.is_some_and(|it| &*it.subject.role == "node");
         if let Some(authority) = &self.client_authority
             && (is_node || trust.identity.is_none())

@@ -48,9 +48,7 @@ pub(super) fn in_unit_of(key: &str, text: &str) -> Result<String, String> {
     let has_word = |word| key.split('_').any(|it| it == word);
     let whole = |unit: Duration, name: &str| {
         let (nanos, unit) = (duration(text, unit)?.as_nanos(), unit.as_nanos());
-        let count = nanos
-            .is_multiple_of(unit)
-            .then(|| (nanos / unit).to_string());
+        let count = nanos.is_multiple_of(unit).then(|| (nanos / unit).to_string());
         count.ok_or_else(|| format!("must be a whole number of {name}"))
     };
     if !text.contains(char::is_alphabetic) {
@@ -135,10 +133,7 @@ mod tests {
         ] {
             assert_eq!(seconds(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        assert_eq!(
-            seconds(&u64::MAX.to_string()),
-            Ok(Duration::from_secs(u64::MAX))
-        );
+        assert_eq!(seconds(&u64::MAX.to_string()), Ok(Duration::from_secs(u64::MAX)));
     }
 
     #[test]
@@ -159,14 +154,8 @@ mod tests {
     #[test]
     fn anything_else_is_an_error() {
         let huge = "9".repeat(38);
-        let huge = [
-            format!("{huge}d"),
-            format!("{huge}PiB"),
-            format!("0.{huge}99s"),
-        ];
-        let odd = [
-            "", "s", ".s", "-5s", "1.5", "1.2.3s", "1,5s", "5x", "5s 5", "1M", "5é",
-        ];
+        let huge = [format!("{huge}d"), format!("{huge}PiB"), format!("0.{huge}99s")];
+        let odd = ["", "s", ".s", "-5s", "1.5", "1.2.3s", "1,5s", "5x", "5s 5", "1M", "5é"];
         for text in odd.into_iter().chain(huge.iter().map(String::as_str)) {
             assert!(seconds(text).is_err() && bytes(text).is_err(), "{text}");
         }

@@ -11,10 +11,7 @@ pub struct ArchiveError {
 
 impl ArchiveError {
     pub(super) fn invalid_item(why: String) -> Self {
-        Self {
-            why,
-            is_invalid_item: true,
-        }
+        Self { why, is_invalid_item: true }
     }
 
     /// Names the file of the archive that has the error.
@@ -26,9 +23,6 @@ impl ArchiveError {
 
 impl From<String> for ArchiveError {
     fn from(why: String) -> Self {
-        Self {
-            why,
-            is_invalid_item: false,
-        }
+        Self { why, is_invalid_item: false }
     }
 }

@@ -67,11 +67,7 @@ impl Layout {
         for file in &mut files {
             file.path.drain(..root.len());
         }
-        Ok(Self {
-            root,
-            files,
-            outside,
-        })
+        Ok(Self { root, files, outside })
     }
 }
 

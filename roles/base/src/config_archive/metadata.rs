@@ -67,18 +67,11 @@ impl Metadata {
 
     /// Adds the items of `.metadata.yml`: a list of flat mappings under the key `metadata`.
     pub(super) fn add_items(&mut self, text: &str) -> Result<(), ArchiveError> {
-        let mut reader = ItemReader {
-            parser: Parser::new_from_str(text),
-            line: 1,
-        };
+        let mut reader = ItemReader { parser: Parser::new_from_str(text), line: 1 };
         reader.open_list()?;
         self.has_item_list = true;
         while let Some(item) = reader.next_item()? {
-            let Item {
-                line,
-                mut fields,
-                mut dropped,
-            } = item;
+            let Item { line, mut fields, mut dropped } = item;
             let mut take = |name| fields.remove(name);
             let (Some(group), Some(data_id)) = (take("group"), take("dataId")) else {
                 let why = format!("the item at line {line} lacks group or dataId");
@@ -87,14 +80,7 @@ impl Metadata {
             let (kind, app, description) = (take("type"), take("appName"), take("desc"));
             let (tags, data_key) = (take("configTags"), take("encryptedDataKey"));
             dropped.extend(fields.into_keys());
-            let attributes = Attributes {
-                kind,
-                app,
-                description,
-                tags,
-                data_key,
-                dropped,
-            };
+            let attributes = Attributes { kind, app, description, tags, data_key, dropped };
             self.items.insert((group, data_id), attributes);
         }
         Ok(reader.close()?)
@@ -170,11 +156,7 @@ impl ItemReader<'_> {
             Event::MappingStart(..) => {}
             _ => return Err(self.expected("an item with dataId and group")),
         }
-        let mut item = Item {
-            line: self.line,
-            fields: BTreeMap::new(),
-            dropped: Vec::new(),
-        };
+        let mut item = Item { line: self.line, fields: BTreeMap::new(), dropped: Vec::new() };
         loop {
             let name = match self.next_event()? {
                 Event::MappingEnd => return Ok(Some(item)),
@@ -222,10 +204,7 @@ mod tests {
                 dropped: vec!["use".into()],
             };
             assert_eq!(metadata.take("G", "1.10"), expected);
-            let plain = Attributes {
-                kind: Some("text".into()),
-                ..Attributes::default()
-            };
+            let plain = Attributes { kind: Some("text".into()), ..Attributes::default() };
             assert_eq!(metadata.take("null", "b"), plain);
         }
     }

@@ -88,9 +88,7 @@ fn scalar(text: &str) -> String {
         return "''".to_owned();
     }
     let is_plain = text.starts_with(char::is_alphabetic)
-        && text
-            .chars()
-            .all(|it| it.is_alphanumeric() || "_-.".contains(it))
+        && text.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it))
         && !KEYWORDS.iter().any(|it| it.eq_ignore_ascii_case(text));
     if is_plain {
         return text.to_owned();
@@ -119,9 +117,6 @@ mod tests {
 
         add_item(&mut item, &entry.expect("a small entry"));
 
-        assert_eq!(
-            item,
-            "- appName: ''\n  dataId: a\n  group: G\n  type: text\n"
-        );
+        assert_eq!(item, "- appName: ''\n  dataId: a\n  group: G\n  type: text\n");
     }
 }

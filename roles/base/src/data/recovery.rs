@@ -201,9 +201,7 @@ impl Journals {
         }
         // Skipping a needless write lets the node start on a full disk.
         if !self.is_current {
-            let Self {
-                generation, cores, ..
-            } = *self;
+            let Self { generation, cores, .. } = *self;
             let current = CurrentGeneration { generation, cores };
             replace(&self.root.join(CURRENT), &current.encode()).map_err(RecoveryError::Disk)?;
         }
@@ -289,10 +287,7 @@ impl Journals {
         is_mine: &dyn Fn(u64) -> bool,
     ) -> Result<RecoveredShard, RecoveryError> {
         let mut replayer = ShardReplayer::new(core, seed, names, is_mine);
-        let mut previous_run = ExistingLog {
-            key: host::random(),
-            ..ExistingLog::default()
-        };
+        let mut previous_run = ExistingLog { key: host::random(), ..ExistingLog::default() };
         let mut ends = Vec::new();
         let options = ShardReadOptions {
             cleans: self.migrate_from.is_none(),
@@ -337,21 +332,13 @@ impl Journals {
         damages += u64::from(is_lost);
         previous_run.has_gap |= is_lost;
         previous_run.records = replayed.records;
-        Ok(RecoveredShard {
-            previous_run,
-            damages,
-            replayed,
-        })
+        Ok(RecoveredShard { previous_run, damages, replayed })
     }
 
     /// The boot in which the unsealed shards were written, or `None` if all are sealed.
     fn unsealed_boot_id(&self, ends: &[ShardEnd]) -> Option<[u8; 16]> {
         let written_in = |end: &ShardEnd| {
-            if end.is_sealed {
-                None
-            } else {
-                Some(end.boot_id.unwrap_or_default())
-            }
+            if end.is_sealed { None } else { Some(end.boot_id.unwrap_or_default()) }
         };
         // If the shards differ, a boot id other than the current one wins.
         let boots = ends.iter().filter_map(written_in);
@@ -359,9 +346,7 @@ impl Journals {
     }
 
     fn path_in(&self, generation: u64, core: CoreId) -> PathBuf {
-        self.root
-            .join(generation.to_string())
-            .join(core.0.to_string())
+        self.root.join(generation.to_string()).join(core.0.to_string())
     }
 }
 
@@ -396,13 +381,7 @@ fn read_current(root: &Path) -> Result<Result<CurrentGeneration, String>, Recove
 /// generations are an error, because one was replacing the other.
 fn infer_current(root: &Path, why: &str) -> Result<Option<CurrentGeneration>, RecoveryError> {
     let file = root.join(CURRENT);
-    let lost = |and: &str| {
-        Err(RecoveryError::lost(
-            file.clone(),
-            format!("{why}, {and}"),
-            root,
-        ))
-    };
+    let lost = |and: &str| Err(RecoveryError::lost(file.clone(), format!("{why}, {and}"), root));
     match generations(root)?[..] {
         [] if !file.exists() => Ok(None),
         [] => lost("and no journal generation exists"),
@@ -455,10 +434,6 @@ pub fn numbered_entries(path: &Path) -> io::Result<Vec<u64>> {
 
 impl RecoveryError {
     fn lost(file: PathBuf, why: String, journal: &Path) -> Self {
-        Self::Lost {
-            file,
-            why,
-            journal: journal.to_owned(),
-        }
+        Self::Lost { file, why, journal: journal.to_owned() }
     }
 }

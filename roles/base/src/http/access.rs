@@ -192,9 +192,8 @@ impl AccessPolicy {
 
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
     pub fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
-        let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
-            .iter()
-            .any(|name| headers.contains_key(name));
+        let is_forwarded =
+            [FORWARDED, FORWARDED_FOR, REAL_IP].iter().any(|name| headers.contains_key(name));
         let peer = peer.ip().to_canonical();
         (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded
     }
@@ -228,9 +227,7 @@ impl AccessPolicy {
         }
         let name = name.strip_suffix('.').unwrap_or(name);
         let own_name = self.host_names.iter().map(String::as_str);
-        own_name
-            .chain(["localhost"])
-            .any(|own_name| own_name.eq_ignore_ascii_case(name))
+        own_name.chain(["localhost"]).any(|own_name| own_name.eq_ignore_ascii_case(name))
     }
 }
 

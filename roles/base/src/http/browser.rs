@@ -69,10 +69,7 @@ mod tests {
         assert!(!is_browser(&[]));
         assert!(!is_browser(&[("user-agent", POWERSHELL)]));
         assert!(!is_browser(&[("user-agent", WINDOWS_POWERSHELL)]));
-        assert!(!is_browser(&[
-            ("user-agent", "node"),
-            ("sec-fetch-mode", "cors")
-        ]));
+        assert!(!is_browser(&[("user-agent", "node"), ("sec-fetch-mode", "cors")]));
     }
 
     #[test]

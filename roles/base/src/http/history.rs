@@ -13,22 +13,16 @@ pub fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiEr
     let text = |name| params.raw(name).filter(|it| !it.is_empty());
     let time = |name| {
         let parsed = params.value(name).map(|it| parse_time(it, now_ms));
-        parsed
-            .transpose()
-            .map_err(|why| invalid(name, why.to_owned()))
+        parsed.transpose().map_err(|why| invalid(name, why.to_owned()))
     };
     let address = params.value("address").map(str::parse).transpose();
     let most = limits::HISTORY_ROWS_MAX;
-    let limit = params
-        .value("limit")
-        .map_or(Ok(limits::HISTORY_ROWS_DEFAULT), str::parse);
+    let limit = params.value("limit").map_or(Ok(limits::HISTORY_ROWS_DEFAULT), str::parse);
     let limit = limit.ok().filter(|it| (1..=most).contains(it));
     Ok(HistoryFilter {
         service: text("service").map(str::to_owned),
         group: text("group").map(str::to_owned),
-        instance_id: Some(params.instance_id()?)
-            .filter(|it| !it.is_empty())
-            .map(str::to_owned),
+        instance_id: Some(params.instance_id()?).filter(|it| !it.is_empty()).map(str::to_owned),
         address: address.map_err(|why| invalid("address", format!("is invalid: {why}")))?,
         app: text("app").map(str::to_owned),
         since_ms: time("since")?.unwrap_or(0),

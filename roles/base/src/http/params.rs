@@ -25,9 +25,7 @@ impl From<ParameterError> for ApiError {
 impl Params {
     /// Parses a query string for a log. Never fails.
     pub fn from_query(query: Option<&str>) -> Self {
-        Self(Parameters::parse_lossy(
-            query.unwrap_or_default().as_bytes(),
-        ))
+        Self(Parameters::parse_lossy(query.unwrap_or_default().as_bytes()))
     }
 
     /// Parses the query string of a request. Server discovery `is_lenient` about escapes, because
@@ -79,10 +77,7 @@ impl Params {
 
     /// See [`instance_id`].
     pub fn instance_id(&self) -> Result<&str, ApiError> {
-        Ok(instance_id(
-            self.raw("instanceId"),
-            self.0.single("namespace")?,
-        )?)
+        Ok(instance_id(self.raw("instanceId"), self.0.single("namespace")?)?)
     }
 
     /// The value of a parameter that is a finite number, if there is one.
@@ -113,9 +108,9 @@ pub fn instance_id<'a>(
 ) -> Result<&'a str, ParameterError> {
     match (literal.unwrap_or_default(), namespace) {
         ("", Some(name)) => Ok(tools::instance_id(name)),
-        (id, Some(name)) if !name.is_empty() && tools::instance_id(name) != id => Err(
-            ParameterError::invalid("namespace", "the namespace that instanceId selects", name),
-        ),
+        (id, Some(name)) if !name.is_empty() && tools::instance_id(name) != id => {
+            Err(ParameterError::invalid("namespace", "the namespace that instanceId selects", name))
+        }
         (id, _) => Ok(id),
     }
 }
@@ -139,10 +134,7 @@ pub fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiErr
 pub fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
-    parsed.map_err(|_| ApiError::Parameter {
-        name,
-        why: format!("must be ip:port, not {text:?}"),
-    })
+    parsed.map_err(|_| ApiError::Parameter { name, why: format!("must be ip:port, not {text:?}") })
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.
@@ -153,19 +145,15 @@ pub fn canonical(address: SocketAddr) -> SocketAddr {
 /// Parses an IP address.
 pub fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
     let parsed = text.trim().parse::<IpAddr>();
-    parsed
-        .map(|ip| ip.to_canonical())
-        .map_err(|_| ApiError::Parameter {
-            name,
-            why: format!("must list IP addresses, not {text:?}"),
-        })
+    parsed.map(|ip| ip.to_canonical()).map_err(|_| ApiError::Parameter {
+        name,
+        why: format!("must list IP addresses, not {text:?}"),
+    })
 }
 
 /// Parses IP addresses separated by semicolons or commas.
 pub fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
-    let parts = text
-        .split([';', ','])
-        .filter(|part| !part.trim().is_empty());
+    let parts = text.split([';', ',']).filter(|part| !part.trim().is_empty());
     let ips: Result<Vec<IpAddr>, ApiError> = parts.map(|part| ip(name, part)).collect();
     ips.and_then(|ips| bounded(name, ips))
 }
@@ -180,10 +168,7 @@ pub fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
         }
         app if app.len() > limits::NAME_BYTES_MAX => {
             let limit = limits::NAME_BYTES_MAX;
-            invalid(format!(
-                "must be at most {limit} bytes long, not {}",
-                app.len()
-            ))
+            invalid(format!("must be at most {limit} bytes long, not {}", app.len()))
         }
         app => Ok(app.into()),
     }
@@ -205,9 +190,8 @@ pub fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError>
 /// Parses the body as JSON.
 pub fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
     check_type(headers, super::reply::JSON)?;
-    serde_json::from_slice(body).map_err(|error| ApiError::Body {
-        why: format!("is not JSON: {error}"),
-    })
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })
 }
 
 #[cfg(test)]
@@ -253,10 +237,7 @@ mod tests {
     fn an_id_keeps_a_separator_in_its_data_id() {
         let id = data_info_id("dataInfoId", "a#@#b#@#TENANT#@#GROUP").expect("three parts");
 
-        assert_eq!(
-            (id.data_id(), id.instance_id(), id.group()),
-            ("a#@#b", "TENANT", "GROUP")
-        );
+        assert_eq!((id.data_id(), id.instance_id(), id.group()), ("a#@#b", "TENANT", "GROUP"));
         assert!(data_info_id("dataInfoId", "a#@#b").is_err());
         assert!(data_info_id("dataInfoId", "#@#TENANT#@#GROUP").is_err());
     }
@@ -273,10 +254,7 @@ mod tests {
 
     #[test]
     fn addresses_are_separated_by_semicolons_or_commas() {
-        assert_eq!(
-            ips("ips", "1.1.1.1;2.2.2.2, ::1;").map(|ips| ips.len()),
-            Ok(3)
-        );
+        assert_eq!(ips("ips", "1.1.1.1;2.2.2.2, ::1;").map(|ips| ips.len()), Ok(3));
         assert!(ips("ips", "1.1.1.1;host").is_err());
     }
 }

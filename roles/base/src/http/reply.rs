@@ -156,10 +156,7 @@ pub enum ApiError {
 impl ApiError {
     /// The error for a missing parameter.
     pub fn missing(name: &'static str) -> Self {
-        Self::Parameter {
-            name,
-            why: "is missing".into(),
-        }
+        Self::Parameter { name, why: "is missing".into() }
     }
 
     /// The HTTP status of the response.
@@ -184,15 +181,12 @@ impl ApiError {
     /// The JSON response, with credentials redacted and the headers that its status requires.
     pub fn into_response(self) -> HttpResponse {
         let message = redact_echo(&self.to_string());
-        let outcome = CommonResponse {
-            success: false,
-            message: Some(&message),
-        };
+        let outcome = CommonResponse { success: false, message: Some(&message) };
         let mut response = json_with(self.status(), &outcome);
         let header = match &self {
-            Self::MethodNotAllowed { allow } => HeaderValue::from_str(allow)
-                .ok()
-                .map(|value| (ALLOW, value)),
+            Self::MethodNotAllowed { allow } => {
+                HeaderValue::from_str(allow).ok().map(|value| (ALLOW, value))
+            }
             Self::Unauthorized { .. } => {
                 Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")))
             }
@@ -236,9 +230,7 @@ impl From<Refusal> for ApiError {
 
 impl From<Interrupted> for ApiError {
     fn from(interrupted: Interrupted) -> Self {
-        Self::Unavailable {
-            why: interrupted.to_string(),
-        }
+        Self::Unavailable { why: interrupted.to_string() }
     }
 }
 
@@ -250,9 +242,7 @@ pub fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> HttpR
 /// A response whose body may be streamed.
 pub fn typed_body(content_type: &'static str, body: HttpBody) -> HttpResponse {
     let mut response = HttpResponse::new(body);
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
@@ -276,19 +266,13 @@ pub fn json_with(status: StatusCode, value: &impl Serialize) -> HttpResponse {
 
 /// `{"success":true,"message":null}`: the response to a successful change on the meta port.
 pub fn success() -> HttpResponse {
-    json(&CommonResponse {
-        success: true,
-        message: None,
-    })
+    json(&CommonResponse { success: true, message: None })
 }
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
 pub fn refused(why: &str) -> HttpResponse {
     let why = redact(why);
-    let outcome = CommonResponse {
-        success: false,
-        message: Some(&why),
-    };
+    let outcome = CommonResponse { success: false, message: Some(&why) };
     with_result(json(&outcome), ChangeResult::Refused(why))
 }
 
@@ -322,11 +306,7 @@ pub fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiEr
     let types = produces.types();
     let is_accepted = |header: &HeaderValue| {
         let text = header.to_str().unwrap_or("*/*");
-        text.split(',').any(|range| {
-            types
-                .iter()
-                .any(|media_type| range_covers(range, media_type))
-        })
+        text.split(',').any(|range| types.iter().any(|media_type| range_covers(range, media_type)))
     };
     let mut accepts = headers.get_all(ACCEPT).iter().peekable();
     if types.is_empty() || accepts.peek().is_none() || accepts.any(is_accepted) {
@@ -361,13 +341,7 @@ pub fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), Api
     let Some(given) = headers.get(CONTENT_TYPE) else {
         return Ok(());
     };
-    let given = given
-        .to_str()
-        .unwrap_or_default()
-        .split(';')
-        .next()
-        .unwrap_or_default()
-        .trim();
+    let given = given.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
     if given.eq_ignore_ascii_case(expected) {
         Ok(())
     } else {
@@ -388,10 +362,7 @@ mod tests {
     #[test]
     fn the_accept_header_is_respected() {
         assert!(is_accepted("*/*", Produces::Json));
-        assert!(is_accepted(
-            "text/html, application/json;q=0.5",
-            Produces::Json
-        ));
+        assert!(is_accepted("text/html, application/json;q=0.5", Produces::Json));
         assert!(is_accepted("text/*", Produces::Text));
         assert!(is_accepted("text/html,*/*;q=0.8", Produces::Text));
         assert!(!is_accepted("text/html", Produces::Json));

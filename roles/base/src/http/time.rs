@@ -28,11 +28,7 @@ pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, &'static str> {
         Ok(seconds @ ..UNIX_MS_MIN) => Ok(seconds * 1_000),
         Ok(ms) => Ok(ms),
         Err(_) => {
-            let age = || {
-                units::seconds(text)
-                    .ok()
-                    .map(|it| before_now(it.as_millis()))
-            };
+            let age = || units::seconds(text).ok().map(|it| before_now(it.as_millis()));
             parse_date_time(text).or_else(age).ok_or(EXPECTED)
         }
     }
@@ -59,16 +55,8 @@ fn parse_date_time(text: &str) -> Option<u64> {
 fn clock_ms(text: &str) -> Option<i64> {
     let (hour, rest) = text.split_once(':')?;
     let (minute, seconds) = rest.split_once(':').unwrap_or((rest, "0"));
-    let below = |text: &str, end: u8| {
-        text.parse::<u8>()
-            .ok()
-            .filter(|it| *it < end)
-            .map(i64::from)
-    };
-    let seconds = seconds
-        .parse::<f64>()
-        .ok()
-        .filter(|it| (0.0..60.0).contains(it));
+    let below = |text: &str, end: u8| text.parse::<u8>().ok().filter(|it| *it < end).map(i64::from);
+    let seconds = seconds.parse::<f64>().ok().filter(|it| (0.0..60.0).contains(it));
     let ms = seconds.map(|it| (it * 1_000.0).round() as i64)?;
     Some((below(hour, 24)? * 60 + below(minute, 60)?) * 60_000 + ms)
 }
@@ -99,15 +87,7 @@ mod tests {
         ] {
             assert_eq!(parse_time(text, NOW_MS), Ok(NOW_MS - earlier_ms), "{text}");
         }
-        for text in [
-            "",
-            "soon",
-            "-5m",
-            "03:12",
-            "2026-02-30",
-            "2026-03-01T25:00",
-            "1960-01-01",
-        ] {
+        for text in ["", "soon", "-5m", "03:12", "2026-02-30", "2026-03-01T25:00", "1960-01-01"] {
             assert_eq!(parse_time(text, NOW_MS), Err(EXPECTED), "{text}");
         }
     }

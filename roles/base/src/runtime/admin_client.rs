@@ -114,33 +114,17 @@ impl AdminClient {
             self.send("GET", LIVENESS_PATH, "")?;
         }
         let token = self.token.as_ref();
-        let request = Request {
-            method,
-            path,
-            body,
-            token,
-        };
+        let request = Request { method, path, body, token };
         let mut response = self.send_to(self.session_port.get().copied(), &request)?;
         let is_elsewhere = self.follows_hints && matches!(response.status, 404 | 405);
         let Some(hint) = response.hint.filter(|_| is_elsewhere) else {
             return Ok(response);
         };
-        if hint.port
-            == self
-                .session_port
-                .get()
-                .copied()
-                .unwrap_or(self.host_and_port()?.1)
-        {
+        if hint.port == self.session_port.get().copied().unwrap_or(self.host_and_port()?.1) {
             return Ok(response);
         }
         // Behind a port mapping, another node may have that port. It must not get the request or the token.
-        let probe = Request {
-            method: "GET",
-            path: LIVENESS_PATH,
-            body: "",
-            token: None,
-        };
+        let probe = Request { method: "GET", path: LIVENESS_PATH, body: "", token: None };
         match self.send_to(Some(hint.port), &probe) {
             Ok(probed) if probed.hint == Some(hint) => {
                 self.send_to(Some(*self.session_port.get_or_init(|| hint.port)), &request)
@@ -165,14 +149,9 @@ impl AdminClient {
     }
 
     fn host_and_port(&self) -> Result<(&str, u16), Error> {
-        let at = self
-            .address
-            .strip_prefix("http://")
-            .unwrap_or(&self.address);
+        let at = self.address.strip_prefix("http://").unwrap_or(&self.address);
         let at = at.strip_prefix(HTTPS).unwrap_or(at).trim_end_matches('/');
-        let parts = at
-            .rsplit_once(':')
-            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let parts = at.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) = parts.ok_or_else(|| {
             Error::Refused(format!(
                 "invalid address {:?}: --http takes a host with an optional port, such as 10.0.0.1:9603",
@@ -254,12 +233,7 @@ struct Request<'a> {
 
 impl Request<'_> {
     fn encode(&self, address: SocketAddr) -> String {
-        let Self {
-            method,
-            path,
-            body,
-            token,
-        } = *self;
+        let Self { method, path, body, token } = *self;
         let authorization =
             token.map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()));
         let authorization = authorization.unwrap_or_default();

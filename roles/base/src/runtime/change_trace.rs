@@ -84,11 +84,7 @@ impl ChangeTracer {
     /// Creates the tracer of one core, with its own limit on log lines.
     pub fn new(core: CoreId) -> Self {
         let limiter = LogLimiter::new(limits::CHANGE_TRACE_LINES_MAX, Duration::from_secs(1));
-        Self {
-            core,
-            limiter,
-            labels: NodeLabels::default(),
-        }
+        Self { core, limiter, labels: NodeLabels::default() }
     }
 
     /// Whether tracing is on. Checked first, because it is almost always off.
@@ -112,23 +108,17 @@ impl ChangeTracer {
                 };
                 self.log(now, "published", &info.data_info_id, step);
             }
-            session::Event::FromNode {
-                node,
-                message: peer_message,
-            } => {
+            session::Event::FromNode { node, message: peer_message } => {
                 if let PeerPayload::ToSession(message) = &peer_message.content {
                     self.trace_notice(now, "noticed", Some(*node), message);
                 }
             }
-            session::Event::Sent {
-                connect_id,
-                request_id,
-            } => self.trace_push(now, "pushed", session, *connect_id, *request_id),
-            session::Event::Acknowledged {
-                connect_id,
-                request_id,
-                ..
-            } => self.trace_push(now, "acknowledged", session, *connect_id, *request_id),
+            session::Event::Sent { connect_id, request_id } => {
+                self.trace_push(now, "pushed", session, *connect_id, *request_id)
+            }
+            session::Event::Acknowledged { connect_id, request_id, .. } => {
+                self.trace_push(now, "acknowledged", session, *connect_id, *request_id)
+            }
             _ => {}
         }
     }
@@ -138,10 +128,7 @@ impl ChangeTracer {
     fn trace_data_event(&self, now: Now, event: &data::Event) {
         let (node, message) = match event {
             data::Event::FromSession { session, message } => (session.node, message),
-            data::Event::FromNode {
-                node,
-                message: peer_message,
-            } => match &peer_message.content {
+            data::Event::FromNode { node, message: peer_message } => match &peer_message.content {
                 PeerPayload::ToData(message) => (*node, message),
                 _ => return,
             },
@@ -164,14 +151,9 @@ impl ChangeTracer {
             data::Effect::ToSession { session, message } => {
                 self.trace_notice(now, "changed", Some(session.node), message);
             }
-            data::Effect::ToNode {
-                node,
-                message: peer_message,
-            } => {
-                if let PeerMessage {
-                    content: PeerPayload::ToSession(message),
-                    ..
-                } = &**peer_message
+            data::Effect::ToNode { node, message: peer_message } => {
+                if let PeerMessage { content: PeerPayload::ToSession(message), .. } =
+                    &**peer_message
                 {
                     self.trace_notice(now, "changed", Some(*node), message);
                 }
@@ -181,15 +163,8 @@ impl ChangeTracer {
     }
 
     fn trace_notice(&self, now: Now, what: &str, node: Option<NodeId>, message: &ToSession) {
-        if let ToSession::Notice {
-            data_info_id, to, ..
-        } = message
-        {
-            let step = TraceFields {
-                version: Some(*to),
-                node,
-                ..TraceFields::default()
-            };
+        if let ToSession::Notice { data_info_id, to, .. } = message {
+            let step = TraceFields { version: Some(*to), node, ..TraceFields::default() };
             self.log(now, what, data_info_id, step);
         }
     }
@@ -256,10 +231,7 @@ mod tests {
     use super::*;
 
     fn sampled(at_ms: u64, one_in: u32) -> Vec<usize> {
-        let now = Now {
-            monotonic: Instant::default(),
-            wall_ms: at_ms,
-        };
+        let now = Now { monotonic: Instant::default(), wall_ms: at_ms };
         let is_it = |number: &usize| {
             let service = DataInfoId::new(&format!("service-{number}"), "", "");
             is_sampled(now, &service, one_in)

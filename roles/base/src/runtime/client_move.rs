@@ -86,13 +86,7 @@ impl ClientMove {
             moved: MovedClients::default(),
             redirected: vec![0; redirects.len()],
         });
-        Self::Part(Arc::new(PartialMove {
-            redirects,
-            closed,
-            before,
-            cause,
-            tally,
-        }))
+        Self::Part(Arc::new(PartialMove { redirects, closed, before, cause, tally }))
     }
 
     /// Why the clients are moved.
@@ -107,12 +101,7 @@ impl ClientMove {
     pub fn moved(&self) -> MovedClients {
         match self {
             Self::One(..) => MovedClients::default(),
-            Self::Part(part) => {
-                part.tally
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .moved
-            }
+            Self::Part(part) => part.tally.lock().unwrap_or_else(PoisonError::into_inner).moved,
         }
     }
 
@@ -149,10 +138,9 @@ impl PartialMove {
         // Each movable client also stands for its share of those that cannot move.
         let weight = connections as f64 / movable.len().max(1) as f64;
         let mut selected = Vec::new();
-        for (method, fraction) in [
-            (MoveMethod::Close, self.closed),
-            (MoveMethod::Redirect, redirected),
-        ] {
+        for (method, fraction) in
+            [(MoveMethod::Close, self.closed), (MoveMethod::Redirect, redirected)]
+        {
             let clients = movable.iter();
             let clients = clients.filter(|it| it.method == method);
             tally.owed += fraction * weight * clients.clone().count() as f64;
@@ -198,18 +186,10 @@ mod tests {
     /// Clients whose stamps count from 0.
     fn clients(first_slot: u32, count: u32) -> Vec<MovableClient> {
         let client = |number: u32| MovableClient {
-            id: ConnectId {
-                core: CoreId(0),
-                slot: first_slot + number,
-                generation: 1,
-            },
+            id: ConnectId { core: CoreId(0), slot: first_slot + number, generation: 1 },
             stamp: number.into(),
             peer: None,
-            method: if first_slot == NACOS {
-                MoveMethod::Redirect
-            } else {
-                MoveMethod::Close
-            },
+            method: if first_slot == NACOS { MoveMethod::Redirect } else { MoveMethod::Close },
         };
         (0..count).map(client).collect()
     }

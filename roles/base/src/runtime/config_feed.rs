@@ -37,10 +37,7 @@ impl ConfigFeed {
     pub fn new(store: Arc<ConfigStore>) -> Self {
         Self {
             has_store: AtomicBool::new(true),
-            state: Mutex::new(FeedState {
-                store: Some(store),
-                ..FeedState::default()
-            }),
+            state: Mutex::new(FeedState { store: Some(store), ..FeedState::default() }),
         }
     }
 
@@ -86,9 +83,7 @@ impl ConfigFeed {
 
     /// The entries that were left since the last call.
     pub fn take(&self) -> Option<Arc<ConfigStore>> {
-        self.has_store
-            .load(Ordering::Acquire)
-            .then(|| self.take_from(&mut self.lock()))?
+        self.has_store.load(Ordering::Acquire).then(|| self.take_from(&mut self.lock()))?
     }
 
     fn take_from(&self, state: &mut FeedState) -> Option<Arc<ConfigStore>> {

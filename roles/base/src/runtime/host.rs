@@ -129,10 +129,7 @@ impl HostResources {
     fn check(&self) -> Result<(), HostError> {
         let needed = DESCRIPTORS_MIN.max(2 * self.own_descriptors());
         if self.descriptors < needed {
-            return Err(HostError::TooFewDescriptors {
-                have: self.descriptors,
-                needed,
-            });
+            return Err(HostError::TooFewDescriptors { have: self.descriptors, needed });
         }
         Ok(())
     }
@@ -155,18 +152,8 @@ impl HostResources {
 /// Raises the soft limit to the hard limit and returns the effective limit.
 fn raise(resource: Resource) -> u64 {
     let limit = getrlimit(resource);
-    let raised = setrlimit(
-        resource,
-        Rlimit {
-            current: limit.maximum,
-            maximum: limit.maximum,
-        },
-    );
-    let effective = if raised.is_ok() {
-        limit.maximum
-    } else {
-        limit.current
-    };
+    let raised = setrlimit(resource, Rlimit { current: limit.maximum, maximum: limit.maximum });
+    let effective = if raised.is_ok() { limit.maximum } else { limit.current };
     effective.unwrap_or(u64::MAX)
 }
 
@@ -175,10 +162,7 @@ mod tests {
     use super::*;
 
     fn sufficient_host() -> HostResources {
-        HostResources {
-            descriptors: 1024,
-            cores: 2,
-        }
+        HostResources { descriptors: 1024, cores: 2 }
     }
 
     #[test]
@@ -191,10 +175,7 @@ mod tests {
 
     #[test]
     fn each_error_includes_its_remedy() {
-        let few_descriptors = HostResources {
-            descriptors: 1023,
-            ..sufficient_host()
-        };
+        let few_descriptors = HostResources { descriptors: 1023, ..sufficient_host() };
         let little_memory = probe::IoUringError::TooLittleLockedMemory {
             limit_bytes: 64 << 10,
             needed_bytes: 1 << 20,
@@ -212,14 +193,8 @@ mod tests {
 
     #[test]
     fn clients_get_what_cores_and_http_leave() {
-        let host = HostResources {
-            descriptors: 20_000,
-            ..sufficient_host()
-        };
-        let many_cores = HostResources {
-            cores: 64,
-            ..sufficient_host()
-        };
+        let host = HostResources { descriptors: 20_000, ..sufficient_host() };
+        let many_cores = HostResources { cores: 64, ..sufficient_host() };
 
         assert_eq!(host.connections(), 20_000 - 112 - 768 - 256);
         let error = many_cores.check().expect_err("too few");

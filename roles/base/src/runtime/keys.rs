@@ -49,9 +49,7 @@ pub fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Se
 fn load_or_create(file: &Path) -> io::Result<Secret> {
     let text = match fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let generated = random_bytes::<32>()
-                .map(|byte| format!("{byte:02x}"))
-                .concat();
+            let generated = random_bytes::<32>().map(|byte| format!("{byte:02x}")).concat();
             replace(file, generated.as_bytes()).map_err(io::Error::other)?;
             generated.into_bytes()
         }
@@ -98,10 +96,8 @@ mod tests {
         let (plain, marked) = ("correct-horse-battery", "\u{feff}correct-horse-battery");
         fs::write(&file, marked).expect("a file of ours");
         let starts_with = |data: &Path, is_member, secret: &str| {
-            let variables = [
-                ("META", "127.0.0.1".into()),
-                ("SECRET_FILE", file.path().display().to_string()),
-            ];
+            let variables =
+                [("META", "127.0.0.1".into()), ("SECRET_FILE", file.path().display().to_string())];
             let variables =
                 variables.map(|(key, value)| (format!("ROLLCALL__CLUSTER__{key}"), value));
             let mut config = Config::load(None, variables, []).expect("valid");

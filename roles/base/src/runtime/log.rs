@@ -49,14 +49,9 @@ pub fn start(config: &LogConfig, source: LogConfigSource) -> io::Result<()> {
         .name("log".to_owned())
         .spawn(move || write_lines(&lines, is_json, io::stderr()))?;
     change_trace::set_sample_rate(config.trace_one_in);
-    QUEUE
-        .set(queue.clone())
-        .expect("logging is initialized only once");
+    QUEUE.set(queue.clone()).expect("logging is initialized only once");
     let (filter, handle) = reload::Layer::new(config.filter.to_env_filter());
-    FILTER
-        .set((handle, source))
-        .ok()
-        .expect("logging is initialized only once");
+    FILTER.set((handle, source)).ok().expect("logging is initialized only once");
     let subscriber = Registry::default().with(layer(config, filter, LogQueueWriter(queue)));
     tracing::subscriber::set_global_default(subscriber).expect("logging is initialized only once");
     Ok(())
@@ -77,11 +72,7 @@ pub fn reload_config() {
             );
         }
     };
-    let LogConfig {
-        filter,
-        trace_one_in,
-        ..
-    } = config;
+    let LogConfig { filter, trace_one_in, .. } = config;
     change_trace::set_sample_rate(trace_one_in);
     let changed = handle.reload(filter.to_env_filter());
     match changed {
@@ -140,11 +131,7 @@ fn layer(
             .with_filter(filter)
             .boxed()
     } else {
-        let json = lines
-            .json()
-            .flatten_event(true)
-            .with_current_span(false)
-            .with_span_list(false);
+        let json = lines.json().flatten_event(true).with_current_span(false).with_span_list(false);
         json.with_filter(filter).boxed()
     }
 }
@@ -227,10 +214,7 @@ mod tests {
 
     #[test]
     fn both_formats_are_redacted() {
-        assert_eq!(
-            safe_line("a=\"?token=x\" b=1\n", false),
-            "a=\"?token=***\" b=1\n"
-        );
+        assert_eq!(safe_line("a=\"?token=x\" b=1\n", false), "a=\"?token=***\" b=1\n");
         assert_eq!(
             safe_line(r#"{"a":"?token=","b":"token=x"}"#, true).trim_end(),
             r#"{"a":"?token=","b":"token=***"}"#
@@ -253,10 +237,7 @@ mod tests {
     #[test]
     fn no_message_or_field_makes_a_second_line_in_the_human_log() {
         let (queue, written) = sync_channel(2);
-        let config = LogConfig {
-            format: LogFormat::Human,
-            ..crate::config::Config::default().log
-        };
+        let config = LogConfig { format: LogFormat::Human, ..crate::config::Config::default().log };
         let layer = layer(&config, LevelFilter::INFO, LogQueueWriter(queue));
         let text = "a\nb\u{202e}";
 
@@ -264,9 +245,7 @@ mod tests {
             tracing::info!(shown = %text, quoted = text, "{text}");
         });
 
-        let Ok(LogQueueItem::Text(line)) = written.try_recv() else {
-            panic!("no line")
-        };
+        let Ok(LogQueueItem::Text(line)) = written.try_recv() else { panic!("no line") };
         let line = String::from_utf8(line).expect("text");
         let end = r#"a\nb\u{202e} shown=a\nb\u{202e} quoted="a\nb\u{202e}""#;
         assert!(line.ends_with(&format!("{end}\n")), "{line}");
@@ -275,16 +254,9 @@ mod tests {
     #[test]
     fn a_json_line_holds_the_fields_beside_the_message() {
         let (queue, written) = sync_channel(2);
-        let config = LogConfig {
-            format: LogFormat::Json,
-            ..crate::config::Config::default().log
-        };
+        let config = LogConfig { format: LogFormat::Json, ..crate::config::Config::default().log };
         let subscriber = Registry::default()
-            .with(layer(
-                &config,
-                config.filter.to_env_filter(),
-                LogQueueWriter(queue),
-            ))
+            .with(layer(&config, config.filter.to_env_filter(), LogQueueWriter(queue)))
             .with(LevelFilter::INFO);
 
         tracing::subscriber::with_default(subscriber, || {

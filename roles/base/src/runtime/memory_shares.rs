@@ -35,10 +35,7 @@ impl MemoryShares {
         };
         // The other shares take less than half of this, so they shrink beside a budget of more than
         // half of the memory. A budget that leaves nothing must not stop the node from serving.
-        let divided = memory
-            .saturating_sub(registered)
-            .saturating_mul(2)
-            .clamp(memory / 8, memory);
+        let divided = memory.saturating_sub(registered).saturating_mul(2).clamp(memory / 8, memory);
         let of_core = |part: usize| divided / part / cores;
         // With the default budget, this is a sixteenth of the memory too.
         let bodies = of_core(16).min(registered / (4 * quarters) / cores);
@@ -96,10 +93,7 @@ mod tests {
             bodies: limits::BODY_CACHE_BYTES_MAX,
         };
         assert_eq!(shares, expected);
-        assert_eq!(
-            MemoryShares::new(&Config::default(), None, 16).buffers,
-            expected.buffers
-        );
+        assert_eq!(MemoryShares::new(&Config::default(), None, 16).buffers, expected.buffers);
     }
 
     #[test]
@@ -111,10 +105,7 @@ mod tests {
 
         let small = MemoryShares::new(&config, Some(GIB), 2);
 
-        assert_eq!(
-            (by_default.registered, by_default.bodies),
-            (512 * MIB, 32 * MIB)
-        );
+        assert_eq!((by_default.registered, by_default.bodies), (512 * MIB, 32 * MIB));
         assert_eq!((small.registered, small.bodies), (16 * MIB, MIB));
     }
 
@@ -130,12 +121,7 @@ mod tests {
 
     fn sum(shares: &MemoryShares, cores: usize, bytes: fn(BufferLimit) -> usize) -> u64 {
         let both = |budget: BufferBudget| bytes(budget.unsent) + bytes(budget.partial);
-        let MemoryShares {
-            registered,
-            buffers,
-            admin_buffers,
-            bodies,
-        } = *shares;
+        let MemoryShares { registered, buffers, admin_buffers, bodies } = *shares;
         (registered + cores * (both(buffers) + bodies) + both(admin_buffers)) as u64
     }
 

@@ -15,9 +15,7 @@ struct NacosClaims {
 
 /// Returns the key of the token's user, if the token is accepted at this time.
 pub(super) fn verify(keys: &AccessKeys, token: &str, now_ms: u64) -> Option<Principal> {
-    let accepted = keys
-        .nacos_tokens()
-        .filter(|_| token.len() <= limits::NACOS_TOKEN_BYTES_MAX)?;
+    let accepted = keys.nacos_tokens().filter(|_| token.len() <= limits::NACOS_TOKEN_BYTES_MAX)?;
     let mut validation = Validation::new_for_family(AlgorithmFamily::Hmac);
     // The expiry is checked below, by the same clock as the other times.
     validation.validate_exp = false;

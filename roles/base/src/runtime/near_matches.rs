@@ -64,18 +64,13 @@ fn edits(wanted: &str, name: &str) -> Option<usize> {
     let most = (length / 3).min(EDITS_MAX);
     let is_possible =
         wanted.len() <= SPELLED_BYTES_MAX && length.abs_diff(name.chars().count()) <= most;
-    is_possible
-        .then(|| strsim::osa_distance(wanted, name))
-        .filter(|count| *count <= most)
+    is_possible.then(|| strsim::osa_distance(wanted, name)).filter(|count| *count <= most)
 }
 
 /// The end of a message that names the texts with the lowest ranks. It is empty if there are none.
 pub fn hint<R: Ord>(ranked: impl IntoIterator<Item = (R, String)>) -> String {
     let (ranked, mut seen) = (BTreeSet::from_iter(ranked), BTreeSet::new());
-    let mut texts = ranked
-        .iter()
-        .map(|(_, text)| text.as_str())
-        .filter(|it| seen.insert(*it));
+    let mut texts = ranked.iter().map(|(_, text)| text.as_str()).filter(|it| seen.insert(*it));
     let named = Vec::from_iter(texts.by_ref().take(NAMED_MAX)).join(", ");
     match texts.count() {
         _ if named.is_empty() => named,
@@ -86,14 +81,10 @@ pub fn hint<R: Ord>(ranked: impl IntoIterator<Item = (R, String)>) -> String {
 
 /// The [`hint`] with the names that resemble `wanted`.
 pub fn among(wanted: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    hint(
-        names
-            .into_iter()
-            .filter_map(|name| match Likeness::of(wanted, name.as_ref()) {
-                Likeness::Equal | Likeness::Unrelated => None,
-                likeness => Some((likeness, name.as_ref().to_owned())),
-            }),
-    )
+    hint(names.into_iter().filter_map(|name| match Likeness::of(wanted, name.as_ref()) {
+        Likeness::Equal | Likeness::Unrelated => None,
+        likeness => Some((likeness, name.as_ref().to_owned())),
+    }))
 }
 
 #[cfg(test)]
@@ -119,9 +110,7 @@ mod tests {
 
     #[test]
     fn a_hint_names_the_closest_first_and_counts_the_rest() {
-        let names = (1..=6)
-            .map(|number| format!("shop-{number}"))
-            .chain(["shops".to_owned()]);
+        let names = (1..=6).map(|number| format!("shop-{number}")).chain(["shops".to_owned()]);
 
         assert_eq!(
             among("shop", names),

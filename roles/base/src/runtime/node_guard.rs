@@ -35,10 +35,9 @@ impl From<PasswordDelay> for Refusal {
     fn from(delay: PasswordDelay) -> Self {
         match delay {
             PasswordDelay::Throttled(wait) => Self::throttled(wait),
-            PasswordDelay::Busy => Self::new(
-                RefusalKind::Busy,
-                "too many logins are being checked; retry",
-            ),
+            PasswordDelay::Busy => {
+                Self::new(RefusalKind::Busy, "too many logins are being checked; retry")
+            }
         }
     }
 }
@@ -67,10 +66,7 @@ impl NodeGuard {
                 guard.judge(address, attempt);
             })
         };
-        std::thread::Builder::new()
-            .name("passwords".to_owned())
-            .spawn(work)
-            .map(drop)
+        std::thread::Builder::new().name("passwords".to_owned()).spawn(work).map(drop)
     }
 
     fn delay(&self, address: IpAddr, claim: &PasswordClaim) -> Duration {
@@ -89,9 +85,7 @@ impl NodeGuard {
         let (mut jobs, mut timeout) = (Vec::new(), limits::PROVISIONAL_WAIT_MAX);
         for claim in claims {
             let is_unknown = if claim.salt.is_some() {
-                lock(&self.passwords.cache)
-                    .provisional_hash(&claim)
-                    .is_none()
+                lock(&self.passwords.cache).provisional_hash(&claim).is_none()
             } else {
                 timeout = limits::PASSWORD_WAIT_MAX;
                 matches!(self.passwords.find(&claim), PasswordMatch::Unknown(_))
@@ -244,16 +238,10 @@ impl NodeGuard {
         let Some(suppressed) = self.should_log(protocol, peer.ip(), "", kind) else {
             return;
         };
-        let reason: String = redact(&refusal.message)
-            .chars()
-            .take(LOGGED_CHARS_MAX)
-            .collect();
+        let reason: String = redact(&refusal.message).chars().take(LOGGED_CHARS_MAX).collect();
         let protocol = protocol.as_str();
         // These two also happen to correct clients, for example while a node starts or stops.
-        if matches!(
-            refusal.kind,
-            RefusalKind::NotFound | RefusalKind::Unavailable
-        ) {
+        if matches!(refusal.kind, RefusalKind::NotFound | RefusalKind::Unavailable) {
             tracing::info!(target: "rollcall::refusals", protocol, kind, %peer, reason, suppressed, "request refused (repeats from this address are counted, not logged)");
         } else {
             tracing::warn!(target: "rollcall::refusals", protocol, kind, %peer, reason, suppressed, "request refused (repeats from this address are counted, not logged)");

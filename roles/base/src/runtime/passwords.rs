@@ -40,10 +40,7 @@ impl JobWait {
     fn new(signal: &JobSignal) -> Self {
         let mut waiters = lock(signal);
         waiters.last_key += 1;
-        Self {
-            signal: Arc::clone(signal),
-            key: waiters.last_key,
-        }
+        Self { signal: Arc::clone(signal), key: waiters.last_key }
     }
 }
 
@@ -104,18 +101,10 @@ impl PasswordChecker {
     /// Works forever. A wrong password is reported from here, because its sender may have left.
     pub(super) fn run(&self, on_wrong: impl Fn(IpAddr, &Attempt)) {
         loop {
-            let PasswordJob {
-                claim,
-                address,
-                signal,
-                ..
-            } = self.next_job();
+            let PasswordJob { claim, address, signal, .. } = self.next_job();
             // A provisional password matches nothing, so it counts as a guess below. That limits the
             // tokens that a client can collect for a later key.
-            if let Some(hash) = claim
-                .salt
-                .and_then(|salt| hash_password(claim.password(), salt))
-            {
+            if let Some(hash) = claim.salt.and_then(|salt| hash_password(claim.password(), salt)) {
                 lock(&self.cache).insert_provisional(&claim, hash);
             }
             while let PasswordMatch::Unknown(hash) = self.find(&claim) {
@@ -136,10 +125,7 @@ impl PasswordChecker {
             if let Some(job) = queue.start_next() {
                 return job;
             }
-            queue = self
-                .has_jobs
-                .wait(queue)
-                .unwrap_or_else(PoisonError::into_inner);
+            queue = self.has_jobs.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }
@@ -186,11 +172,8 @@ mod tests {
     fn a_finished_job_wakes_the_requests_that_still_wait() {
         let (signal, wakes) = (JobSignal::default(), Arc::new(WakeCount::default()));
         let waker = Waker::from(Arc::clone(&wakes));
-        let is_ready = |wait: &mut JobWait| {
-            Pin::new(wait)
-                .poll(&mut Context::from_waker(&waker))
-                .is_ready()
-        };
+        let is_ready =
+            |wait: &mut JobWait| Pin::new(wait).poll(&mut Context::from_waker(&waker)).is_ready();
         let mut waits = Vec::from_iter((0..3).map(|_| JobWait::new(&signal)));
         assert!(!waits.iter_mut().any(is_ready));
         waits.pop();

@@ -34,9 +34,6 @@ impl PortHint {
         let mut headers = head.lines().filter_map(|line| line.split_once(':'));
         let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case(HEADER))?;
         let (port, process) = value.trim().split_once(SEPARATOR)?;
-        Some(Self {
-            port: port.parse().ok()?,
-            process: process.parse().ok()?,
-        })
+        Some(Self { port: port.parse().ok()?, process: process.parse().ok()? })
     }
 }

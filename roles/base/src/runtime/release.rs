@@ -18,10 +18,7 @@ impl<'a> Release<'a> {
     /// Reads the form that `Display` writes.
     pub fn parse(text: &'a str) -> Self {
         let (version, commit) = text.split_once('+').unzip();
-        Self {
-            version: version.unwrap_or(text),
-            commit,
-        }
+        Self { version: version.unwrap_or(text), commit }
     }
 }
 

@@ -28,10 +28,7 @@ impl NodeTls {
     /// Reads the files that the configuration names.
     pub fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
         let credentials = config.files().map(TlsCredentials::read).transpose()?;
-        Ok(Self {
-            credentials,
-            config: config.clone(),
-        })
+        Ok(Self { credentials, config: config.clone() })
     }
 
     /// TLS for Bolt clients.
@@ -57,10 +54,8 @@ impl NodeTls {
     /// TLS for peer links.
     pub fn links(&self) -> Option<LinkTls> {
         let credentials = Arc::clone(self.credentials.as_ref()?);
-        (self.config.links != TlsMode::Off).then_some(LinkTls {
-            credentials,
-            is_required: self.config.links == TlsMode::Require,
-        })
+        (self.config.links != TlsMode::Off)
+            .then_some(LinkTls { credentials, is_required: self.config.links == TlsMode::Require })
     }
 
     fn port(&self, protocol: AlpnProtocol, demand: TlsMode) -> Option<PortTls> {

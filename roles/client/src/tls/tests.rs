@@ -67,10 +67,7 @@ fn pair() -> Verified<(ClientTlsSession, ServerConnection)> {
         .with_no_client_auth();
     let host = ServerName::try_from("localhost").expect("a valid name");
     let client = ClientConnection::new(Arc::new(client), host)?;
-    Ok((
-        ClientTlsSession(client),
-        ServerConnection::new(Arc::new(server))?,
-    ))
+    Ok((ClientTlsSession(client), ServerConnection::new(Arc::new(server))?))
 }
 
 /// Passes all pending records from the client to the server, then back.

@@ -74,9 +74,7 @@ impl TaskDriver {
     async fn until<T>(&self, check: impl Fn(&RegistryState) -> Option<T>) -> T {
         poll_fn(|context| {
             let mut state = self.registry.state();
-            state.members[self.member]
-                .driver
-                .clone_from(context.waker());
+            state.members[self.member].driver.clone_from(context.waker());
             check(&state).map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -97,8 +95,7 @@ impl TaskDriver {
     async fn serve(&self, socket: ServerSocket) -> Result<Infallible, String> {
         let stream = TcpStream::from_std(socket.stream);
         let mut stream = stream.map_err(|error| error.to_string())?;
-        self.registry
-            .connected(self.member, &socket.server, socket.endpoints);
+        self.registry.connected(self.member, &socket.server, socket.endpoints);
         let mut link = ServerLink::new(Arc::clone(&self.registry), self.member, socket.tls_mode);
         let mut alarm = pin!(sleep(Duration::ZERO));
         loop {

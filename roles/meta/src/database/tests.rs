@@ -34,14 +34,9 @@ impl SmallFileSystem {
         let full = Self(tempfile::tempdir().expect("a temporary directory"));
         let path = full.0.path();
         let mut mount = Command::new("mount");
-        mount
-            .args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"])
-            .arg(path);
+        mount.args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"]).arg(path);
         let is_mounted = mount.output().is_ok_and(|it| it.status.success());
-        assert!(
-            is_mounted,
-            "cannot mount a tmpfs: run `.ci/run system` as root"
-        );
+        assert!(is_mounted, "cannot mount a tmpfs: run `.ci/run system` as root");
         full
     }
 

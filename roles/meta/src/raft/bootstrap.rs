@@ -132,23 +132,13 @@ impl<P: RaftPeers> RaftNode<P> {
 
     fn is_voter(&self) -> bool {
         let (metrics, _) = &*self.metrics.borrow();
-        metrics
-            .membership_config
-            .voter_ids()
-            .any(|id| id == self.me)
+        metrics.membership_config.voter_ids().any(|id| id == self.me)
     }
 
     /// The introduction of the node at each address, if it responds.
     async fn introductions(&self, listed: &[Name]) -> Vec<Option<BootstrapStatus>> {
-        let nodes: Vec<_> = listed
-            .iter()
-            .map(|address| self.peers.node_at(address))
-            .collect();
-        let others = nodes
-            .iter()
-            .flatten()
-            .map(|id| id.0)
-            .filter(|id| *id != self.me);
+        let nodes: Vec<_> = listed.iter().map(|address| self.peers.node_at(address)).collect();
+        let others = nodes.iter().flatten().map(|id| id.0).filter(|id| *id != self.me);
         let timeout = self.timings.election_timeout;
         let replies = send_to_all(&self.peers, others, RaftRequest::Introduce, timeout).await;
         let mut known = BTreeMap::from([(self.me, self.introduction())]);

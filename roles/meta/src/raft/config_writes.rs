@@ -29,19 +29,14 @@ impl<P: RaftPeers> RaftNode<P> {
             return Some(result);
         }
         let is_first = command.protocol() > self.replica.state().settings().protocol();
-        let refusal = is_first
-            .then(|| self.check_support(command.protocol()))?
-            .err()?;
+        let refusal = is_first.then(|| self.check_support(command.protocol()))?.err()?;
         Some((0, Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))))
     }
 
     fn result_if_unchanged(&self, command: &MetaCommand) -> Option<(u64, CommandResult)> {
         let (batch, context) = command.config_batch()?;
         let state = self.replica.state();
-        let results = state
-            .settings()
-            .configs()
-            .results_if_unchanged(batch, context)?;
+        let results = state.settings().configs().results_if_unchanged(batch, context)?;
         let applied = ClusterApplied::Admin(AppliedCommand::of_configs(results));
         Some((self.replica.last_command()?, Ok(applied)))
     }
@@ -51,11 +46,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let leadership = self.leadership();
         let barrier = async {
             // openraft's metrics lack the commit index, and a follower may apply an entry before the leader does.
-            let committed = self
-                .raft
-                .with_raft_state(|state| state.committed)
-                .await
-                .ok()?;
+            let committed = self.raft.with_raft_state(|state| state.committed).await.ok()?;
             self.confirm_leadership().await.then_some(())?;
             let mut metrics = self.raft.metrics();
             let applied = metrics.wait_for(|it| it.last_applied >= committed).await;
@@ -70,9 +61,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let state = self.replica.state();
         let group = self.raft.metrics().borrow().membership_config.clone();
         let members = state.nodes().map(|node| node.id);
-        let nodes: BTreeSet<_> = members
-            .chain(group.nodes().map(|(id, _)| NodeId(*id)))
-            .collect();
+        let nodes: BTreeSet<_> = members.chain(group.nodes().map(|(id, _)| NodeId(*id))).collect();
         let unknown = |id: NodeId| {
             let listed = state.node(id).map(|node| node.label());
             NodeSupport {

@@ -31,10 +31,7 @@ impl<P: RaftPeers> RaftNode<P> {
     pub(super) async fn run_election_timer(node: Weak<Self>) {
         let (mut not_before, mut was_late) = (Instant::now(), false);
         loop {
-            let Some(due) = node
-                .upgrade()
-                .map(|node| node.next_election_check(not_before))
-            else {
+            let Some(due) = node.upgrade().map(|node| node.next_election_check(not_before)) else {
                 return;
             };
             Runtime::sleep_until(due).await;
@@ -86,15 +83,8 @@ impl<P: RaftPeers> RaftNode<P> {
         &self,
         request: VoteRequest<u64>,
     ) -> Result<VoteResponse<u64>, RaftError<u64>> {
-        if self
-            .ballot
-            .has_promised_within(self.timings.election_timeout)
-        {
-            return Ok(VoteResponse::new(
-                self.raft.metrics().borrow().vote,
-                None,
-                false,
-            ));
+        if self.ballot.has_promised_within(self.timings.election_timeout) {
+            return Ok(VoteResponse::new(self.raft.metrics().borrow().vote, None, false));
         }
         let _pending = self.ballot.begin_vote();
         let response = self.raft.vote(request).await?;
@@ -106,15 +96,12 @@ impl<P: RaftPeers> RaftNode<P> {
 
     fn on_voted(&self, vote: Vote) {
         let writes = ELECTION_WRITES * self.write_duration();
-        self.ballot
-            .on_voted(vote, self.timings.election_duration() + writes);
+        self.ballot.on_voted(vote, self.timings.election_duration() + writes);
     }
 
     /// How long a write is expected to take.
     pub(super) fn write_duration(&self) -> Duration {
-        self.log
-            .last_write_duration()
-            .min(self.timings.write_timeout)
+        self.log.last_write_duration().min(self.timings.write_timeout)
     }
 
     /// When to check for a silent leader next. Randomized, so that two nodes rarely campaign at
@@ -167,10 +154,7 @@ impl<P: RaftPeers> RaftNode<P> {
 
     fn is_eligible(&self) -> bool {
         let (metrics, _) = &*self.metrics.borrow();
-        let is_voter = metrics
-            .membership_config
-            .voter_ids()
-            .any(|id| id == self.me);
+        let is_voter = metrics.membership_config.voter_ids().any(|id| id == self.me);
         let may_lead = !self.is_leaving.get() && metrics.running_state.is_ok();
         is_voter && may_lead && metrics.state != ServerState::Leader
     }
@@ -203,12 +187,7 @@ impl<P: RaftPeers> RaftNode<P> {
         is_won: impl Fn(&BTreeSet<u64>) -> bool,
     ) -> BTreeSet<u64> {
         let (request, timeout) = (&RaftRequest::PreVote(last), self.timings.election_timeout);
-        let ask = |id| {
-            (
-                id,
-                Box::pin(send_request(&*self.peers, id, request, timeout)),
-            )
-        };
+        let ask = |id| (id, Box::pin(send_request(&*self.peers, id, request, timeout)));
         let mut pending: Vec<_> = others.map(ask).collect();
         let mut patience = Box::pin(Runtime::sleep(self.timings.campaign_spread()));
         let (mut granted, mut is_refused) = (BTreeSet::from([self.me]), false);

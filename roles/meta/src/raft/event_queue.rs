@@ -41,8 +41,7 @@ impl ConsensusEventQueue {
         {
             return self.replace_state(index, after);
         }
-        self.events
-            .push_back(ConsensusEvent::Committed(LogIndex(index), command));
+        self.events.push_back(ConsensusEvent::Committed(LogIndex(index), command));
         self.advance(index, after);
     }
 
@@ -52,10 +51,7 @@ impl ConsensusEventQueue {
             return;
         }
         let is_retained = |event: &ConsensusEvent| {
-            matches!(
-                event,
-                ConsensusEvent::Leadership(_) | ConsensusEvent::ProposalResult(..)
-            )
+            matches!(event, ConsensusEvent::Leadership(_) | ConsensusEvent::ProposalResult(..))
         };
         self.events.retain(is_retained);
         self.command_bytes = 0;
@@ -85,8 +81,7 @@ impl ConsensusEventQueue {
         }
         // Bounded by two: the first unread change, which may be a loss of leadership, and the
         // latest.
-        self.events
-            .push_back(ConsensusEvent::Leadership(leadership));
+        self.events.push_back(ConsensusEvent::Leadership(leadership));
         self.wake();
         true
     }
@@ -94,18 +89,14 @@ impl ConsensusEventQueue {
     /// Queues the outcome of a proposal that was committed at `index`.
     pub(crate) fn complete(&mut self, index: u64, proposal: ProposalId, outcome: CommandResult) {
         // Bounded by the pending proposals.
-        self.early_results
-            .entry(index)
-            .or_default()
-            .push((proposal, outcome));
+        self.early_results.entry(index).or_default().push((proposal, outcome));
         self.release();
     }
 
     /// Queues the failure of a proposal that is not known to be committed.
     pub(crate) fn refuse(&mut self, proposal: ProposalId, why: NotCommitted) {
         // Bounded by the pending proposals.
-        self.events
-            .push_back(ConsensusEvent::ProposalResult(proposal, Err(why)));
+        self.events.push_back(ConsensusEvent::ProposalResult(proposal, Err(why)));
         self.wake();
     }
 
@@ -154,8 +145,7 @@ impl ConsensusEventQueue {
         {
             for (proposal, outcome) in first.remove() {
                 // Bounded by the pending proposals.
-                self.events
-                    .push_back(ConsensusEvent::ProposalResult(proposal, Ok(outcome)));
+                self.events.push_back(ConsensusEvent::ProposalResult(proposal, Ok(outcome)));
             }
         }
         self.wake();
@@ -182,10 +172,7 @@ mod tests {
     use super::*;
 
     fn command(index: u64) -> ClusterCommand {
-        ClusterCommand::Bootstrap {
-            cluster: ClusterId(index),
-            slots: SlotCount::new(16),
-        }
+        ClusterCommand::Bootstrap { cluster: ClusterId(index), slots: SlotCount::new(16) }
     }
 
     fn commit(queue: &mut ConsensusEventQueue, index: u64) {
@@ -203,10 +190,7 @@ mod tests {
 
         queue.complete(2, ProposalId(7), outcome.clone());
         commit(&mut queue, 1);
-        assert_eq!(
-            all(&mut queue),
-            [ConsensusEvent::Committed(LogIndex(1), command(1))]
-        );
+        assert_eq!(all(&mut queue), [ConsensusEvent::Committed(LogIndex(1), command(1))]);
         commit(&mut queue, 2);
 
         let event = [
@@ -261,10 +245,7 @@ mod tests {
 
     #[test]
     fn even_a_short_loss_of_leadership_is_reported() {
-        let (mut queue, leads) = (
-            ConsensusEventQueue::default(),
-            Leadership::Leader { term: 3 },
-        );
+        let (mut queue, leads) = (ConsensusEventQueue::default(), Leadership::Leader { term: 3 });
         queue.set_leadership(leads);
         assert_eq!(all(&mut queue), [ConsensusEvent::Leadership(leads)]);
 

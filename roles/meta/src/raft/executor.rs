@@ -65,11 +65,7 @@ impl RaftOptions {
     /// The options for joining `others` as an additional meta node.
     pub fn joining(&self, others: Vec<String>) -> Self {
         let all = others.iter().chain([&self.address]);
-        Self {
-            charter: BootstrapConfig::new(&self.charter.name, all),
-            others,
-            ..self.clone()
-        }
+        Self { charter: BootstrapConfig::new(&self.charter.name, all), others, ..self.clone() }
     }
 }
 
@@ -132,8 +128,7 @@ impl RaftHandle {
     /// Removes a node from the voters. If it is this node, the thread exits and the Raft file is
     /// deleted.
     pub async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
-        self.request(|answer| RaftCommand::RemoveVoter(node, answer))
-            .await
+        self.request(|answer| RaftCommand::RemoveVoter(node, answer)).await
     }
 
     /// Recovers the cluster from this node's state, after a majority of the meta nodes is
@@ -212,20 +207,12 @@ impl RaftThread {
             }),
             events: Rc::default(),
         };
-        let directory = RaftDirectory {
-            path: options.directory.clone(),
-            node: me,
-        };
+        let directory = RaftDirectory { path: options.directory.clone(), node: me };
         let disk = directory.open().await?;
         let member = RaftMember::start(disk, directory, setup, options.address.clone()).await;
         let member = member.map_err(|error| error.to_string())?;
         let _ = raft_service.0.set(Rc::clone(&member));
-        let thread = Rc::new(Self {
-            options,
-            handle,
-            links,
-            member,
-        });
+        let thread = Rc::new(Self { options, handle, links, member });
         // Set before any link opens, because peers refuse a node of an earlier generation.
         thread.set_cluster();
         rt::spawn(Rc::clone(&thread).forward_events());
@@ -236,9 +223,7 @@ impl RaftThread {
     fn set_cluster(&self) {
         if let Some((founding, generation)) = self.member.node().founding() {
             let cluster = founding.cluster.0;
-            self.options
-                .local
-                .set_cluster(cluster, u64::from(generation));
+            self.options.local.set_cluster(cluster, u64::from(generation));
         }
     }
 
@@ -375,18 +360,12 @@ impl RaftPeers for LinkPeers {
         let Some(compressed) = compressed.flatten() else {
             return self.call(to, request).await;
         };
-        let answer = self
-            .links
-            .request(to, COMPRESSED_RAFT, &compressed, JOIN_TIMEOUT);
+        let answer = self.links.request(to, COMPRESSED_RAFT, &compressed, JOIN_TIMEOUT);
         answer.await.map_err(|_| Unreachable)
     }
 
     fn node_at(&self, address: &str) -> Option<NodeId> {
-        if address == self.address {
-            Some(self.me)
-        } else {
-            self.links.node_at(address)
-        }
+        if address == self.address { Some(self.me) } else { self.links.node_at(address) }
     }
 
     fn timeout_extension(&self) -> Duration {
@@ -399,9 +378,7 @@ impl RaftPeers for LinkPeers {
 
     fn name_of(&self, node: NodeId) -> Option<String> {
         let linked = self.local.link_table().links().into_iter();
-        let mut known = linked
-            .map(|link| link.hello.identity)
-            .chain([self.local.identity()]);
+        let mut known = linked.map(|link| link.hello.identity).chain([self.local.identity()]);
         known.find(|it| it.node == node).map(|it| it.name.into())
     }
 

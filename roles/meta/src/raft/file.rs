@@ -109,10 +109,7 @@ impl RaftFile {
             return Err(missing(&path, node));
         }
         let opened = SPEC.open(directory, |write| prepare(write, node))?;
-        let file = Self {
-            path: opened.path,
-            database: opened.database,
-        };
+        let file = Self { path: opened.path, database: opened.database };
         file.verify(node)?;
         if !is_marked {
             replace(&owner, mark.as_bytes())
@@ -165,9 +162,7 @@ impl RaftFile {
         for (expected, record) in (first..).zip(log.iter()?) {
             let (index, bytes) = record?;
             if index.value() != expected {
-                return Err(RaftStorageFault::Record(format!(
-                    "log entry {expected} is missing"
-                )));
+                return Err(RaftStorageFault::Record(format!("log entry {expected} is missing")));
             }
             entry(expected, bytes.value())?;
         }
@@ -198,8 +193,7 @@ impl RaftFile {
         let log = self.database.begin_read()?.open_table(LOG)?;
         let last = log.last()?;
         let last = last.map(|(index, bytes)| entry(index.value(), bytes.value()));
-        last.transpose()
-            .map(|entry| entry.map(|entry| entry.log_id))
+        last.transpose().map(|entry| entry.map(|entry| entry.log_id))
     }
 
     /// The existing entries of a range, up to `bytes_max` but at least one.
@@ -356,8 +350,7 @@ impl RaftFile {
                 return Ok(());
             }
             put_snapshot(write, meta, data)?;
-            meta.last_log_id
-                .map_or(Ok(()), |last| purge_log(write, last))
+            meta.last_log_id.map_or(Ok(()), |last| purge_log(write, last))
         })
     }
 
@@ -412,10 +405,7 @@ impl RaftFile {
             return Ok(None);
         };
         let body = decode_record(index, &bytes).map_err(invalid_record(key))?;
-        decode(body)
-            .map(Some)
-            .ok_or(RaftRecordError::Undecodable)
-            .map_err(invalid_record(key))
+        decode(body).map(Some).ok_or(RaftRecordError::Undecodable).map_err(invalid_record(key))
     }
 
     /// Runs one atomic write transaction.
@@ -423,9 +413,8 @@ impl RaftFile {
         &self,
         change: impl FnOnce(&WriteTransaction) -> Result<(), RaftStorageFault>,
     ) -> Result<(), RaftFileError> {
-        let written = begin_write(&self.database)
-            .map_err(RaftStorageFault::from)
-            .and_then(|write| {
+        let written =
+            begin_write(&self.database).map_err(RaftStorageFault::from).and_then(|write| {
                 change(&write)?;
                 Ok(write.commit()?)
             });
@@ -433,10 +422,7 @@ impl RaftFile {
     }
 
     fn with_path<T>(&self, result: Result<T, RaftStorageFault>) -> Result<T, RaftFileError> {
-        result.map_err(|fault| RaftFileError {
-            path: self.path.clone(),
-            what: fault.to_string(),
-        })
+        result.map_err(|fault| RaftFileError { path: self.path.clone(), what: fault.to_string() })
     }
 }
 
@@ -446,9 +432,7 @@ fn missing(path: &Path, node: u64) -> OpenError {
 }
 
 fn purge_log(write: &WriteTransaction, to: LogId) -> Result<(), RaftStorageFault> {
-    write
-        .open_table(LOG)?
-        .retain_in(..=to.index, |_, _| false)?;
+    write.open_table(LOG)?.retain_in(..=to.index, |_, _| false)?;
     Ok(put(write, PURGED, &to)?)
 }
 
@@ -484,10 +468,7 @@ fn put_snapshot_info(
     data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
     raise_format(write, data.protocol())?;
-    let info = StoredSnapshotInfo {
-        meta: meta.clone(),
-        bytes: data.len() as u64,
-    };
+    let info = StoredSnapshotInfo { meta: meta.clone(), bytes: data.len() as u64 };
     Ok(put(write, SNAPSHOT_META, &info)?)
 }
 
@@ -519,10 +500,8 @@ fn protocol_of(entry: &LogEntry) -> u8 {
 /// Keeps the releases below this link protocol from opening the file.
 fn raise_format(write: &WriteTransaction, protocol: u8) -> Result<(), redb::Error> {
     let format = SPEC.format_for(protocol);
-    let stored = write
-        .open_table(METADATA)?
-        .get(FORMAT_KEY)?
-        .and_then(|it| it.value().try_into().ok());
+    let stored =
+        write.open_table(METADATA)?.get(FORMAT_KEY)?.and_then(|it| it.value().try_into().ok());
     if stored.map(u32::from_le_bytes) < Some(format) {
         set_format(write, format)?;
     }
@@ -534,9 +513,7 @@ fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, RaftStorageFault> {
     let what = format_args!("log entry {index}");
     let body = decode_record(index, bytes).map_err(invalid_record(what))?;
     let stored = decode::<LogEntry>(body).filter(|entry| entry.log_id.index == index);
-    stored
-        .ok_or(RaftRecordError::Undecodable)
-        .map_err(invalid_record(what))
+    stored.ok_or(RaftRecordError::Undecodable).map_err(invalid_record(what))
 }
 
 #[cfg(test)]

@@ -30,10 +30,7 @@ impl<P: RaftPeers> RaftNode<P> {
     pub async fn recover(&self, address: &str) -> Result<RecoveryPoint, String> {
         self.shut_down_raft().await;
         let (me, node) = (self.me, BasicNode::new(address));
-        let recovered = self
-            .disk
-            .run(move |file| start_generation(file, me, node))
-            .await;
+        let recovered = self.disk.run(move |file| start_generation(file, me, node)).await;
         self.disk.close().await;
         recovered.map_err(|error| error.to_string())
     }

@@ -59,9 +59,8 @@ impl<P: RaftPeers> RaftNode<P> {
         };
         let members = self.raft.metrics().borrow().membership_config.clone();
         let others = members.voter_ids().filter(|id| *id != self.me);
-        let mut pending: Vec<_> = others
-            .map(|id| (id, Box::pin(self.send_heartbeat(id, vote))))
-            .collect();
+        let mut pending: Vec<_> =
+            others.map(|id| (id, Box::pin(self.send_heartbeat(id, vote)))).collect();
         let mut followers = BTreeSet::from([self.me]);
         poll_fn(|context| {
             pending.retain_mut(|(id, heartbeat)| {
@@ -91,10 +90,8 @@ impl<P: RaftPeers> RaftNode<P> {
         });
         let sent_at = Instant::now();
         let response = send_request(&*self.peers, to, &request, self.timings.leader_lease()).await;
-        let is_acknowledged = matches!(
-            response,
-            Ok(RaftResponse::Append(Ok(AppendEntriesResponse::Success)))
-        );
+        let is_acknowledged =
+            matches!(response, Ok(RaftResponse::Append(Ok(AppendEntriesResponse::Success))));
         if is_acknowledged {
             self.acknowledgements.record(to, vote, sent_at);
         }
@@ -172,9 +169,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let configurations = metrics.membership_config.membership().get_joint_config();
         configurations
             .iter()
-            .try_fold(Duration::ZERO, |oldest, voters| {
-                Some(oldest.max(majority_age(voters)?))
-            })
+            .try_fold(Duration::ZERO, |oldest, voters| Some(oldest.max(majority_age(voters)?)))
     }
 
     /// The vote with which this node leads, unless it has voted for another node since.

@@ -29,9 +29,7 @@ impl IncomingSnapshot {
             // The sender is a deposed leader.
             return ChunkResponse::Done(Box::new(Ok(SnapshotResponse::new(vote))));
         }
-        let RaftSnapshotChunk {
-            vote, meta, total, ..
-        } = &chunk;
+        let RaftSnapshotChunk { vote, meta, total, .. } = &chunk;
         let (vote, meta, total) = (*vote, meta.clone(), *total);
         if total > limits::RAFT_SNAPSHOT_BYTES_MAX as u64 {
             let error = StorageIOError::new(
@@ -51,10 +49,7 @@ impl IncomingSnapshot {
             return ChunkResponse::Next;
         }
         let whole = incoming.take();
-        let snapshot = Snapshot {
-            meta,
-            snapshot: Box::new(whole.bytes.into()),
-        };
+        let snapshot = Snapshot { meta, snapshot: Box::new(whole.bytes.into()) };
         ChunkResponse::Done(Box::new(raft.install_full_snapshot(vote, snapshot).await))
     }
 

@@ -68,10 +68,7 @@ impl RaftLog {
         if is_empty(range.0, range.1) {
             return Ok(Vec::new());
         }
-        let entries = self
-            .disk
-            .run(move |file| file.entries(range, bytes_max))
-            .await;
+        let entries = self.disk.run(move |file| file.entries(range, bytes_max)).await;
         entries.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))
     }
 }
@@ -118,15 +115,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let ends = self
-            .disk
-            .run(|file| Ok((file.purged()?, file.last()?)))
-            .await;
+        let ends = self.disk.run(|file| Ok((file.purged()?, file.last()?))).await;
         let (purged, last) = ends.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))?;
-        Ok(LogState {
-            last_purged_log_id: purged,
-            last_log_id: last.or(purged),
-        })
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last.or(purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
@@ -165,9 +156,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         let committed = self.committed.get();
-        let written = self
-            .write(move |file| file.append(&entries, committed))
-            .await;
+        let written = self.write(move |file| file.append(&entries, committed)).await;
         written.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Write))?;
         callback.log_io_completed(Ok(()));
         Ok(())
@@ -189,7 +178,6 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             file.purge(to)
         });
-        done.await
-            .map_err(storage_error(ErrorSubject::Log(to), ErrorVerb::Delete))
+        done.await.map_err(storage_error(ErrorSubject::Log(to), ErrorVerb::Delete))
     }
 }

@@ -143,9 +143,7 @@ impl<P: RaftPeers, S: RaftStorage> RaftMember<P, S> {
         let (mut metrics, mut was_frozen) = (node.raft.metrics(), false);
         let cause = loop {
             let ended = metrics.wait_for(|metrics| metrics.running_state.is_err());
-            let has_ended = Runtime::timeout(limits::RAFT_DISK_CHECK_INTERVAL, ended)
-                .await
-                .is_ok();
+            let has_ended = Runtime::timeout(limits::RAFT_DISK_CHECK_INTERVAL, ended).await.is_ok();
             if node.is_stopped() {
                 return;
             }

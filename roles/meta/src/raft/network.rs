@@ -73,10 +73,7 @@ pub trait RaftPeers: 'static {
 
     /// The release of another node as of its latest link, if it has had one. By default, all nodes run this release.
     fn support_of(&self, _node: NodeId) -> Option<NodeSupport> {
-        Some(NodeSupport {
-            label: String::new(),
-            protocol: Some(ProtocolRange::SUPPORTED.highest),
-        })
+        Some(NodeSupport { label: String::new(), protocol: Some(ProtocolRange::SUPPORTED.highest) })
     }
 }
 
@@ -114,10 +111,7 @@ impl RaftRequest {
     /// Whether the request carries commands, and all of them change the slot table.
     fn has_only_slot_changes(&self) -> bool {
         let is_slot_change = |entry: &Entry<TypeConfig>| {
-            matches!(
-                entry.payload,
-                EntryPayload::Normal(ClusterCommand::Slots(_))
-            )
+            matches!(entry.payload, EntryPayload::Normal(ClusterCommand::Slots(_)))
         };
         match self {
             Self::Append(append) => {
@@ -238,11 +232,7 @@ pub(crate) struct RaftClientFactory<P> {
 
 impl<P> RaftClientFactory<P> {
     pub(super) fn new(peers: Rc<P>, timings: RaftTimings) -> Self {
-        Self {
-            peers,
-            timings,
-            acknowledgements: Rc::default(),
-        }
+        Self { peers, timings, acknowledgements: Rc::default() }
     }
 }
 
@@ -297,16 +287,11 @@ impl<P: RaftPeers> RaftClient<P> {
     ) -> Result<RaftResponse, RpcFailure<RaftError<u64>>> {
         let (vote, has_entries, sent_at) =
             (request.vote, !request.entries.is_empty(), Instant::now());
-        let timeout = if has_entries {
-            self.entries_timeout
-        } else {
-            self.timeout_min
-        };
+        let timeout = if has_entries { self.entries_timeout } else { self.timeout_min };
         let response = self.request(&RaftRequest::Append(request), timeout).await;
         if has_entries {
-            self.entries_timeout = (3 * sent_at.elapsed())
-                .min(RPC_TIMEOUT_MAX)
-                .max(self.timeout_min);
+            self.entries_timeout =
+                (3 * sent_at.elapsed()).min(RPC_TIMEOUT_MAX).max(self.timeout_min);
         }
         if let Ok(RaftResponse::Append(Ok(
             AppendEntriesResponse::Success | AppendEntriesResponse::Conflict,
@@ -348,10 +333,7 @@ impl<P: RaftPeers> RaftClient<P> {
                 offset: offset as u64,
                 bytes,
             };
-            match self
-                .request(&RaftRequest::SnapshotChunk(chunk), RPC_TIMEOUT_MAX)
-                .await?
-            {
+            match self.request(&RaftRequest::SnapshotChunk(chunk), RPC_TIMEOUT_MAX).await? {
                 RaftResponse::SnapshotChunk(ChunkResponse::Next) if end < data.len() => {
                     size.on_piece(sent_at.elapsed());
                     offset = end;
@@ -372,11 +354,7 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcFailure<RaftError<u64>>> {
         let previous = request.prev_log_id;
-        let last = request
-            .entries
-            .last()
-            .map(|entry| entry.log_id)
-            .or(previous);
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         match self.send_append(request).await? {
             RaftResponse::Append(Ok(AppendEntriesResponse::Success)) => {
                 self.matched = self.matched.max(last);
@@ -402,10 +380,7 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
         request: VoteRequest<u64>,
         _: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcFailure<RaftError<u64>>> {
-        match self
-            .request(&RaftRequest::Vote(request), RPC_TIMEOUT_MAX)
-            .await?
-        {
+        match self.request(&RaftRequest::Vote(request), RPC_TIMEOUT_MAX).await? {
             RaftResponse::Vote(answer) => answer.map_err(|error| self.remote(error)),
             _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
         }

@@ -143,14 +143,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
         let network = RaftClientFactory::new(Rc::clone(&peers), timings);
         let acknowledgements = Rc::clone(&network.acknowledgements);
-        let raft = Raft::new(
-            me.0,
-            Arc::new(config(timings)),
-            network,
-            log.clone(),
-            machine,
-        )
-        .await;
+        let raft = Raft::new(me.0, Arc::new(config(timings)), network, log.clone(), machine).await;
         let raft = raft.map_err(|error| failed(&error))?;
         let metrics = raft.metrics().borrow().clone();
         let node = Rc::new(Self {
@@ -266,11 +259,7 @@ impl<P: RaftPeers> RaftNode<P> {
     fn recipient(&self) -> Recipient {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        Recipient {
-            id: self.me,
-            vote: metrics.vote,
-            applied: metrics.last_applied,
-        }
+        Recipient { id: self.me, vote: metrics.vote, applied: metrics.last_applied }
     }
 
     /// Hands over leadership before a stop, and never campaigns again. No entry is lost, and the
@@ -362,11 +351,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
         let snapshot_index = self.metrics.borrow().0.snapshot.map(|last| last.index);
         let snapshot_bytes = self.disk.snapshot_size().get();
-        let step = self
-            .replica
-            .growth
-            .borrow_mut()
-            .next_step(snapshot_index, snapshot_bytes);
+        let step = self.replica.growth.borrow_mut().next_step(snapshot_index, snapshot_bytes);
         let Some(step) = step else {
             return;
         };
@@ -426,13 +411,10 @@ impl<P: RaftPeers> RaftNode<P> {
         let timings = self.timings;
         let rest = match self.quorum_acknowledgement_age() {
             Some(age) => timings.leader_lease().checked_sub(age),
-            None => timings
-                .election_timeout
-                .checked_sub(self.leader_contact_at.get().elapsed()),
+            None => timings.election_timeout.checked_sub(self.leader_contact_at.get().elapsed()),
         };
         // After expiry, poll: openraft does not signal that the same leader is back in contact.
-        rest.filter(|rest| !rest.is_zero())
-            .unwrap_or(timings.heartbeat())
+        rest.filter(|rest| !rest.is_zero()).unwrap_or(timings.heartbeat())
     }
 
     fn current_leadership(&self) -> Leadership {
@@ -450,9 +432,7 @@ impl<P: RaftPeers> RaftNode<P> {
             };
             return leader
                 .filter(|leader| *leader != self.me && self.awaits_leader())
-                .map_or(Leadership::NoLeader, |leader| {
-                    Leadership::Follower(NodeId(leader))
-                });
+                .map_or(Leadership::NoLeader, |leader| Leadership::Follower(NodeId(leader)));
         }
         let term = metrics.current_term;
         let is_caught_up = metrics.last_applied.is_some_and(|applied| {

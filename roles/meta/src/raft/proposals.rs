@@ -29,9 +29,7 @@ impl<P: RaftPeers> Consensus for RaftConsensus<P> {
     fn propose(&mut self, proposal: ProposalId, command: ClusterCommand) {
         let node = Rc::clone(&self.0);
         if node.proposals.get() >= limits::PROPOSALS_IN_FLIGHT_MAX {
-            node.events
-                .borrow_mut()
-                .refuse(proposal, NotCommitted::Busy);
+            node.events.borrow_mut().refuse(proposal, NotCommitted::Busy);
             return;
         }
         node.proposals.set(node.proposals.get() + 1);
@@ -122,10 +120,8 @@ impl<P: RaftPeers> RaftNode<P> {
                 Err(_) if Instant::now() >= deadline => return Err(NotCommitted::NoLeader),
                 Err(_) => {}
             }
-            let pause = self
-                .timings
-                .heartbeat()
-                .min(deadline.saturating_duration_since(Instant::now()));
+            let pause =
+                self.timings.heartbeat().min(deadline.saturating_duration_since(Instant::now()));
             let _ = Runtime::timeout(pause, metrics.changed()).await;
         }
     }

@@ -32,9 +32,7 @@ impl AppliedState {
     /// Loads the latest snapshot of a file.
     pub(super) fn load(file: &RaftFile) -> Result<Option<Self>, RaftFileError> {
         let stored = file.snapshot()?;
-        stored
-            .map(|(meta, data)| decode_snapshot(file, meta, &data))
-            .transpose()
+        stored.map(|(meta, data)| decode_snapshot(file, meta, &data)).transpose()
     }
 
     /// Applies the next log entry and returns the outcome of its command.
@@ -51,9 +49,7 @@ impl AppliedState {
     }
 
     pub(super) fn meta(&self) -> RaftSnapshotMeta {
-        let (term, index) = self
-            .last
-            .map_or((0, 0), |last| (last.leader_id.term, last.index));
+        let (term, index) = self.last.map_or((0, 0), |last| (last.leader_id.term, last.index));
         RaftSnapshotMeta {
             last_log_id: self.last,
             last_membership: self.membership.clone(),
@@ -106,12 +102,7 @@ impl ClusterStateMachine {
         names: Rc<RefCell<MemberNames>>,
     ) -> Result<Self, RaftFileError> {
         let stored = disk.run(AppliedState::load).await?;
-        let machine = Self {
-            disk,
-            replica: Rc::default(),
-            events,
-            names,
-        };
+        let machine = Self { disk, replica: Rc::default(), events, names };
         if let Some(applied) = stored {
             machine.replace(applied);
         }
@@ -125,9 +116,7 @@ impl ClusterStateMachine {
     fn replace(&self, applied: AppliedState) {
         self.update_names(&applied);
         let index = applied.last.map_or(0, |last| last.index);
-        self.events
-            .borrow_mut()
-            .replace_state(index, &applied.state);
+        self.events.borrow_mut().replace_state(index, &applied.state);
         self.replica.applied.replace(applied);
         self.replica.last_command.set(None);
         self.replica.growth.borrow_mut().on_snapshot();
@@ -139,15 +128,10 @@ impl ClusterStateMachine {
         self.update_names(&applied);
         let bytes = bincode::serialized_size(&entry).ok();
         let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
-        self.replica
-            .growth
-            .borrow_mut()
-            .on_applied(index, bytes.unwrap_or_default());
+        self.replica.growth.borrow_mut().on_applied(index, bytes.unwrap_or_default());
         if let EntryPayload::Normal(command) = entry.payload {
             self.replica.last_command.set(Some(index));
-            self.events
-                .borrow_mut()
-                .commit(index, command, &applied.state);
+            self.events.borrow_mut().commit(index, command, &applied.state);
         }
         outcome
     }
@@ -168,11 +152,7 @@ fn decode_snapshot(
         path: file.path().to_owned(),
         what: format!("snapshot {} cannot be decoded", meta.snapshot_id),
     })?;
-    Ok(AppliedState {
-        last: meta.last_log_id,
-        membership: meta.last_membership,
-        state,
-    })
+    Ok(AppliedState { last: meta.last_log_id, membership: meta.last_membership, state })
 }
 
 impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
@@ -187,10 +167,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     where
         I: IntoIterator<Item = LogEntry>,
     {
-        Ok(entries
-            .into_iter()
-            .map(|entry| self.apply_entry(entry))
-            .collect())
+        Ok(entries.into_iter().map(|entry| self.apply_entry(entry)).collect())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
@@ -220,9 +197,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
             Ok(applied)
         });
         let subject = ErrorSubject::Snapshot(Some(signature));
-        let applied = installed
-            .await
-            .map_err(storage_error(subject, ErrorVerb::Write))?;
+        let applied = installed.await.map_err(storage_error(subject, ErrorVerb::Write))?;
         self.replace(applied);
         Ok(())
     }
@@ -293,17 +268,12 @@ impl ClusterSnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         let meta = self.applied.meta();
-        let failed = storage_error(
-            ErrorSubject::Snapshot(Some(meta.signature())),
-            ErrorVerb::Write,
-        );
+        let failed =
+            storage_error(ErrorSubject::Snapshot(Some(meta.signature())), ErrorVerb::Write);
         Ok(snapshot(meta, self.save().await.map_err(failed)?))
     }
 }
 
 fn snapshot(meta: RaftSnapshotMeta, data: Arc<EncodedState>) -> Snapshot {
-    Snapshot {
-        meta,
-        snapshot: Box::new(data),
-    }
+    Snapshot { meta, snapshot: Box::new(data) }
 }

@@ -76,9 +76,7 @@ impl<P: RaftPeers> RaftNode<P> {
             last_index: metrics.last_log_index.unwrap_or_default(),
             applied: metrics.last_applied.index().unwrap_or_default(),
             voters: metrics.membership_config.voter_ids().map(NodeId).collect(),
-            voter_addresses: nodes
-                .map(|(id, node)| (NodeId(*id), node.addr.clone()))
-                .collect(),
+            voter_addresses: nodes.map(|(id, node)| (NodeId(*id), node.addr.clone())).collect(),
             disk: self.disk.latency(),
             fatal_error: self.fatal_error(),
         }

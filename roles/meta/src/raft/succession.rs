@@ -22,11 +22,8 @@ impl MemberNames {
     pub(super) fn update(&mut self, members: &Membership, state: &ClusterState) {
         let members = members.membership();
         self.0.retain(|id, _| members.get_node(id).is_some());
-        let listed = members
-            .nodes()
-            .filter_map(|(id, _)| state.node(NodeId(*id)));
-        self.0
-            .extend(listed.map(|node| (node.id.0, node.name.clone())));
+        let listed = members.nodes().filter_map(|(id, _)| state.node(NodeId(*id)));
+        self.0.extend(listed.map(|node| (node.id.0, node.name.clone())));
     }
 }
 
@@ -116,11 +113,7 @@ mod tests {
     use super::*;
 
     fn node(id: u64, name: Option<&str>, address: &str) -> Identity {
-        Identity {
-            id,
-            name: name.map(str::to_owned),
-            address: address.to_owned(),
-        }
+        Identity { id, name: name.map(str::to_owned), address: address.to_owned() }
     }
 
     #[test]

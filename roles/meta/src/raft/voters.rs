@@ -201,10 +201,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let halfway = {
             let (metrics, _) = &*self.metrics.borrow();
             let configurations = metrics.membership_config.membership().get_joint_config();
-            configurations
-                .last()
-                .filter(|_| configurations.len() > 1)
-                .cloned()
+            configurations.last().filter(|_| configurations.len() > 1).cloned()
         };
         let leads = matches!(leadership, Leadership::Leader { .. });
         let Some(voters) = halfway.filter(|_| leads && !self.is_changing_voters.replace(true))

@@ -31,8 +31,7 @@ fn read_entries(database: &Database) -> Result<ConfigStore, redb::Error> {
     };
     let undecodable = || redb::Error::Corrupted("a config entry cannot be decoded".to_owned());
     let rows = table.iter()?;
-    rows.map(|row| decode::<Arc<ConfigEntry>>(row?.1.value()).ok_or_else(undecodable))
-        .collect()
+    rows.map(|row| decode::<Arc<ConfigEntry>>(row?.1.value()).ok_or_else(undecodable)).collect()
 }
 
 /// Changes the table, which holds `stored`, so that it holds `after`.
@@ -42,9 +41,7 @@ pub(super) fn write(
     after: &ConfigStore,
 ) -> Result<(), redb::Error> {
     if stored.cursor() != after.cursor() {
-        write
-            .open_table(METADATA)?
-            .insert(CURSOR_KEY, &*encode(&after.cursor()))?;
+        write.open_table(METADATA)?.insert(CURSOR_KEY, &*encode(&after.cursor()))?;
     }
     let mut changes = stored.changes_to(after).peekable();
     if changes.peek().is_none() {

@@ -59,10 +59,7 @@ impl VersionBytes {
     pub fn decode(joined: &[u8]) -> Option<ConfigVersion> {
         let mut encoded = Vec::new();
         let decoder = zstd::Decoder::with_buffer(joined).ok()?;
-        decoder
-            .take(limits::CONFIG_VERSION_BYTES_MAX as u64)
-            .read_to_end(&mut encoded)
-            .ok()?;
+        decoder.take(limits::CONFIG_VERSION_BYTES_MAX as u64).read_to_end(&mut encoded).ok()?;
         decode(&encoded)
     }
 }
@@ -104,9 +101,7 @@ pub(super) fn write(
     retention: HistoryRetention,
 ) -> Result<bool, redb::Error> {
     let mut metadata = write.open_table(METADATA)?;
-    let stored = metadata
-        .remove(EXTENT_KEY)?
-        .and_then(|it| decode::<Extent>(it.value()));
+    let stored = metadata.remove(EXTENT_KEY)?.and_then(|it| decode::<Extent>(it.value()));
     let stored = stored.filter(|it| Some(it.history) == cursor.map(|it| it.history));
     if stored.is_none() {
         write.delete_table(VERSIONS)?;
@@ -117,11 +112,7 @@ pub(super) fn write(
         return Ok(true);
     };
     let mut tables = HistoryWriter {
-        extent: stored.unwrap_or(Extent {
-            history,
-            expired_id: 0,
-            bytes: 0,
-        }),
+        extent: stored.unwrap_or(Extent { history, expired_id: 0, bytes: 0 }),
         versions: write.open_table(VERSIONS)?,
         summaries: write.open_table(SUMMARIES)?,
         index: write.open_table(INDEX)?,
@@ -161,8 +152,7 @@ impl HistoryWriter<'_> {
             bytes += record.len().next_power_of_two();
         }
         let bytes = bytes as u64;
-        self.summaries
-            .insert(id, &*encode(&SummaryRow { bytes, summary }))?;
+        self.summaries.insert(id, &*encode(&SummaryRow { bytes, summary }))?;
         self.index.insert((&*key, id), ())?;
         self.extent.bytes += bytes;
         Ok(())
@@ -190,11 +180,7 @@ impl HistoryWriter<'_> {
         }
         self.extent.expired_id = self.extent.expired_id.min(last_id);
         loop {
-            let oldest = self
-                .summaries
-                .first()?
-                .map(|(_, row)| row_of(row.value()))
-                .transpose()?;
+            let oldest = self.summaries.first()?.map(|(_, row)| row_of(row.value())).transpose()?;
             let is_due = |it: &SummaryRow| {
                 self.extent.bytes > retention.bytes_max || it.summary.at_ms < retention.since_ms
             };
@@ -248,13 +234,7 @@ impl HistoryReader {
         let mut page = VersionPage::default();
         let Some(key) = query.key.as_ref().map(encode) else {
             page.total = usize::try_from(self.summaries.len()?).unwrap_or(usize::MAX);
-            for row in self
-                .summaries
-                .range(..below)?
-                .rev()
-                .skip(query.skip)
-                .take(limit)
-            {
+            for row in self.summaries.range(..below)?.rev().skip(query.skip).take(limit) {
                 page.versions.push(row_of(row?.1.value())?.summary);
             }
             return Ok(page);
@@ -262,10 +242,7 @@ impl HistoryReader {
         let ids_below = |id| self.index.range((&*key, 0)..(&*key, id));
         page.total = ids_below(u64::MAX)?.count();
         for indexed in ids_below(below)?.rev().skip(query.skip).take(limit) {
-            let row = self
-                .summaries
-                .get(indexed?.0.value().1)?
-                .ok_or_else(damaged)?;
+            let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
             page.versions.push(row_of(row.value())?.summary);
         }
         Ok(page)
@@ -277,21 +254,14 @@ impl HistoryReader {
         for record in self.versions.range(records_of(id))? {
             joined.extend_from_slice(record?.1.value());
         }
-        (!joined.is_empty())
-            .then(|| VersionBytes::decode(&joined).ok_or_else(damaged))
-            .transpose()
+        (!joined.is_empty()).then(|| VersionBytes::decode(&joined).ok_or_else(damaged)).transpose()
     }
 
     /// The newest ids below `below` that are missing, although they have not expired here.
     pub fn gap(&self, below: u64) -> Result<Option<RangeInclusive<u64>>, redb::Error> {
-        let (mut first, mut last) = (
-            self.extent.expired_id + 1,
-            self.last_id.min(below.saturating_sub(1)),
-        );
-        let oldest = self
-            .summaries
-            .first()?
-            .map_or(u64::MAX, |(id, _)| id.value());
+        let (mut first, mut last) =
+            (self.extent.expired_id + 1, self.last_id.min(below.saturating_sub(1)));
+        let oldest = self.summaries.first()?.map_or(u64::MAX, |(id, _)| id.value());
         if self.last_id.checked_sub(oldest) == self.summaries.len()?.checked_sub(1) {
             last = last.min(oldest - 1);
         }
@@ -317,10 +287,7 @@ impl HistoryReader {
         for row in self.summaries.range(..=*ids.end())?.rev() {
             let id = row?.0.value();
             let first = if id == *ids.end() { number } else { 0 };
-            let mut stored = self
-                .versions
-                .range((id, first)..=(id, u32::MAX))?
-                .peekable();
+            let mut stored = self.versions.range((id, first)..=(id, u32::MAX))?.peekable();
             while let Some(record) = stored.next() {
                 let (key, record) = record?;
                 bytes += record.value().len() + size_of::<VersionBytes>();

@@ -18,42 +18,20 @@ use crate::database::FORMAT_KEY;
 use crate::database::tests::SmallFileSystem;
 
 fn put(name: &str, version: i64, value: &str) -> MetaCommand {
-    MetaCommand::Put {
-        data_info_id: DataInfoId::new(name, "", ""),
-        version,
-        value: value.into(),
-    }
+    MetaCommand::Put { data_info_id: DataInfoId::new(name, "", ""), version, value: value.into() }
 }
 
 /// One command of each kind that format 1 had.
 fn every_kind_of_format_1() -> Vec<MetaCommand> {
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
-    let client = OffClient {
-        ip,
-        publishers: true,
-        subscribers: false,
-    };
-    let blacklist = Blacklist {
-        publishers: [ip].into(),
-        ..Blacklist::default()
-    };
+    let client = OffClient { ip, publishers: true, subscribers: false };
+    let blacklist = Blacklist { publishers: [ip].into(), ..Blacklist::default() };
     vec![
         put("kept", 5, "value"),
         put("removed", 6, "value"),
-        MetaCommand::Remove {
-            data_info_id: DataInfoId::new("removed", "", ""),
-            version: 7,
-        },
-        MetaCommand::SetSwitch {
-            switch: Switch::StopPush,
-            on: true,
-            version: 1_000,
-        },
-        MetaCommand::Blacklist {
-            blacklist,
-            text: "{}".into(),
-            version: 1_001,
-        },
+        MetaCommand::Remove { data_info_id: DataInfoId::new("removed", "", ""), version: 7 },
+        MetaCommand::SetSwitch { switch: Switch::StopPush, on: true, version: 1_000 },
+        MetaCommand::Blacklist { blacklist, text: "{}".into(), version: 1_001 },
         MetaCommand::ClientsOff(vec![client]),
         MetaCommand::ClientsOpen(vec!["10.0.0.2".parse().expect("an address")]),
         MetaCommand::Shutdown { requested: true },
@@ -67,17 +45,11 @@ fn every_kind() -> Vec<MetaCommand> {
         publishers: false,
         subscribers: true,
     };
-    let off = |app: Option<&str>| OffApp {
-        app: app.map(Into::into),
-        client,
-    };
+    let off = |app: Option<&str>| OffApp { app: app.map(Into::into), client };
     let mut commands = every_kind_of_format_1();
     commands.extend([
         MetaCommand::AppsOff(vec![off(Some("pay")), off(None)]),
-        MetaCommand::AppsOpen(vec![(
-            "10.0.0.4".parse().expect("an address"),
-            "pay".into(),
-        )]),
+        MetaCommand::AppsOpen(vec![("10.0.0.4".parse().expect("an address"), "pay".into())]),
     ]);
     commands
 }
@@ -98,9 +70,7 @@ fn written(commands: Vec<MetaCommand>) -> Vec<u8> {
 fn overwrite_format(database: &Database, format: u32, state: Option<&[u8]>) {
     let write = begin_write(database).expect("a transaction");
     let mut metadata = write.open_table(METADATA).expect("a table");
-    metadata
-        .insert(FORMAT_KEY, &format.to_le_bytes()[..])
-        .expect("room");
+    metadata.insert(FORMAT_KEY, &format.to_le_bytes()[..]).expect("room");
     if let Some(state) = state {
         metadata.insert(STATE_KEY, state).expect("room");
     }
@@ -110,12 +80,8 @@ fn overwrite_format(database: &Database, format: u32, state: Option<&[u8]>) {
 
 /// The format version in the file.
 fn format_of(directory: impl AsRef<Path>) -> u32 {
-    let database = SPEC
-        .reopen(&directory.as_ref().join(SPEC.file))
-        .expect("sound");
-    let bytes = read_metadata(&database, FORMAT_KEY)
-        .expect("sound")
-        .expect("it says so");
+    let database = SPEC.reopen(&directory.as_ref().join(SPEC.file)).expect("sound");
+    let bytes = read_metadata(&database, FORMAT_KEY).expect("sound").expect("it says so");
     u32::from_le_bytes(bytes.try_into().expect("four bytes"))
 }
 
@@ -178,10 +144,7 @@ fn every_command_is_there_after_a_restart() {
 fn the_settings_file_format_is_unchanged() {
     let written = written(every_kind());
 
-    assert_eq!(
-        (SPEC.format, written.len(), crc32fast::hash(&written)),
-        (2, 966, 1_448_796_005)
-    );
+    assert_eq!((SPEC.format, written.len(), crc32fast::hash(&written)), (2, 966, 1_448_796_005));
 }
 
 #[test]
@@ -195,10 +158,7 @@ fn format_1_is_read() {
     // Format 1 is format 2 without the empty map at the end.
     let mut before = written(every_kind_of_format_1());
     assert_eq!(before.split_off(before.len() - 8), [0; 8]);
-    assert_eq!(
-        (FORMAT_1, before.len(), crc32fast::hash(&before)),
-        (1, 811, 3_084_425_412)
-    );
+    assert_eq!((FORMAT_1, before.len(), crc32fast::hash(&before)), (1, 811, 3_084_425_412));
     let mut bytes = encode(&state);
     bytes.truncate(bytes.len() - 8);
     let (mut store, _) = SettingsStore::open(directory.path()).expect("the first start");
@@ -215,10 +175,7 @@ fn format_1_is_read() {
         }
     }
     drop(store);
-    assert_eq!(
-        (format_of(&directory), reopened(&directory)),
-        (SPEC.format, state)
-    );
+    assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format, state));
 }
 
 #[test]
@@ -226,11 +183,8 @@ fn a_recorded_file_of_format_1_is_upgraded() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/data");
     for folder in ["stopped", "killed"] {
         let directory = directory();
-        fs::copy(
-            golden.join(folder).join(SPEC.file),
-            directory.path().join(SPEC.file),
-        )
-        .expect("room");
+        fs::copy(golden.join(folder).join(SPEC.file), directory.path().join(SPEC.file))
+            .expect("room");
         assert_eq!(format_of(&directory), FORMAT_1);
 
         let (store, state) = SettingsStore::open(directory.path()).expect("a file from before");
@@ -241,10 +195,7 @@ fn a_recorded_file_of_format_1_is_upgraded() {
         assert_eq!(state.apps_off().count(), 0);
         let stored = state.provided(&DataInfoId::new("kept", "", ""));
         assert!(stored.is_some_and(|stored| stored.value.is_some()));
-        assert_eq!(
-            (format_of(&directory), reopened(&directory)),
-            (SPEC.format, state)
-        );
+        assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format, state));
     }
 }
 
@@ -258,11 +209,8 @@ fn versions_only_grow_over_a_restart() {
     drop(store);
 
     let mut state = reopened(&directory);
-    let turned = state.apply(MetaCommand::SetSwitch {
-        switch: Switch::StopPush,
-        on: false,
-        version: 1,
-    });
+    let turned =
+        state.apply(MetaCommand::SetSwitch { switch: Switch::StopPush, on: false, version: 1 });
     let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));
 
     let version =
@@ -281,9 +229,7 @@ fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
     let save = |state: &MetaState, cluster| {
         let (mut store, _) = SettingsStore::open(directory.path()).expect("a sound file");
         for _ in 0..2 {
-            store
-                .replace(state, Some(ClusterId(cluster)))
-                .expect("room");
+            store.replace(state, Some(ClusterId(cluster))).expect("room");
         }
     };
     save(&former, 1);
@@ -344,11 +290,7 @@ fn another_format_is_refused_by_its_number() {
         matches!(refused, OpenError::Format { found, .. } if found == SPEC.upgraded_format + 1),
         "{refused}"
     );
-    assert!(
-        refused
-            .to_string()
-            .contains("start the version that wrote it")
-    );
+    assert!(refused.to_string().contains("start the version that wrote it"));
 }
 
 #[test]
@@ -394,17 +336,7 @@ fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
         (format!("byte {offset}"), damaged)
     });
     let whole = intact.len();
-    let lengths = [
-        1,
-        100,
-        HEADER_BYTES,
-        4_096,
-        8_192,
-        whole / 2,
-        whole - 1,
-        whole + 1,
-        2 * whole,
-    ];
+    let lengths = [1, 100, HEADER_BYTES, 4_096, 8_192, whole / 2, whole - 1, whole + 1, 2 * whole];
     let resized = lengths.into_iter().map(|length| {
         let mut damaged = intact.clone();
         damaged.resize(length, 0);
@@ -456,10 +388,7 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
     assert!(made.expect("every host has it").success());
 
     let refused = SettingsStore::open(directory.path()).expect_err("a pipe");
-    assert!(
-        refused.to_string().contains("not a regular file"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("not a regular file"), "{refused}");
 }
 
 #[test]
@@ -481,10 +410,7 @@ fn a_file_of_format_1_opens_on_a_full_disk() {
     apply_and_record(&mut store, &mut state, put("b", 1, "two"));
     drop(store);
 
-    assert_eq!(
-        (format_of(disk.path()), reopened(disk.path())),
-        (SPEC.format, state)
-    );
+    assert_eq!((format_of(disk.path()), reopened(disk.path())), (SPEC.format, state));
 }
 
 #[test]
@@ -546,15 +472,9 @@ fn config_entries_of_a_single_node_leave_the_rest_of_the_file_as_earlier_release
     }
 
     let stored = read(store.database.as_ref().expect("open")).expect("sound");
-    assert_eq!(
-        (stored.state, stored.commands),
-        (None, vec![(0, encode(&value))])
-    );
+    assert_eq!((stored.state, stored.commands), (None, vec![(0, encode(&value))]));
     drop(store);
-    assert_eq!(
-        (format_of(&directory), reopened(&directory)),
-        (SPEC.format, state)
-    );
+    assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format, state));
 }
 
 #[test]
@@ -570,10 +490,7 @@ fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() 
     store.save(cluster, Some(&commands), &state).expect("room");
 
     drop(store);
-    assert_eq!(
-        (format_of(&directory), reopened(&directory)),
-        (SPEC.format_with_configs, state)
-    );
+    assert_eq!((format_of(&directory), reopened(&directory)), (SPEC.format_with_configs, state));
 }
 
 #[test]
@@ -595,19 +512,12 @@ fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits
     let directory = TempDir::new().expect("a directory");
     let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a new file");
     for number in 0..rollcall_core::limits::PROVIDED_VALUES_MAX {
-        state
-            .apply(put(&number.to_string(), 1, ""))
-            .expect("there is room");
+        state.apply(put(&number.to_string(), 1, "")).expect("there is room");
     }
     store.replace(&state, None).expect("a working disk");
-    let remove = |name| MetaCommand::Remove {
-        data_info_id: DataInfoId::new(name, "", ""),
-        version: 1,
-    };
-    let upgrade = MetaCommand::Upgrade(HistoryCursor {
-        history: 1,
-        last_id: 0,
-    });
+    let remove =
+        |name| MetaCommand::Remove { data_info_id: DataInfoId::new(name, "", ""), version: 1 };
+    let upgrade = MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 0 });
     let key = MetaCommand::Put {
         data_info_id: DataInfoId::new("key", "", "ACCESS_KEY"),
         version: 1,
@@ -615,14 +525,7 @@ fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits
     };
 
     // Version 1 of "0" is accepted again only because the shared limit has evicted its removal.
-    for command in [
-        remove("0"),
-        put("other", 1, ""),
-        remove("1"),
-        put("0", 1, ""),
-        upgrade,
-        key,
-    ] {
+    for command in [remove("0"), put("other", 1, ""), remove("1"), put("0", 1, ""), upgrade, key] {
         state.apply(command.clone()).expect("there is room");
         store.record(&command, &state).expect("a working disk");
     }

@@ -42,9 +42,7 @@ impl ClientHandler {
         };
         let now = self.engine.now().monotonic;
         let held =
-            self.requests
-                .borrow_mut()
-                .hold(now, traits, HeldRequest::Bolt(id, bytes.into()));
+            self.requests.borrow_mut().hold(now, traits, HeldRequest::Bolt(id, bytes.into()));
         if held.is_err() {
             self.shed(frame, out);
         }
@@ -70,10 +68,7 @@ impl ClientHandler {
 
     /// Drops the waiting requests of a closed connection, except for its deregistrations.
     pub(super) fn end_held(&mut self, id: ConnectId) {
-        let deregistrations = self
-            .requests
-            .borrow_mut()
-            .on_closed(RequestSource::Connection(id));
+        let deregistrations = self.requests.borrow_mut().on_closed(RequestSource::Connection(id));
         for request in deregistrations {
             if let HeldRequest::Bolt(id, bytes) = request {
                 self.handle_held(id, &bytes);

@@ -17,10 +17,7 @@ pub struct CancelPolicy {
 
 impl Default for CancelPolicy {
     fn default() -> Self {
-        Self {
-            loopback: true,
-            others: Arc::new([]),
-        }
+        Self { loopback: true, others: Arc::new([]) }
     }
 }
 

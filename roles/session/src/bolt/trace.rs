@@ -49,8 +49,7 @@ impl CallTracer {
         if !response.is_empty() {
             request.trace_responded(response);
         } else if !request.is_oneway && self.unanswered.len() < limits::TRACED_REQUESTS_MAX {
-            self.unanswered
-                .insert((connect_id, request.request_id), request);
+            self.unanswered.insert((connect_id, request.request_id), request);
         }
     }
 
@@ -65,11 +64,7 @@ impl CallTracer {
     #[cold]
     fn trace_responses(&mut self, effects: &[ClientEffect]) {
         for effect in effects {
-            if let ClientEffect::Response {
-                connect_id,
-                reply_to,
-                response,
-            } = effect
+            if let ClientEffect::Response { connect_id, reply_to, response } = effect
                 && !reply_to.one_way
                 && let Some(request) = self.unanswered.remove(&(*connect_id, reply_to.request_id))
             {

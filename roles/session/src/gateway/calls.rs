@@ -72,10 +72,7 @@ impl Gateway {
     /// Reserves a ticket, which must get exactly one response.
     pub(crate) fn expect_response(&self) -> PendingCall<'_> {
         let ticket = self.waiters.borrow_mut().insert(Waiter::Waiting(None));
-        PendingCall {
-            gateway: self,
-            ticket,
-        }
+        PendingCall { gateway: self, ticket }
     }
 
     pub(crate) fn respond(&self, call: Call, result: CallResult) {
@@ -100,9 +97,7 @@ impl Gateway {
 
     pub(crate) fn send_poll_message(&self, core: CoreId, message: PollMessage) {
         // Bounded by the forwarded polls of all cores.
-        self.poll_messages
-            .borrow_mut()
-            .push((core, Box::new(message)));
+        self.poll_messages.borrow_mut().push((core, Box::new(message)));
         self.request_turn();
     }
 

@@ -104,9 +104,7 @@ impl Gateway {
     /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
     /// `None`, and notifies their listeners.
     pub fn set_configs(&self, store: Arc<ConfigStore>, written: Option<&[ConfigKey]>) {
-        self.configs
-            .feed
-            .on_received(self.configs.listeners.is_used());
+        self.configs.feed.on_received(self.configs.listeners.is_used());
         self.configs.store.replace(Arc::clone(&store));
         self.update_listeners(|table| match written {
             Some(keys) => keys.iter().for_each(|key| table.on_change(key, &store)),
@@ -141,9 +139,7 @@ impl Gateway {
         let store = self.configs.current();
         let key = config::key_in(&store, name)?;
         if store.is_used() {
-            self.guard
-                .borrow()
-                .check_config(grant, Permission::ReadConfig, &key)?;
+            self.guard.borrow().check_config(grant, Permission::ReadConfig, &key)?;
         }
         Ok(store.get(&key).cloned())
     }
@@ -198,9 +194,7 @@ impl Gateway {
         }
         let (bytes, kept) = (publish.content.len(), config::kept_by(&publish));
         let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
-        let memory = self
-            .reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes)
-            .await?;
+        let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
         let now_ms = Clock::now().wall_ms;
         let command =
             off_core_if_large(bytes, move || config::put_command(key, publish, now_ms)).await??;

@@ -50,20 +50,14 @@ struct WriteInProgress(Rc<Cell<WorkProgress>>);
 
 impl WriteInProgress {
     fn begin(client: &ControlClient) -> Self {
-        client.write_progress.update(|it| WorkProgress {
-            started: it.started + 1,
-            ..it
-        });
+        client.write_progress.update(|it| WorkProgress { started: it.started + 1, ..it });
         Self(Rc::clone(&client.write_progress))
     }
 }
 
 impl Drop for WriteInProgress {
     fn drop(&mut self) {
-        self.0.update(|it| WorkProgress {
-            finished: it.finished + 1,
-            ..it
-        });
+        self.0.update(|it| WorkProgress { finished: it.finished + 1, ..it });
     }
 }
 
@@ -142,10 +136,7 @@ impl ControlClient {
             }
             Some(())
         };
-        rt::timeout(limits::READ_BARRIER_TIMEOUT, caught_up)
-            .await
-            .flatten()
-            .ok_or_else(no_response)
+        rt::timeout(limits::READ_BARRIER_TIMEOUT, caught_up).await.flatten().ok_or_else(no_response)
     }
 
     /// Waits for a client's turn among the queries.
@@ -159,8 +150,7 @@ impl ControlClient {
         request: ControlRequest,
     ) -> Result<ControlResponse, Refusal> {
         let write = WriteInProgress::begin(self);
-        self.exchange_counted(RequestPermit::UNLIMITED, Some(write), request)
-            .await
+        self.exchange_counted(RequestPermit::UNLIMITED, Some(write), request).await
     }
 
     /// How many writes of clients have begun and ended.
@@ -191,11 +181,7 @@ impl ControlClient {
             while pending.contains_key(&number) {
                 number = number.wrapping_add(1);
             }
-            let waiting = PendingRequest {
-                response,
-                _permit: permit,
-                _write: write,
-            };
+            let waiting = PendingRequest { response, _permit: permit, _write: write };
             pending.insert(number, waiting);
             self.send(ToControl::Request(self.core, number, request));
         }

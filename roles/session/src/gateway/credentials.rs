@@ -26,16 +26,9 @@ impl Gateway {
     /// The parameter `password`. Whitespace around it counts only for a chosen password.
     pub(crate) fn form_password<'a>(&self, form: &'a Form) -> Option<&'a str> {
         let (raw, trimmed) = (form.raw("password")?, form.value("password"));
-        let (guard, name) = (
-            self.guard.borrow(),
-            form.value("username").unwrap_or_default(),
-        );
+        let (guard, name) = (self.guard.borrow(), form.value("username").unwrap_or_default());
         let claim = || claim_of(guard.keys(), name, raw.trim_ascii());
-        if trimmed != Some(raw) && claim().is_some() {
-            Some(raw)
-        } else {
-            trimmed
-        }
+        if trimmed != Some(raw) && claim().is_some() { Some(raw) } else { trimmed }
     }
 
     fn http_credentials(&self, head: &RequestHead, form: &Form) -> PresentedCredentials {
@@ -61,17 +54,9 @@ impl Gateway {
             || head.headers.contains_key(hyper::header::AUTHORIZATION);
         let presented =
             (has_password || self.has_passwords()).then(|| self.http_credentials(head, form))?;
-        let pair = presented
-            .password
-            .as_ref()
-            .map(|(name, given)| (&**name, &**given));
-        let bearer = presented
-            .bearer
-            .as_deref()
-            .filter(|it| !self.access.is_token(it));
-        let pairs = pair
-            .into_iter()
-            .chain(bearer.and_then(|it| it.split_once(':')));
+        let pair = presented.password.as_ref().map(|(name, given)| (&**name, &**given));
+        let bearer = presented.bearer.as_deref().filter(|it| !self.access.is_token(it));
+        let pairs = pair.into_iter().chain(bearer.and_then(|it| it.split_once(':')));
         let guard = self.guard.borrow();
         let claims = pairs.filter_map(|(name, given)| claim_of(guard.keys(), name, given));
         self.node_guard().prepare_passwords(claims, peer.ip(), 0)
@@ -92,8 +77,7 @@ impl Gateway {
         let claim = claim_of(guard.keys(), name, given);
         // The task of a small call takes more memory than its message.
         let held_bytes = bytes.max(limits::NACOS_EARLY_CALL_BYTES_MAX);
-        self.node_guard()
-            .prepare_passwords(claim, connection.peer.ip(), held_bytes)
+        self.node_guard().prepare_passwords(claim, connection.peer.ip(), held_bytes)
     }
 
     /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
@@ -138,20 +122,10 @@ impl Gateway {
                 || guard.is_open() && self.access.is_trusted(&head.headers, peer));
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
         let principal = certificate.map(|it| Principal::certificate(&it.name));
-        let login = login_credentials(&presented)
-            .chain(of_bearer)
-            .find_map(|credential| {
-                self.node_guard().provisional_login(
-                    &guard,
-                    peer.ip(),
-                    credential,
-                    Clock::now().wall_ms,
-                )
-            });
-        Ok(Caller {
-            login: login.map(Arc::new),
-            ..caller(principal, is_operator)
-        })
+        let login = login_credentials(&presented).chain(of_bearer).find_map(|credential| {
+            self.node_guard().provisional_login(&guard, peer.ip(), credential, Clock::now().wall_ms)
+        });
+        Ok(Caller { login: login.map(Arc::new), ..caller(principal, is_operator) })
     }
 
     pub(super) fn authenticate(
@@ -160,8 +134,7 @@ impl Gateway {
         credential: Credential<'_>,
     ) -> Result<Option<Principal>, Refusal> {
         let established = &mut self.established.borrow_mut();
-        self.node_guard()
-            .authenticate(&self.guard.borrow(), established, peer.ip(), credential)
+        self.node_guard().authenticate(&self.guard.borrow(), established, peer.ip(), credential)
     }
 
     /// Records the certificate of a gRPC connection.
@@ -209,11 +182,7 @@ impl Gateway {
         let is_operator = connection.has_operator_certificate.get()
             || guard.admin_role(principal) >= AdminRole::Operate
             || guard.is_open() && is_trusted();
-        Caller {
-            login,
-            is_operator,
-            ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)
-        }
+        Caller { login, is_operator, ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc) }
     }
 }
 

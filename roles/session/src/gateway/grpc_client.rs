@@ -75,24 +75,14 @@ impl GrpcCall {
         let Self(stream, kind) = self;
         if let Ok(Reply::Redated(service, ref_time)) = result {
             let is_query = stream.call_type == CallType::Query;
-            return stream.respond(
-                gateway,
-                Ok(NacosResponse::Redated {
-                    is_query,
-                    service,
-                    ref_time,
-                }),
-            );
+            return stream
+                .respond(gateway, Ok(NacosResponse::Redated { is_query, service, ref_time }));
         }
         let list = result.map(|reply| reply.into_list());
         let response = match kind {
-            ResponseKind::Published {
-                operation,
-                is_batch,
-            } => list.map(|_| NacosResponse::Published {
-                operation,
-                is_batch,
-            }),
+            ResponseKind::Published { operation, is_batch } => {
+                list.map(|_| NacosResponse::Published { operation, is_batch })
+            }
             ResponseKind::Subscribed => list.map(NacosResponse::Subscribed),
             ResponseKind::Unsubscribed(service, filter) => {
                 let empty =
@@ -108,10 +98,10 @@ impl GrpcCall {
 impl GrpcStream {
     pub(crate) fn respond(self, gateway: &Gateway, response: Result<NacosResponse, Refusal>) {
         match response {
-            Ok(response) => self.client.outbox.respond(
-                self.number,
-                response.encode(&self.request_id, self.client.sdk.get()),
-            ),
+            Ok(response) => self
+                .client
+                .outbox
+                .respond(self.number, response.encode(&self.request_id, self.client.sdk.get())),
             Err(refusal) => {
                 let failure = answers::refused(self.client.sdk.get(), self.call_type, refusal.kind);
                 self.fail(gateway, failure, &refusal);
@@ -149,9 +139,7 @@ impl Gateway {
                 sdk: Cell::default(),
                 app_permit: RefCell::default(),
             });
-            table
-                .host
-                .insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
+            table.host.insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
             client
         })
     }

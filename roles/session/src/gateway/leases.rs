@@ -16,10 +16,7 @@ impl Gateway {
         caller: &Caller,
         request: LeaseRequest,
     ) -> Result<LeaseReply, Refusal> {
-        match self
-            .call(|table, call| table.lease(caller, request, call))
-            .await?
-        {
+        match self.call(|table, call| table.lease(caller, request, call)).await? {
             Reply::Lease(reply) => Ok(reply),
             Reply::Done | Reply::List(_) | Reply::Redated(..) => Ok(LeaseReply::Unknown),
         }
@@ -67,10 +64,8 @@ impl Gateway {
 
     /// The home of an instance's lease, if that is such a node.
     pub(crate) fn older_home_of(&self, instance: &Instance) -> Option<NodeId> {
-        let subject = LeaseSubject::Instance {
-            ip: instance.ip.as_str().into(),
-            port: instance.port,
-        };
+        let subject =
+            LeaseSubject::Instance { ip: instance.ip.as_str().into(), port: instance.port };
         let placement = self.table().homes().place(&subject);
         Some(placement.remote_home().filter(|it| it.is_older)?.node)
     }

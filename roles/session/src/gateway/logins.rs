@@ -41,9 +41,7 @@ impl Gateway {
         let (keys, now_ms) = (guard.keys(), Clock::now().wall_ms);
         let credential = Credential::Password(name, password);
         if keys.is_provisional(name) {
-            let login = self
-                .node_guard()
-                .provisional_login(&guard, peer.ip(), credential, now_ms);
+            let login = self.node_guard().provisional_login(&guard, peer.ip(), credential, now_ms);
             let token =
                 login.and_then(|it| keys.issue_provisional_token(name, it.generation?, now_ms));
             let token = token.unwrap_or_else(|| OPEN_TOKEN.to_owned());
@@ -93,10 +91,7 @@ impl Gateway {
         let (guard, mut login) = (self.guard.borrow(), connection.login.borrow_mut());
         let new_token = presented.token.as_deref().filter(|&token| {
             token.len() <= limits::KEPT_CREDENTIAL_BYTES_MAX
-                && login
-                    .token
-                    .as_ref()
-                    .is_none_or(|(last, _)| **last != *token)
+                && login.token.as_ref().is_none_or(|(last, _)| **last != *token)
         });
         if new_token.is_none() && presented.password.is_none() && !is_new_principal {
             return login.provisional.clone();
@@ -109,10 +104,8 @@ impl Gateway {
             login.provisional = None;
             principal.cloned().map(Arc::new)
         } else {
-            let found = login_credentials(presented).find_map(|it| {
-                self.node_guard()
-                    .provisional_login(&guard, address, it, now_ms)
-            });
+            let found = login_credentials(presented)
+                .find_map(|it| self.node_guard().provisional_login(&guard, address, it, now_ms));
             let found = found.filter(|it| login.provisional.as_deref() != Some(it));
             found.map(|it| Arc::clone(login.provisional.insert(Arc::new(it))))
         };

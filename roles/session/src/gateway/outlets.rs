@@ -75,10 +75,7 @@ pub(crate) struct Outlets {
 
 impl Outlets {
     pub(super) fn new(admission: Arc<Admission>, seed: Seed) -> Self {
-        Self {
-            admission,
-            by_id: seed.map(),
-        }
+        Self { admission, by_id: seed.map() }
     }
 
     pub(crate) fn insert(&mut self, id: ConnectId, outlet: Outlet) {
@@ -107,8 +104,7 @@ impl GatewayHost for Outlets {
     }
 
     fn has_room_for_response(&self, id: ConnectId) -> bool {
-        self.grpc(id)
-            .is_none_or(|it| it.outbox.has_room_for_response())
+        self.grpc(id).is_none_or(|it| it.outbox.has_room_for_response())
     }
 
     fn has_room_for_push(&self, id: ConnectId) -> bool {
@@ -118,16 +114,12 @@ impl GatewayHost for Outlets {
 
 impl Gateway {
     pub(super) fn push(&self, id: ConnectId, list: ListUpdate) {
-        let (outlet, number) = (
-            self.table.borrow().host.by_id.get(&id).cloned(),
-            list.number,
-        );
+        let (outlet, number) = (self.table.borrow().host.by_id.get(&id).cloned(), list.number);
         let is_acknowledged = match outlet {
             Some(Outlet::Grpc(client)) => {
-                return client.outbox.send(
-                    response::notify(number, list.json, client.sdk.get()),
-                    Some(number),
-                );
+                return client
+                    .outbox
+                    .send(response::notify(number, list.json, client.sdk.get()), Some(number));
             }
             Some(Outlet::Udp { socket, .. }) => {
                 let message = self

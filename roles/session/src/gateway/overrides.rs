@@ -57,8 +57,7 @@ impl Gateway {
         grant: &Grant,
         address: Option<InstanceAddress>,
     ) -> Result<Vec<EffectiveInstance>, Refusal> {
-        self.read_instances(grant.caller(), grant.service(), address)
-            .await
+        self.read_instances(grant.caller(), grant.service(), address).await
     }
 
     async fn read_instances(
@@ -74,8 +73,6 @@ impl Gateway {
         };
         let is_nacos = matches!(caller.protocol, Protocol::NacosGrpc | Protocol::NacosHttp);
         let instances = instances?.into_iter();
-        Ok(instances
-            .filter_map(|it| it.seen_by(self.visibility, is_nacos))
-            .collect())
+        Ok(instances.filter_map(|it| it.seen_by(self.visibility, is_nacos)).collect())
     }
 }

@@ -22,11 +22,7 @@ pub(super) struct RequestPermit(Option<Rc<RequestQueue>>);
 
 impl RequestQueue {
     pub(super) fn new(name: &'static str, permits: usize) -> Rc<Self> {
-        Rc::new(Self {
-            name,
-            free: Cell::new(permits),
-            waiting: RefCell::default(),
-        })
+        Rc::new(Self { name, free: Cell::new(permits), waiting: RefCell::default() })
     }
 
     /// Waits for a permit. Fails at once if the queue is full, or else after a timeout.

@@ -24,9 +24,6 @@ impl Gateway {
     /// The connections that are not closing.
     pub fn live_connections(&self) -> BTreeSet<ConnectId> {
         let table = self.table();
-        table
-            .connection_ids()
-            .filter(|&id| table.is_open(id))
-            .collect()
+        table.connection_ids().filter(|&id| table.is_open(id)).collect()
     }
 }

@@ -88,11 +88,7 @@ impl Gateway {
             };
             let (sender, scanned) = oneshot::channel();
             let until = Clock::monotonic() + limits::TRANSFER_MEMORY_WAIT;
-            if self
-                .service_scans
-                .of_targets
-                .join(&selection, (until, sender))?
-            {
+            if self.service_scans.of_targets.join(&selection, (until, sender))? {
                 rt::spawn(Rc::clone(self).scan_targets(caller.clone(), api, selection));
             }
             return scanned.await.map_err(|_| no_response())?;
@@ -141,17 +137,13 @@ impl Gateway {
             let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
             let had_permit = permit.is_ok();
             let waiting = scans.of_targets.begin(&selection);
-            let TargetSelection {
-                namespace, name, ..
-            } = selection.clone();
+            let TargetSelection { namespace, name, .. } = selection.clone();
             let request =
                 self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
             let targets =
                 catalog_result(async { self.control.exchange(permit?, request).await }.await);
             let lacks_memory = had_permit
-                && targets
-                    .as_ref()
-                    .is_err_and(|it| it.refusal.kind == RefusalKind::Busy);
+                && targets.as_ref().is_err_and(|it| it.refusal.kind == RefusalKind::Busy);
             for (until, sender) in waiting {
                 if lacks_memory && Clock::monotonic() < until && !sender.is_canceled() {
                     // A full queue drops the sender, which fails its request.
@@ -188,13 +180,9 @@ impl Gateway {
             rt::spawn(Rc::clone(self).scan_group(caller.peer.ip(), group.clone()));
         }
         let found = scanned.await.map_err(|_| no_response())??;
-        let visible = found
-            .names
-            .iter()
-            .take(needed)
-            .filter(|(name, has_publishers)| {
-                (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
-            });
+        let visible = found.names.iter().take(needed).filter(|(name, has_publishers)| {
+            (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
+        });
         let names = Vec::from_iter(visible.map(|(name, _)| name.clone()));
         Ok((if sees_all { found.count } else { names.len() }, names))
     }

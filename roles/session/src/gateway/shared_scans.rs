@@ -31,11 +31,7 @@ impl<K: Clone + Ord, W> SharedScans<K, W> {
 
     /// Takes the requests of the scan that begins.
     pub(super) fn begin(&self, query: &K) -> Vec<W> {
-        self.0
-            .borrow_mut()
-            .get_mut(query)
-            .map(std::mem::take)
-            .unwrap_or_default()
+        self.0.borrow_mut().get_mut(query).map(std::mem::take).unwrap_or_default()
     }
 
     /// Forgets the task unless a request waits. Returns whether it must end.

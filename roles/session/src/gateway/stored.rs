@@ -93,8 +93,7 @@ impl StoredInstances {
             engine.run_round(self.policy.borrow().as_ref().map(|it| &it.policy));
         }
         engine.poll().into_iter().for_each(|it| self.perform(it));
-        self.gateway
-            .update(|table| table.publish_stored(engine.home()));
+        self.gateway.update(|table| table.publish_stored(engine.home()));
         self.needs_policy.set(engine.has_probe_targets());
         if engine.needs_rounds() && self.round.get() == NextRound::Unscheduled {
             self.round.set(NextRound::Scheduled);

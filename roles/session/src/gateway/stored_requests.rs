@@ -41,17 +41,12 @@ impl Gateway {
         }
         let client = caller.peer.ip();
         let service = change.service();
-        let request = ControlRequest::Store(Box::new(StoreRequest {
-            caller,
-            is_local,
-            change,
-        }));
+        let request = ControlRequest::Store(Box::new(StoreRequest { caller, is_local, change }));
         match self.control.write(client, request).await? {
             ControlResponse::Store(stored) => stored?,
             _ => return Err(no_response()),
         }
-        self.call(|table, call| table.note_write(service, call, Reply::Done))
-            .await?;
+        self.call(|table, call| table.note_write(service, call, Reply::Done)).await?;
         Ok(())
     }
 }

@@ -15,30 +15,21 @@ impl Gateway {
         kind: TransferKind,
         bytes: usize,
     ) -> Result<TransferReservation, Refusal> {
-        reserve_transfer(&self.transfer_memory, kind, bytes)
-            .await
-            .ok_or_else(no_memory)
+        reserve_transfer(&self.transfer_memory, kind, bytes).await.ok_or_else(no_memory)
     }
 }
 
 /// The refusal of a transfer that has waited in vain.
 pub(crate) fn no_memory() -> Refusal {
-    Refusal::new(
-        RefusalKind::Busy,
-        "the memory for large requests and responses is in use; retry",
-    )
+    Refusal::new(RefusalKind::Busy, "the memory for large requests and responses is in use; retry")
 }
 
 /// Runs work on a thread of its own. The caller's reservation or permit bounds their number.
 pub(crate) async fn off_core<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
-    let failed = || {
-        Refusal::new(
-            RefusalKind::Unavailable,
-            "cannot run a thread for the request; retry",
-        )
-    };
+    let failed =
+        || Refusal::new(RefusalKind::Unavailable, "cannot run a thread for the request; retry");
     Box::pin(rt::on_thread(work)).await.ok_or_else(failed)
 }
 
@@ -47,9 +38,5 @@ pub(crate) async fn off_core_if_large<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
-    if bytes > limits::CONFIG_INLINE_BYTES_MAX {
-        off_core(work).await
-    } else {
-        Ok(work())
-    }
+    if bytes > limits::CONFIG_INLINE_BYTES_MAX { off_core(work).await } else { Ok(work()) }
 }

@@ -25,15 +25,8 @@ impl ListWatcher {
         sink: Rc<dyn ListSink>,
     ) -> Result<Self, Refusal> {
         let id = gateway.update(|table| table.open(kind, endpoints.peer, endpoints.local))?;
-        gateway
-            .table
-            .borrow_mut()
-            .host
-            .insert(id, Outlet::Sink(sink));
-        Ok(Self {
-            gateway: Rc::clone(gateway),
-            id,
-        })
+        gateway.table.borrow_mut().host.insert(id, Outlet::Sink(sink));
+        Ok(Self { gateway: Rc::clone(gateway), id })
     }
 
     /// Subscribes under the connection's name, and waits until that is accepted.
@@ -49,27 +42,21 @@ impl ListWatcher {
 
     /// Subscribes for a caller that has its own timeout for a list that never comes.
     pub(crate) fn subscribe(&self, grant: &Grant, name: &RegisterId) {
-        self.gateway
-            .update(|table| table.watch(self.id, grant, name.clone(), Call::Ignored));
+        self.gateway.update(|table| table.watch(self.id, grant, name.clone(), Call::Ignored));
     }
 
     pub(crate) fn count_traffic(&self, traffic: ClientTraffic) {
-        self.gateway
-            .table
-            .borrow_mut()
-            .count_traffic(self.id, traffic);
+        self.gateway.table.borrow_mut().count_traffic(self.id, traffic);
     }
 
     /// Ends a subscription.
     pub(crate) fn unsubscribe(&self, service: &DataInfoId, name: &RegisterId) {
-        self.gateway
-            .update(|table| table.remove_subscription(self.id, service, name));
+        self.gateway.update(|table| table.remove_subscription(self.id, service, name));
     }
 
     /// Acknowledges the push `number`, so that the session sends the next version.
     pub(crate) fn acknowledge(&self, number: u32) {
-        self.gateway
-            .update(|table| table.acknowledge(self.id, number));
+        self.gateway.update(|table| table.acknowledge(self.id, number));
     }
 }
 

@@ -25,10 +25,7 @@ impl LastResultCache {
         // Address and length identify a shared buffer, because the cache keeps it alive.
         let is_same = |cached: &Vec<Bytes>| {
             let identity = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
-            cached
-                .iter()
-                .map(identity)
-                .eq(inputs.iter().map(|it| identity(it)))
+            cached.iter().map(identity).eq(inputs.iter().map(|it| identity(it)))
         };
         let mut last = self.0.borrow_mut();
         if let Some((_, made)) = last.as_ref().filter(|(cached, _)| is_same(cached)) {

@@ -47,11 +47,7 @@ impl ContentEncoding {
         }
         let gzip = accepted.weight(&["gzip", "x-gzip", "*"]).unwrap_or(0);
         let zstd = accepted.weight(&["zstd", "*"]).unwrap_or(0);
-        let (preferred, weight) = if gzip > zstd {
-            (Self::Gzip, gzip)
-        } else {
-            (Self::Zstd, zstd)
-        };
+        let (preferred, weight) = if gzip > zstd { (Self::Gzip, gzip) } else { (Self::Zstd, zstd) };
         (weight > 0 && weight >= identity.unwrap_or(0)).then_some(preferred)
     }
 
@@ -128,10 +124,8 @@ mod tests {
 
     #[test]
     fn a_long_text_is_compressed_once_per_encoding() {
-        let (compressed, long) = (
-            CompressionCache::default(),
-            Bytes::from("10.0.0.1:80 ".repeat(1_000)),
-        );
+        let (compressed, long) =
+            (CompressionCache::default(), Bytes::from("10.0.0.1:80 ".repeat(1_000)));
         let made = |encoding| compressed.compress(encoding, &long).expect("valid");
 
         let first = made(ContentEncoding::Zstd);

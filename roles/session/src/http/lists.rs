@@ -70,11 +70,7 @@ impl ListCaches {
                 Some(change) => ("change", change),
                 None => ("list", &list.json),
             };
-            Some(
-                [&event_head(event, list)[..], data, b"\n\n"]
-                    .concat()
-                    .into(),
-            )
+            Some([&event_head(event, list)[..], data, b"\n\n"].concat().into())
         });
         event.expect("the event was built above")
     }
@@ -124,10 +120,7 @@ impl ListResponder {
             subscription.acknowledge(list.number);
             if list.json.is_empty() {
                 let reason = "the list of this service exceeds [session] list_bytes_max";
-                return Err(HttpError(
-                    StatusCode::INTERNAL_SERVER_ERROR,
-                    reason.to_owned(),
-                ));
+                return Err(HttpError(StatusCode::INTERNAL_SERVER_ERROR, reason.to_owned()));
             }
             if !is_known(headers, after, &list) {
                 return Ok(self.whole(headers, &list));
@@ -135,8 +128,7 @@ impl ListResponder {
             let left = until.since(Clock::monotonic());
             let Some(next) = rt::timeout(left, subscription.next()).await.flatten() else {
                 // A change of keys may have ended the subscription.
-                self.gateway
-                    .authorize(grant.caller(), grant.permission(), grant.service())?;
+                self.gateway.authorize(grant.caller(), grant.permission(), grant.service())?;
                 return Ok(not_modified(headers, &list));
             };
             list = next;
@@ -145,11 +137,7 @@ impl ListResponder {
 
     fn whole(&self, headers: &HeaderMap, list: &ListUpdate) -> HttpResponse {
         let compressed = ContentEncoding::select(headers, list.json.len()).and_then(|encoding| {
-            let compressed = self
-                .caches
-                .in_use()
-                .compressed
-                .compress(encoding, &list.json);
+            let compressed = self.caches.in_use().compressed.compress(encoding, &list.json);
             Some((encoding, compressed?))
         });
         let (encoding, body) = compressed.unzip();
@@ -204,9 +192,7 @@ async fn stream_events(
         if known.take() == Some(list.version.number()) || list.json.is_empty() {
             subscription.send(sink, COMMENT).await;
         } else if is_short {
-            subscription
-                .send(sink, caches.in_use().event(before.as_ref(), &list))
-                .await;
+            subscription.send(sink, caches.in_use().event(before.as_ref(), &list)).await;
         } else {
             // A long list is not copied.
             subscription.send(sink, event_head("list", &list)).await;
@@ -246,11 +232,7 @@ fn check_if_match(headers: &HeaderMap, list: &ListUpdate) -> Result<(), HttpErro
 fn not_modified(headers: &HeaderMap, list: &ListUpdate) -> HttpResponse {
     let mut response = HttpResponse::new(HttpBody::empty());
     *response.status_mut() = StatusCode::NOT_MODIFIED;
-    with_validators(
-        response,
-        list,
-        ContentEncoding::select(headers, list.json.len()),
-    )
+    with_validators(response, list, ContentEncoding::select(headers, list.json.len()))
 }
 
 /// Adds the headers that 200 and 304 share. A strong tag names exact bytes, so the tag of a

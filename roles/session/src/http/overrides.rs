@@ -11,9 +11,7 @@ use crate::gateway::{Gateway, HttpError};
 
 /// Lists the instances of a service, including those that consumers do not receive.
 pub(super) async fn instances(gateway: &Gateway, grant: &Grant) -> Result<HttpResponse, HttpError> {
-    Ok(instances_response(
-        &gateway.instances_of(grant, None).await?,
-    ))
+    Ok(instances_response(&gateway.instances_of(grant, None).await?))
 }
 
 /// Lists the instances at `address` that an override changes.
@@ -33,10 +31,7 @@ pub(super) async fn read(
 /// The change that a PUT or a DELETE asks for.
 pub(super) fn requested_change(method: &str, body: &[u8]) -> Result<OverrideChange, HttpError> {
     if method == "DELETE" {
-        return Ok(OverrideChange {
-            lift: true,
-            ..OverrideChange::default()
-        });
+        return Ok(OverrideChange { lift: true, ..OverrideChange::default() });
     }
     parse_override_change(body).map_err(bad_request)
 }

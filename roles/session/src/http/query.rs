@@ -20,13 +20,8 @@ const TTL_MAX_S: u64 = 3_600;
 const WAIT_MAX_S: u64 = 60;
 /// The parameters of every route.
 const SCOPE: [&str; 3] = ["namespace", "group", "instanceId"];
-const CREDENTIALS: [&str; 5] = [
-    "accessToken",
-    "username",
-    "password",
-    "Authorization",
-    "authorization",
-];
+const CREDENTIALS: [&str; 5] =
+    ["accessToken", "username", "password", "Authorization", "authorization"];
 /// How much of the names of ignored parameters a warning repeats.
 const IGNORED_CHARS_MAX: usize = 200;
 
@@ -64,27 +59,16 @@ impl V1Query {
     pub(super) fn warning(&self, own: &[&str]) -> Option<HeaderValue> {
         let is_used =
             |name: &&str| SCOPE.contains(name) || own.contains(name) || CREDENTIALS.contains(name);
-        let ignored = Vec::from_iter(
-            self.0
-                .pairs()
-                .map(|(name, _)| name)
-                .filter(|it| !is_used(it)),
-        );
+        let ignored =
+            Vec::from_iter(self.0.pairs().map(|(name, _)| name).filter(|it| !is_used(it)));
         if ignored.is_empty() {
             return None;
         }
         let plain = |it: char| {
-            if it.is_ascii_alphanumeric() || "-_., ".contains(it) {
-                it
-            } else {
-                '?'
-            }
+            if it.is_ascii_alphanumeric() || "-_., ".contains(it) { it } else { '?' }
         };
-        let ignored: String = redact_echo(&ignored.join(", "))
-            .chars()
-            .take(IGNORED_CHARS_MAX)
-            .map(plain)
-            .collect();
+        let ignored: String =
+            redact_echo(&ignored.join(", ")).chars().take(IGNORED_CHARS_MAX).map(plain).collect();
         let used = [&SCOPE[..], own].concat().join(", ");
         HeaderValue::try_from(format!(
             "299 - \"ignored parameters: {ignored}; this request takes {used}\""
@@ -155,14 +139,7 @@ mod tests {
 
     #[test]
     fn a_value_that_cannot_be_used_is_refused() {
-        for query in [
-            "ttl=0",
-            "ttl=3601",
-            "ttl",
-            "wait=30s",
-            "wait=1&wait=x",
-            "after=null",
-        ] {
+        for query in ["ttl=0", "ttl=3601", "ttl", "wait=30s", "wait=1&wait=x", "after=null"] {
             assert!(V1Query::parse(Some(query)).is_err(), "{query}");
         }
     }

@@ -102,27 +102,16 @@ mod tests {
         let provider = V1Route::Provider("a/b+c".into(), "10.0.0.7:80?p=1".into());
 
         assert_eq!(parse("/v1/services/"), Ok(V1Route::Services));
-        assert_eq!(
-            parse("/v1/services/a%2Fb+c/10.0.0.7:80%3Fp=1"),
-            Ok(provider)
-        );
+        assert_eq!(parse("/v1/services/a%2Fb+c/10.0.0.7:80%3Fp=1"), Ok(provider));
     }
 
     #[test]
     fn an_unknown_path_is_not_found_and_an_undecodable_one_is_invalid() {
         for suffix in ["x", "/a/b/c", "/a/", "/%20", "//b", "/a/b:1/override/"] {
-            assert_eq!(
-                parse(&format!("/v1/services{suffix}")),
-                Err(404),
-                "{suffix}"
-            );
+            assert_eq!(parse(&format!("/v1/services{suffix}")), Err(404), "{suffix}");
         }
         for suffix in ["/%ff", "/a/100%", "/a/b/override"] {
-            assert_eq!(
-                parse(&format!("/v1/services{suffix}")),
-                Err(400),
-                "{suffix}"
-            );
+            assert_eq!(parse(&format!("/v1/services{suffix}")), Err(400), "{suffix}");
         }
     }
 

@@ -57,17 +57,10 @@ impl RequestSubscription {
         is_long_poll: bool,
     ) -> Result<Self, HttpError> {
         let latest = Rc::new(LatestList::default());
-        let watcher = ListWatcher::new(
-            gateway,
-            ClientKind::Watch,
-            endpoints,
-            Rc::clone(&latest) as _,
-        );
+        let watcher =
+            ListWatcher::new(gateway, ClientKind::Watch, endpoints, Rc::clone(&latest) as _);
         let watcher = watcher.map_err(unavailable)?;
-        watcher
-            .follow(grant, is_long_poll)
-            .await
-            .map_err(unavailable)?;
+        watcher.follow(grant, is_long_poll).await.map_err(unavailable)?;
         Ok(Self { watcher, latest })
     }
 

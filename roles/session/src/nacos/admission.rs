@@ -64,11 +64,7 @@ impl Nacos {
             message,
         };
         let now = self.gateway.requests.borrow().turn_began_at();
-        let held = self
-            .gateway
-            .requests
-            .borrow_mut()
-            .hold(now, traits, HeldRequest::Grpc(call));
+        let held = self.gateway.requests.borrow_mut().hold(now, traits, HeldRequest::Grpc(call));
         if let Err(HeldRequest::Grpc(call)) = held {
             self.shed_call(&call);
         }

@@ -196,12 +196,7 @@ impl Nacos {
 
     /// An isolated node is up, because it serves reads.
     async fn config_health(&self) -> String {
-        match self
-            .gateway
-            .control
-            .request(ControlRequest::Readiness)
-            .await
-        {
+        match self.gateway.control.request(ControlRequest::Readiness).await {
             Some(ControlResponse::Readiness(readiness)) => match readiness.unready_reason {
                 Some(reason) if !readiness.is_isolated => format!("DOWN:{reason}"),
                 _ => "UP".to_owned(),

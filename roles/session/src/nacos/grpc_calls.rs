@@ -32,11 +32,7 @@ impl Nacos {
             number,
             request_id,
         };
-        let NacosCall {
-            request_id,
-            credentials,
-            request,
-        } = match NacosCall::decode(message) {
+        let NacosCall { request_id, credentials, request } = match NacosCall::decode(message) {
             Ok(call) => call,
             Err(error) => {
                 let (call_type, request_id) = NacosCall::identify(message);
@@ -46,9 +42,7 @@ impl Nacos {
         };
         self.trace(client, &request);
         let stream = stream(CallType::of(&request), request_id);
-        let preparation = self
-            .gateway
-            .prepare_call(client, &credentials, message.len());
+        let preparation = self.gateway.prepare_call(client, &credentials, message.len());
         // A deregistration that has waited still counts if its client has disconnected since.
         let is_set_up = client.app_permit.borrow().is_some();
         if is_set_up && preparation.is_none() || request == Call::ServerCheck {
@@ -60,18 +54,12 @@ impl Nacos {
                 preparation.await;
             }
             if await_admission(&stream.client, bytes).await {
-                nacos
-                    .gateway
-                    .update(|table| table.mark_active(stream.client.id()));
+                nacos.gateway.update(|table| table.mark_active(stream.client.id()));
                 return nacos.dispatch_call(stream, &credentials, request);
             }
             let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
             let failure = answers::without_stream(stream.call_type);
-            stream.fail(
-                &nacos.gateway,
-                failure,
-                &Refusal::new(RefusalKind::Malformed, reason),
-            );
+            stream.fail(&nacos.gateway, failure, &Refusal::new(RefusalKind::Malformed, reason));
         });
     }
 
@@ -89,43 +77,25 @@ impl Nacos {
                 stream.respond(&self.gateway, Ok(NacosResponse::ServerCheck(name)));
             }
             Call::HealthCheck => stream.respond(&self.gateway, Ok(NacosResponse::HealthCheck)),
-            Call::Publish {
-                service,
-                instances,
-                removed,
-                operation,
-                is_batch,
-            } => {
+            Call::Publish { service, instances, removed, operation, is_batch } => {
                 let grant = self.authorize_registration(id, &caller, Permission::Publish, &service);
                 let checked = self.check_registration(&service, &instances, !is_batch);
                 let grant = grant.and_then(|grant| checked.map(|()| grant));
-                let kind = ResponseKind::Published {
-                    operation,
-                    is_batch,
-                };
+                let kind = ResponseKind::Published { operation, is_batch };
                 self.submit(stream, kind, grant, |table, grant, call| match removed {
                     Some(instance) => table.deregister(id, grant, &instance, call),
                     None => table.set_instances(id, grant, &instances, call),
                 });
             }
-            Call::Subscribe {
-                service,
-                clusters,
-                subscribes,
-            } => self.subscribe(stream, &caller, &service, &clusters, subscribes),
-            Call::Query {
-                service,
-                clusters,
-                only_healthy,
-            } => {
+            Call::Subscribe { service, clusters, subscribes } => {
+                self.subscribe(stream, &caller, &service, &clusters, subscribes)
+            }
+            Call::Query { service, clusters, only_healthy } => {
                 let grant = self.authorize(&caller, Permission::Subscribe, &service);
                 let filter = self.instance_filter(&clusters, only_healthy, false);
-                self.submit(
-                    stream,
-                    ResponseKind::Queried,
-                    grant,
-                    |table, grant, call| table.query(id, grant, filter, call),
-                );
+                self.submit(stream, ResponseKind::Queried, grant, |table, grant, call| {
+                    table.query(id, grant, filter, call)
+                });
             }
             other => start(nacos.serve_elsewhere(stream, caller, other)),
         }
@@ -142,18 +112,9 @@ impl Nacos {
                     Err(refusal) => Err(refusal),
                 }
             }
-            Call::Persist {
-                persistent,
-                is_removal,
-                operation,
-            } => {
-                let stored = self
-                    .persist(&stream.client, &caller, persistent, is_removal)
-                    .await;
-                stored.map(|()| NacosResponse::Published {
-                    operation,
-                    is_batch: false,
-                })
+            Call::Persist { persistent, is_removal, operation } => {
+                let stored = self.persist(&stream.client, &caller, persistent, is_removal).await;
+                stored.map(|()| NacosResponse::Published { operation, is_batch: false })
             }
             Call::List { group, page } => {
                 let needed = page.number.saturating_mul(page.size);
@@ -178,9 +139,7 @@ impl Nacos {
     ) {
         let call = gateway::Call::Grpc(GrpcCall(stream, kind));
         match grant {
-            Ok(grant) => self
-                .gateway
-                .update_untimed(|table| begin(table, &grant, call)),
+            Ok(grant) => self.gateway.update_untimed(|table| begin(table, &grant, call)),
             Err(refusal) => self.gateway.respond(call, Err(refusal)),
         }
     }
@@ -228,21 +187,14 @@ impl Nacos {
     ) {
         let grant =
             self.authorize_registration(stream.client.id(), caller, Permission::Subscribe, service);
-        let (id, filter) = (
-            stream.client.id(),
-            self.instance_filter(clusters, false, false),
-        );
+        let (id, filter) = (stream.client.id(), self.instance_filter(clusters, false, false));
         if subscribes {
-            return self.submit(
-                stream,
-                ResponseKind::Subscribed,
-                grant,
-                |table, grant, call| table.subscribe(id, grant, filter, call),
-            );
+            return self.submit(stream, ResponseKind::Subscribed, grant, |table, grant, call| {
+                table.subscribe(id, grant, filter, call)
+            });
         }
         let service = self.id_of(service);
-        self.gateway
-            .update_untimed(|table| table.unsubscribe(id, &service, clusters));
+        self.gateway.update_untimed(|table| table.unsubscribe(id, &service, clusters));
         self.submit(
             stream,
             ResponseKind::Unsubscribed(service, filter.clone()),
@@ -255,11 +207,7 @@ impl Nacos {
 /// Runs a call as far as it goes in this turn. Only one that has to wait becomes a task.
 fn start(call: impl Future<Output = ()> + 'static) {
     let mut call = Box::pin(call);
-    if call
-        .as_mut()
-        .poll(&mut Context::from_waker(Waker::noop()))
-        .is_pending()
-    {
+    if call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
         rt::spawn(call);
     }
 }
@@ -267,58 +215,26 @@ fn start(call: impl Future<Output = ()> + 'static) {
 /// Describes a request for the log.
 fn describe(request: &Call) -> String {
     let name = |it: &NacosService| {
-        format!(
-            "service={:?} group={:?} namespace={:?}",
-            it.name, it.group, it.namespace
-        )
+        format!("service={:?} group={:?} namespace={:?}", it.name, it.group, it.namespace)
     };
     let text = match request {
         Call::ServerCheck => "server check".to_owned(),
         Call::HealthCheck => "health check".to_owned(),
-        Call::Publish {
-            service, instances, ..
-        } => {
+        Call::Publish { service, instances, .. } => {
             let instances: Vec<_> = instances.iter().map(Instance::to_string).collect();
-            format!(
-                "set instances {} instances=[{}]",
-                name(service),
-                instances.join(", ")
-            )
+            format!("set instances {} instances=[{}]", name(service), instances.join(", "))
         }
-        Call::Persist {
-            persistent,
-            is_removal,
-            ..
-        } => {
-            let action = if *is_removal {
-                "deregister"
-            } else {
-                "register"
-            };
+        Call::Persist { persistent, is_removal, .. } => {
+            let action = if *is_removal { "deregister" } else { "register" };
             let (service, instance) = (name(&persistent.service), &persistent.instance);
             format!("{action} persistent instance {service} instance={instance}")
         }
-        Call::Subscribe {
-            service,
-            clusters,
-            subscribes,
-        } => {
-            let action = if *subscribes {
-                "subscribe"
-            } else {
-                "unsubscribe"
-            };
+        Call::Subscribe { service, clusters, subscribes } => {
+            let action = if *subscribes { "subscribe" } else { "unsubscribe" };
             format!("{action} {} clusters={clusters:?}", name(service))
         }
-        Call::Query {
-            service,
-            clusters,
-            only_healthy,
-        } => {
-            format!(
-                "query {} clusters={clusters:?} healthyOnly={only_healthy}",
-                name(service)
-            )
+        Call::Query { service, clusters, only_healthy } => {
+            format!("query {} clusters={clusters:?} healthyOnly={only_healthy}", name(service))
         }
         Call::Configuration(request) => request.to_string(),
         Call::List { group, page } => format!(

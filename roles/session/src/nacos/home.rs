@@ -56,23 +56,15 @@ impl Nacos {
         let home = self.gateway.older_home_of(&instance)?;
         let service = NacosService::from_form(&form).ok()?;
         let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        let authorized = self
-            .gateway
-            .authorize(caller, Permission::Publish, &service);
+        let authorized = self.gateway.authorize(caller, Permission::Publish, &service);
         authorized.ok()?;
         let request = ForwardedRequest {
             method: method.to_owned(),
             endpoint: endpoint.to_owned(),
-            form: form
-                .with("Authorization", "")
-                .with("password", "")
-                .with("accessToken", ""),
+            form: form.with("Authorization", "").with("password", "").with("accessToken", ""),
             peer: caller.peer,
         };
-        let response = self
-            .gateway
-            .control
-            .request(ControlRequest::Forward(home, request));
+        let response = self.gateway.control.request(ControlRequest::Forward(home, request));
         let ControlResponse::Forward(response) = response.await? else {
             return None;
         };
@@ -87,11 +79,7 @@ impl Nacos {
             let refusal = Refusal::new(kind, &*response.text);
             self.gateway.refuse(caller.protocol, caller.peer, &refusal);
         }
-        Some(NacosHttpResult {
-            status,
-            is_json: response.is_json,
-            body: response.text.into(),
-        })
+        Some(NacosHttpResult { status, is_json: response.is_json, body: response.text.into() })
     }
 
     /// Handles a write that an older node forwarded.
@@ -120,13 +108,10 @@ impl Nacos {
     /// The older node has just authenticated the name, so it stands for the current key.
     fn forwarded_caller(&self, request: &ForwardedRequest) -> Caller {
         let guard = self.gateway.guard().borrow();
-        let principal = request
-            .form
-            .value(PRINCIPAL_PARAMETER)
-            .map(|name| Principal {
-                name: name.into(),
-                generation: guard.keys().find(name).map(|key| key.generation()),
-            });
+        let principal = request.form.value(PRINCIPAL_PARAMETER).map(|name| Principal {
+            name: name.into(),
+            generation: guard.keys().find(name).map(|key| key.generation()),
+        });
         Caller::new(principal, request.peer, Protocol::NacosHttp)
     }
 }

@@ -32,11 +32,7 @@ pub(super) struct RoutedRequest<'a> {
 
 impl<'a> RoutedRequest<'a> {
     pub(super) fn form_request(&self) -> FormRequest<'a> {
-        FormRequest {
-            caller: self.caller,
-            form: self.form,
-            is_local: self.is_local,
-        }
+        FormRequest { caller: self.caller, form: self.form, is_local: self.is_local }
     }
 
     /// Whether the path belongs to the console API of Nacos 3, which differs a little from its admin API.

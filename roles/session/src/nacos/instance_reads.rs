@@ -22,10 +22,7 @@ impl Nacos {
         request: &FormRequest<'_>,
         endpoints: Endpoints,
     ) -> Result<NacosHttpResult, Refusal> {
-        let (grant, form) = (
-            self.authorize_form(request, Permission::Subscribe)?,
-            request.form,
-        );
+        let (grant, form) = (self.authorize_form(request, Permission::Subscribe)?, request.form);
         let clusters = form.value("clusters").or(form.value("clusterName"));
         let clusters = clusters.unwrap_or_default();
         check_name("clusters", clusters)?;
@@ -48,11 +45,7 @@ impl Nacos {
     ) -> Result<NacosHttpResult, Refusal> {
         let grant = self.authorize_form(request, Permission::Subscribe)?;
         let requested = Instance::from_form(request.form).map_err(malformed)?;
-        let found = match self
-            .gateway
-            .instances_of(&grant, Some(address_of(&requested)?))
-            .await
-        {
+        let found = match self.gateway.instances_of(&grant, Some(address_of(&requested)?)).await {
             Ok(listed) => {
                 let listed = listed.into_iter();
                 let listed = listed.filter(|it| it.instance.cluster == requested.cluster);

@@ -56,11 +56,7 @@ impl Nacos {
         };
         // The caller's address is the one that the other node saw.
         let is_local = false;
-        let request = FormRequest {
-            caller,
-            form,
-            is_local,
-        };
+        let request = FormRequest { caller, form, is_local };
         self.perform_write(write, &request).await
     }
 
@@ -114,9 +110,7 @@ impl Nacos {
             return Ok(());
         }
         let mut singles = instances.iter().filter(|_| is_single);
-        singles
-            .try_for_each(rules::check_single)
-            .map_err(malformed)?;
+        singles.try_for_each(rules::check_single).map_err(malformed)?;
         rules::check_names(service, instances).map_err(malformed)
     }
 
@@ -162,10 +156,7 @@ impl Nacos {
                     checked?;
                 }
                 tracing::debug!(target: "rollcall::nacos::beats", peer = %request.caller.peer, "heartbeat of an unknown instance");
-                (
-                    HEARTBEAT_UNKNOWN,
-                    limits::LEASE_INTERVAL_DEFAULT.as_millis(),
-                )
+                (HEARTBEAT_UNKNOWN, limits::LEASE_INTERVAL_DEFAULT.as_millis())
             }
         };
         let is_light = self.is_light_beat_enabled.get();
@@ -183,9 +174,7 @@ impl Nacos {
         let change = OverrideChange {
             enabled: edit.enabled,
             weight: edit.weight,
-            metadata: metadata
-                .map(|(key, value)| (key.clone(), Some(value.clone())))
-                .collect(),
+            metadata: metadata.map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
             replaces_metadata: edit.metadata.is_some(),
             ..OverrideChange::default()
         };
@@ -219,12 +208,8 @@ impl Nacos {
     ) -> Result<(), Refusal> {
         let (service, address) = (self.id_of(&named.service), address_of(&named.instance)?);
         let attempt = |may_precede| {
-            let change = OverrideChange {
-                may_precede,
-                ..change.clone()
-            };
-            self.gateway
-                .change_override(request.caller, &service, address.clone(), change)
+            let change = OverrideChange { may_precede, ..change.clone() };
+            self.gateway.change_override(request.caller, &service, address.clone(), change)
         };
         let mut result = attempt(named.instance.ephemeral).await;
         if named.instance.ephemeral || !result.as_ref().is_err_and(is_not_found) {
@@ -260,9 +245,7 @@ impl Nacos {
         if gateway.lease(request.caller, renewal).await? == LeaseReply::Unknown {
             return Ok(());
         }
-        let listed = gateway
-            .instances_of(&grant, Some(address_of(instance)?))
-            .await?;
+        let listed = gateway.instances_of(&grant, Some(address_of(instance)?)).await?;
         let own = listed.into_iter().filter(|it| {
             let owner = it.register_id.owner_tag();
             (owner.is_none() || owner == grant.owner_tag())

@@ -29,22 +29,16 @@ impl Nacos {
         let metadata = metadata.ok_or_else(|| malformed("parameter metadata is missing"))?;
         let metadata = parse_metadata(metadata).map_err(malformed)?.into_iter();
         let change = OverrideChange {
-            metadata: metadata
-                .map(|(key, value)| (key, new_value(value)))
-                .collect(),
+            metadata: metadata.map(|(key, value)| (key, new_value(value))).collect(),
             ..OverrideChange::default()
         };
-        let named = form
-            .value("instances")
-            .map(BatchTarget::parse_list)
-            .transpose();
+        let named = form.value("instances").map(BatchTarget::parse_list).transpose();
         let named: BTreeSet<_> = named.map_err(malformed)?.into_iter().flatten().collect();
         let selected = listed
             .into_iter()
             .filter(|it| named.is_empty() || named.contains(&target(&it.instance)));
-        let selected: BTreeMap<_, _> = selected
-            .map(|it| (it.address, describe(&it.instance)))
-            .collect();
+        let selected: BTreeMap<_, _> =
+            selected.map(|it| (it.address, describe(&it.instance))).collect();
         // The size of the list bounds an operator's batch.
         if selected.len() > limits::HTTP_ADDRESSES_MAX && !caller.is_operator {
             let (count, limit) = (selected.len(), limits::HTTP_ADDRESSES_MAX);
@@ -53,38 +47,24 @@ impl Nacos {
         }
         let mut updated = Vec::new();
         for (address, description) in selected {
-            match self
-                .gateway
-                .change_override(caller, service, address, change.clone())
-                .await
-            {
+            match self.gateway.change_override(caller, service, address, change.clone()).await {
                 Ok(()) => updated.push(description),
                 Err(refusal) if refusal.kind == RefusalKind::NotFound => {}
                 Err(refusal) if refusal.kind == RefusalKind::Denied && named.is_empty() => {}
                 Err(refusal) => return Err(refusal),
             }
         }
-        Ok(NacosHttpResult::json(
-            json!({"updated": updated}).to_string(),
-        ))
+        Ok(NacosHttpResult::json(json!({"updated": updated}).to_string()))
     }
 }
 
 fn target(instance: &Instance) -> BatchTarget {
-    BatchTarget {
-        ip: instance.ip.clone(),
-        port: instance.port,
-        cluster: instance.cluster.clone(),
-    }
+    BatchTarget { ip: instance.ip.clone(), port: instance.port, cluster: instance.cluster.clone() }
 }
 
 /// An entry of the response, as Nacos writes it.
 fn describe(instance: &Instance) -> String {
     let (ip, port, cluster) = (instance.ip_as_sent(), instance.port, &instance.cluster);
-    let kind = if instance.ephemeral {
-        "ephemeral"
-    } else {
-        "persist"
-    };
+    let kind = if instance.ephemeral { "ephemeral" } else { "persist" };
     format!("{ip}:{port}:localhost:{cluster}:{kind}")
 }

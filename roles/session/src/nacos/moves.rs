@@ -30,9 +30,7 @@ impl Nacos {
             }
             None if is_notified => limits::NACOS_CLOSE_DELAY,
             None => {
-                return self
-                    .gateway
-                    .close(id, SocketEndedBy::Us(CloseReason::Drain));
+                return self.gateway.close(id, SocketEndedBy::Us(CloseReason::Drain));
             }
         };
         self.gateway.update(|table| table.close_after(id, delay));

@@ -85,10 +85,7 @@ impl NacosOperation {
 }
 
 fn is_from_sdk(head: &RequestHead) -> bool {
-    let product = head
-        .headers
-        .get(USER_AGENT)
-        .and_then(|it| it.as_bytes().get(..5));
+    let product = head.headers.get(USER_AGENT).and_then(|it| it.as_bytes().get(..5));
     product.is_some_and(|it| it.eq_ignore_ascii_case(b"nacos"))
         || head.headers.contains_key("client-version")
 }
@@ -96,10 +93,7 @@ fn is_from_sdk(head: &RequestHead) -> bool {
 /// Finds `name=value` as SDKs write it. Another spelling only puts the request into another queue.
 fn has_parameter(request: &HttpRequest, parameter: &str) -> bool {
     let body = Some(&request.body[..]).filter(|it| it.len() <= limits::HTTP_SHORT_BODY_BYTES);
-    let forms = [
-        request.head.uri.query(),
-        body.and_then(|it| str::from_utf8(it).ok()),
-    ];
+    let forms = [request.head.uri.query(), body.and_then(|it| str::from_utf8(it).ok())];
     forms
         .into_iter()
         .flatten()
@@ -118,21 +112,13 @@ mod tests {
 
     fn work(line: &str, agent: &str, body: &'static str) -> Option<HttpWork> {
         let (method, target) = line.split_once(' ').expect("a method");
-        let builder = hyper::Request::builder()
-            .method(method)
-            .uri(format!("/nacos{target}"));
+        let builder = hyper::Request::builder().method(method).uri(format!("/nacos{target}"));
         let built = builder.header(USER_AGENT, agent).body(());
         let (head, ()) = built.expect("a request").into_parts();
         let operation = NacosOperation::find(method, head.uri.path().to_owned());
         assert!(operation.area.is_some(), "{line}");
         let peer = ([127, 0, 0, 1], 1).into();
-        operation.work(&HttpRequest {
-            head,
-            body: body.into(),
-            peer,
-            local: peer,
-            is_tls: false,
-        })
+        operation.work(&HttpRequest { head, body: body.into(), peer, local: peer, is_tls: false })
     }
 
     #[test]
@@ -151,16 +137,8 @@ mod tests {
     #[test]
     fn only_requests_that_their_clients_retry_are_refusable() {
         for (line, body, expected) in [
-            (
-                "POST /v1/ns/instance",
-                "heartBeat=true",
-                Refusable(Registration),
-            ),
-            (
-                "POST /v1/ns/instance",
-                "ip=a&ephemeral=False",
-                Refusable(StoredWrite),
-            ),
+            ("POST /v1/ns/instance", "heartBeat=true", Refusable(Registration)),
+            ("POST /v1/ns/instance", "ip=a&ephemeral=False", Refusable(StoredWrite)),
             ("DELETE /v1/ns/instance", "", Deregistration(Registration)),
             ("GET /v1/ns/instance/list", "", Unrefusable(Read)),
             ("POST /v1/cs/configs/listener", "", Unrefusable(Read)),
@@ -169,9 +147,6 @@ mod tests {
         ] {
             assert_eq!(work(line, SDK, body), Some(expected), "{line}");
         }
-        assert_eq!(
-            work("GET /v1/ns/instance/list", "curl/8", ""),
-            Some(Refusable(Read))
-        );
+        assert_eq!(work("GET /v1/ns/instance/list", "curl/8", ""), Some(Refusable(Read)));
     }
 }

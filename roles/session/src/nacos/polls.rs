@@ -62,11 +62,7 @@ impl Nacos {
         udp_port: u16,
         filter: InstanceFilter,
     ) -> Result<Bytes, Refusal> {
-        let udp_port = if endpoints.takes_datagrams() {
-            udp_port
-        } else {
-            0
-        };
+        let udp_port = if endpoints.takes_datagrams() { udp_port } else { 0 };
         let poll = NacosPoll {
             grant: grant.clone(),
             // Datagrams go only to the requester's IP address, so a client cannot direct them at
@@ -87,8 +83,7 @@ impl Nacos {
         let ticket = response.ticket;
         if let Some(core) = core {
             self.pollers.forwarded.update(|count| count + 1);
-            self.gateway
-                .send_poll_message(core, PollMessage::Request { from, poll, ticket });
+            self.gateway.send_poll_message(core, PollMessage::Request { from, poll, ticket });
         } else {
             self.serve_poll(poll, Call::Task(ticket));
         }
@@ -103,8 +98,7 @@ impl Nacos {
             }
             PollMessage::Response { list, ticket } => {
                 self.pollers.forwarded.update(|count| count - 1);
-                self.gateway
-                    .respond(Call::Task(ticket), list.map(Reply::List));
+                self.gateway.respond(Call::Task(ticket), list.map(Reply::List));
             }
         }
     }
@@ -124,9 +118,7 @@ impl Nacos {
             poll.udp_address.set_port(0);
         }
         match self.poller(poll.udp_address, poll.local) {
-            Ok(id) => self
-                .gateway
-                .update(|table| table.poll(id, &poll.grant, poll.filter, call)),
+            Ok(id) => self.gateway.update(|table| table.poll(id, &poll.grant, poll.filter, call)),
             Err(refusal) => self.gateway.respond(call, Err(refusal)),
         }
     }
@@ -165,16 +157,8 @@ impl Nacos {
         let id = gateway.update(|table| table.open(ClientKind::Poller, peer, local))?;
         if let Some(socket) = socket.map(Rc::new) {
             let (running, ended) = oneshot::channel();
-            rt::spawn(receive_acknowledgements(
-                Rc::clone(gateway),
-                id,
-                Rc::clone(&socket),
-                ended,
-            ));
-            let outlet = Outlet::Udp {
-                socket,
-                _receiver: Rc::new(running),
-            };
+            rt::spawn(receive_acknowledgements(Rc::clone(gateway), id, Rc::clone(&socket), ended));
+            let outlet = Outlet::Udp { socket, _receiver: Rc::new(running) };
             gateway.update_untimed(|table| table.host.insert(id, outlet));
         }
         pollers.borrow_mut().insert(peer, id);

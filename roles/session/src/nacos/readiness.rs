@@ -42,15 +42,11 @@ impl Nacos {
         let reason = readiness.unready_reason.filter(|_| !readiness.is_isolated);
         let (status, body) = match reason {
             None => (StatusCode::OK, json!({"status": "UP"})),
-            Some(reason) => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                json!({"status": "DOWN", "reason": reason}),
-            ),
+            Some(reason) => {
+                (StatusCode::SERVICE_UNAVAILABLE, json!({"status": "DOWN", "reason": reason}))
+            }
         };
-        Ok(NacosHttpResult {
-            status,
-            ..NacosHttpResult::json(body.to_string())
-        })
+        Ok(NacosHttpResult { status, ..NacosHttpResult::json(body.to_string()) })
     }
 
     /// `/nacos/serverlist`.
@@ -89,17 +85,9 @@ impl Nacos {
     }
 
     async fn readiness(&self) -> Result<NodeReadiness, Refusal> {
-        match self
-            .gateway
-            .control
-            .request(ControlRequest::Readiness)
-            .await
-        {
+        match self.gateway.control.request(ControlRequest::Readiness).await {
             Some(ControlResponse::Readiness(readiness)) => Ok(readiness),
-            _ => Err(Refusal::new(
-                RefusalKind::Busy,
-                "the node is too busy to respond; retry",
-            )),
+            _ => Err(Refusal::new(RefusalKind::Busy, "the node is too busy to respond; retry")),
         }
     }
 }

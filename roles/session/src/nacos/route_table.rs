@@ -19,12 +19,7 @@ impl<O> Route<O> {
         while literal_bytes < path.len() && path.as_bytes()[literal_bytes] != b'*' {
             literal_bytes += 1;
         }
-        Self {
-            method,
-            path,
-            literal_bytes,
-            operation,
-        }
+        Self { method, path, literal_bytes, operation }
     }
 
     fn has_path(&self, path: &str) -> bool {
@@ -80,12 +75,7 @@ mod tests {
     #[test]
     fn a_wildcard_matches_exactly_one_segment() {
         assert_eq!(find(&ROUTES, "PUT", "/nacos/a/é/b"), Some(3));
-        for path in [
-            "/nacos/a/b",
-            "/nacos/a/x/y/b",
-            "/nacos/a/x/b/",
-            "/nacos/ax/b",
-        ] {
+        for path in ["/nacos/a/b", "/nacos/a/x/y/b", "/nacos/a/x/b/", "/nacos/ax/b"] {
             assert_eq!(find(&ROUTES, "PUT", path), None, "{path}");
         }
     }

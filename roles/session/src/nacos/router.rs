@@ -41,13 +41,10 @@ impl Nacos {
             call: &NacosHttpCall::of(path),
             http,
         };
-        self.dispatch(operation.area, &request)
-            .await
-            .unwrap_or_else(|refusal| {
-                self.gateway
-                    .refuse(Protocol::NacosHttp, caller.peer, &refusal);
-                request.respond(HttpError::from(refusal).into())
-            })
+        self.dispatch(operation.area, &request).await.unwrap_or_else(|refusal| {
+            self.gateway.refuse(Protocol::NacosHttp, caller.peer, &refusal);
+            request.respond(HttpError::from(refusal).into())
+        })
     }
 
     /// The port has answered a wrong method on a known path, from [`allowed_methods`].

@@ -29,10 +29,7 @@ impl Nacos {
         if api == ToolApi::V2 {
             page = page.at_most(V2_PAGE_SIZE_MAX);
         }
-        let (count, names) = self
-            .gateway
-            .list_services(request.caller, &group, page.end())
-            .await?;
+        let (count, names) = self.gateway.list_services(request.caller, &group, page.end()).await?;
         let field = request.call.field_name("doms", "services");
         let body = json!({"count": count, field: page.of(&names).collect::<Vec<_>>()});
         Ok(NacosHttpResult::json(body.to_string()))
@@ -58,13 +55,9 @@ impl Nacos {
         request: &FormRequest<'_>,
     ) -> Result<NacosHttpResult, Refusal> {
         let service = NacosService::from_form(request.form)?.id();
-        check_name(
-            "clusterName",
-            request.form.value("clusterName").unwrap_or_default(),
-        )?;
+        check_name("clusterName", request.form.value("clusterName").unwrap_or_default())?;
         let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
-        self.store(request, StoredChange::EditSettings(service, edit))
-            .await?;
+        self.store(request, StoredChange::EditSettings(service, edit)).await?;
         Ok(NacosHttpResult::ok())
     }
 
@@ -74,11 +67,7 @@ impl Nacos {
         request: &RoutedRequest<'_>,
     ) -> Result<NacosHttpResult, Refusal> {
         let form = &request.form.clone().with("metadata", "");
-        self.edit_service(&FormRequest {
-            form,
-            ..request.form_request()
-        })
-        .await
+        self.edit_service(&FormRequest { form, ..request.form_request() }).await
     }
 
     /// Removes the settings of a service that has no instances. An operator whose key cannot see the
@@ -94,8 +83,7 @@ impl Nacos {
             return Err(ToolErrorCode::ServiceNotEmpty.error(message));
         }
         let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
-        self.store(request, StoredChange::RemoveSettings(service.id()))
-            .await?;
+        self.store(request, StoredChange::RemoveSettings(service.id())).await?;
         Ok(NacosHttpResult::ok())
     }
 

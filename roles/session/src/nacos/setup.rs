@@ -32,8 +32,7 @@ impl Nacos {
     /// Asks a client to connect to another node, and closes the connection, because some clients
     /// ignore that request.
     pub(super) fn reset(&self, connection: &GrpcClient, refusal: &Refusal) {
-        self.gateway
-            .refuse(Protocol::NacosGrpc, connection.peer, refusal);
+        self.gateway.refuse(Protocol::NacosGrpc, connection.peer, refusal);
         let outbox = &connection.outbox;
         outbox.send(response::reset("", ""), None);
         outbox.close(SocketEndedBy::Us(CloseReason::Limit));

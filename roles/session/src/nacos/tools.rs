@@ -46,8 +46,7 @@ impl Nacos {
                 let api = ToolApi::of_path(request.path);
                 let response = code.and_then(|it| responses::error(api, it, &refusal));
                 let response = response.ok_or_else(|| refusal.clone())?;
-                self.gateway
-                    .refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+                self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
                 Ok(response)
             }
         }
@@ -90,10 +89,7 @@ impl Nacos {
             GetService => (CatalogQuery::Service(queries::service(form)?), plain),
             CatalogService => (CatalogQuery::CatalogService(queries::service(form)?), plain),
             CatalogServices => (queries::services(form, api)?, plain),
-            CatalogInstances => (
-                queries::instances(form, api, request.is_v3_console())?,
-                plain,
-            ),
+            CatalogInstances => (queries::instances(form, api, request.is_v3_console())?, plain),
             SearchNames => (queries::names(form)?, plain),
             ListSubscribers => (queries::subscribers(form, api)?, plain),
             ListTargets => {
@@ -157,8 +153,7 @@ impl Nacos {
             let message = format!("switch {entry} cannot be set on one node only; omit debug");
             return Err(malformed(message).into());
         }
-        self.ask_catalog(request, CatalogQuery::SetSwitch(switch, on))
-            .await?;
+        self.ask_catalog(request, CatalogQuery::SetSwitch(switch, on)).await?;
         Ok(NacosHttpResult::ok())
     }
 
@@ -207,7 +202,5 @@ impl Nacos {
 fn require_operator(is_allowed: bool) -> Result<(), Refusal> {
     let message =
         "permission denied: this change needs the admin token or a key with the role operate";
-    is_allowed
-        .then_some(())
-        .ok_or_else(|| Refusal::new(RefusalKind::Denied, message))
+    is_allowed.then_some(()).ok_or_else(|| Refusal::new(RefusalKind::Denied, message))
 }

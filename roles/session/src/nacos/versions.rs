@@ -51,27 +51,17 @@ impl NacosHttpResult {
     }
 
     pub(super) fn text(body: impl Into<Bytes>) -> Self {
-        Self {
-            status: StatusCode::OK,
-            is_json: false,
-            body: body.into(),
-        }
+        Self { status: StatusCode::OK, is_json: false, body: body.into() }
     }
 
     pub(super) fn json(body: impl Into<Bytes>) -> Self {
-        Self {
-            is_json: true,
-            ..Self::text(body)
-        }
+        Self { is_json: true, ..Self::text(body) }
     }
 }
 
 impl From<HttpError> for NacosHttpResult {
     fn from(HttpError(status, message): HttpError) -> Self {
-        Self {
-            status,
-            ..Self::text(message)
-        }
+        Self { status, ..Self::text(message) }
     }
 }
 
@@ -92,10 +82,7 @@ impl NacosHttpCall {
         } else {
             ApiVersion::V1
         };
-        Self {
-            api,
-            is_about_instance: path.ends_with("/instance"),
-        }
+        Self { api, is_about_instance: path.ends_with("/instance") }
     }
 
     pub(super) fn version(&self) -> ApiVersion {
@@ -112,11 +99,7 @@ impl NacosHttpCall {
 
     /// Renders a response in the client's API version.
     pub(super) fn response(&self, result: NacosHttpResult) -> HttpResponse {
-        let NacosHttpResult {
-            status,
-            is_json,
-            mut body,
-        } = result;
+        let NacosHttpResult { status, is_json, mut body } = result;
         if !status.is_success() {
             body = redact_echo(&String::from_utf8_lossy(&body)).into();
         }
@@ -127,11 +110,7 @@ impl NacosHttpCall {
             _ => {
                 let (code, message) = self.failure(status);
                 let data = String::from_utf8_lossy(&body);
-                reply::json(&Envelope {
-                    code,
-                    message,
-                    data,
-                })
+                reply::json(&Envelope { code, message, data })
             }
         };
         *response.status_mut() = status;
@@ -171,24 +150,14 @@ pub(super) fn v3_heartbeat_response(call: &NacosHttpCall, result: NacosHttpResul
         return call.response(result);
     }
     match serde_json::from_slice(&result.body) {
-        Ok(HeartbeatResult {
-            code: HEARTBEAT_UNKNOWN,
-        }) => {
+        Ok(HeartbeatResult { code: HEARTBEAT_UNKNOWN }) => {
             let (code, message) = NO_INSTANCE;
-            reply::json(&Envelope {
-                code,
-                message,
-                data: (),
-            })
+            reply::json(&Envelope { code, message, data: () })
         }
         _ => success("ok"),
     }
 }
 
 fn success(data: impl Serialize) -> HttpResponse {
-    reply::json(&Envelope {
-        code: 0,
-        message: "success",
-        data,
-    })
+    reply::json(&Envelope { code: 0, message: "success", data })
 }

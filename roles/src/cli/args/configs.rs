@@ -122,12 +122,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "ID", default_value = "public")]
     pub namespace: String,
     /// What to do if an entry exists and differs
-    #[arg(
-        long,
-        value_name = "POLICY",
-        default_value = "abort",
-        ignore_case = true
-    )]
+    #[arg(long, value_name = "POLICY", default_value = "abort", ignore_case = true)]
     pub on_conflict: OnConflict,
     /// Import the other entries if some cannot be imported
     #[arg(long)]

@@ -124,10 +124,7 @@ pub struct Flags {
 impl Flags {
     /// Flags that name only a configuration file.
     pub fn from_file(config: Option<PathBuf>) -> Self {
-        Self {
-            config,
-            ..Self::default()
-        }
+        Self { config, ..Self::default() }
     }
 
     /// The keys that the flags set.
@@ -143,20 +140,10 @@ impl Flags {
             ("--advertise", "node", "advertise", self.advertise),
             ("--bind", "node", "bind", self.bind),
             ("--cluster", "cluster", "name", self.cluster),
-            (
-                "--cluster-secret-file",
-                "cluster",
-                "secret_file",
-                self.cluster_secret_file,
-            ),
+            ("--cluster-secret-file", "cluster", "secret_file", self.cluster_secret_file),
             ("--meta", "cluster", "meta", self.meta),
             ("--cluster-listen", "cluster", "listen", self.cluster_listen),
-            (
-                "--cluster-advertise",
-                "cluster",
-                "advertise",
-                self.cluster_advertise,
-            ),
+            ("--cluster-advertise", "cluster", "advertise", self.cluster_advertise),
             ("--copies", "cluster", "copies", self.copies),
             ("--node-name", "node", "name", self.node_name),
             ("--open", "access", "open", self.open),
@@ -170,12 +157,7 @@ impl Flags {
             ("--log-format", "log", "format", self.log_format),
         ];
         let given = |(flag, section, key, value): (_, _, _, Option<String>)| {
-            value.map(|value| FlagValue {
-                flag,
-                section,
-                key,
-                value,
-            })
+            value.map(|value| FlagValue { flag, section, key, value })
         };
         flags.into_iter().filter_map(given).collect()
     }
@@ -202,10 +184,8 @@ mod tests {
     #[test]
     fn the_help_of_every_flag_gives_its_variable_and_default() {
         let command = CommandLine::command();
-        let defaults: toml::Table = Config::default()
-            .to_string()
-            .parse()
-            .expect("the effective configuration is TOML");
+        let defaults: toml::Table =
+            Config::default().to_string().parse().expect("the effective configuration is TOML");
 
         for flag in every_flag_set() {
             let id = flag.flag.trim_start_matches("--").replace('-', "_");
@@ -227,16 +207,8 @@ mod tests {
                 Some(toml::Value::String(text)) => text.clone(),
                 Some(value) => value.to_string(),
             };
-            assert!(
-                help.contains(&format!("[env: {variable}]")),
-                "{}: {help}",
-                flag.flag
-            );
-            assert!(
-                help.contains(&format!("[default: {default}]")),
-                "{}: {help}",
-                flag.flag
-            );
+            assert!(help.contains(&format!("[env: {variable}]")), "{}: {help}", flag.flag);
+            assert!(help.contains(&format!("[default: {default}]")), "{}: {help}", flag.flag);
         }
     }
 
@@ -260,10 +232,9 @@ mod tests {
             "listen" | "http" => "127.0.0.1:0",
             _ => "some-name",
         };
-        let flags = every_flag_set().into_iter().map(|flag| FlagValue {
-            value: valid(&flag).to_owned(),
-            ..flag
-        });
+        let flags = every_flag_set()
+            .into_iter()
+            .map(|flag| FlagValue { value: valid(&flag).to_owned(), ..flag });
 
         let config = Config::load(None, [], flags).expect("all flags are keys");
 
@@ -277,18 +248,12 @@ mod tests {
     fn every_flag_set() -> Vec<FlagValue> {
         let command = CommandLine::command();
         let takes_value = |id: &str| !matches!(id, "config" | "help" | "version");
-        let flags = command
-            .get_arguments()
-            .filter(|argument| takes_value(argument.get_id().as_str()));
+        let flags =
+            command.get_arguments().filter(|argument| takes_value(argument.get_id().as_str()));
         let words = flags.flat_map(|flag| {
-            [
-                format!("--{}", flag.get_long().expect("flags are long")),
-                "x".to_owned(),
-            ]
+            [format!("--{}", flag.get_long().expect("flags are long")), "x".to_owned()]
         });
-        let line: Vec<_> = std::iter::once("rollcall".to_owned())
-            .chain(words)
-            .collect();
+        let line: Vec<_> = std::iter::once("rollcall".to_owned()).chain(words).collect();
         let count = line.len() / 2;
         let values = CommandLine::parse_from(line).flags.values();
         assert_eq!(values.len(), count, "a flag is missing in Flags::values");

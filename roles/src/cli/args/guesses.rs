@@ -45,10 +45,7 @@ const NODE: &str = "--http or ROLLCALL_HTTP selects the node that a command cont
 
 /// The first words of a command line, each with its alternatives, and the tip. The first match counts.
 const COMMAND_TIPS: &[(&str, &str)] = &[
-    (
-        "get|list|describe|catalog node|nodes|no|members|datacenters",
-        STATUS,
-    ),
+    ("get|list|describe|catalog node|nodes|no|members|datacenters", STATUS),
     (
         "get|list|describe config|configs|configmap|configmaps|cm",
         "use `rollcall config list` or `rollcall config get DATA_ID`",
@@ -59,19 +56,10 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
     ),
     ("get|list|create namespace|namespaces|ns", NAMESPACES),
     ("get|list|describe|health service|services|svc", SERVICES),
-    (
-        "service|services|instance|instances register|add|create",
-        REGISTER,
-    ),
-    (
-        "service|services|instance|instances deregister|remove|delete|rm",
-        DEREGISTER,
-    ),
+    ("service|services|instance|instances register|add|create", REGISTER),
+    ("service|services|instance|instances deregister|remove|delete|rm", DEREGISTER),
     ("member|members|node|nodes|cluster add|join|promote", JOIN),
-    (
-        "member|members|node|nodes|cluster remove|delete|leave|drain",
-        LEAVE,
-    ),
+    ("member|members|node|nodes|cluster remove|delete|leave|drain", LEAVE),
     ("meta list|ls|status", STATUS),
     ("config|kv create|add|apply|edit|update|write", SET),
     (
@@ -79,18 +67,9 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
         "use `rollcall config get DATA_ID` or `rollcall config history DATA_ID`",
     ),
     ("config check|validate|view", CHECK),
-    (
-        "config use-context|set-context|get-contexts|current-context",
-        NODE,
-    ),
-    (
-        "member|members|node|nodes|cluster|peers|leader|raft|operator|endpoint|alarm",
-        STATUS,
-    ),
-    (
-        "service|services|svc|catalog|naming|describe|inspect|lookup|resolve|query|search",
-        SERVICES,
-    ),
+    ("config use-context|set-context|get-contexts|current-context", NODE),
+    ("member|members|node|nodes|cluster|peers|leader|raft|operator|endpoint|alarm", STATUS),
+    ("service|services|svc|catalog|naming|describe|inspect|lookup|resolve|query|search", SERVICES),
     (
         "get",
         "use `rollcall config get DATA_ID` for a configuration entry, or `rollcall show SERVICE`",
@@ -101,22 +80,10 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
         "use `rollcall config delete DATA_ID`, or `rollcall instance offline SERVICE ADDRESS`",
     ),
     ("register|lease", REGISTER),
-    (
-        "deregister|unregister|unpublish|maint|offline|disable",
-        DEREGISTER,
-    ),
-    (
-        "online|enable",
-        "use `rollcall instance online SERVICE ADDRESS`",
-    ),
-    (
-        "instances|endpoints",
-        "use `rollcall instance list SERVICE`",
-    ),
-    (
-        "watch",
-        "`rollcall subscribe SERVICE` prints each change of a service",
-    ),
+    ("deregister|unregister|unpublish|maint|offline|disable", DEREGISTER),
+    ("online|enable", "use `rollcall instance online SERVICE ADDRESS`"),
+    ("instances|endpoints", "use `rollcall instance list SERVICE`"),
+    ("watch", "`rollcall subscribe SERVICE` prints each change of a service"),
     (
         "agent|server|start|startup|run|standalone",
         "`rollcall serve` runs a node, and `rollcall demo` runs one with sample data",
@@ -127,18 +94,9 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
     ),
     ("join", JOIN),
     ("leave|force-leave|decommission", LEAVE),
-    (
-        "cordon|uncordon|undrain",
-        "use `rollcall drain NODE` or `rollcall drain NODE --cancel`",
-    ),
-    (
-        "snapshot|save|dump",
-        "use `rollcall backup FILE` or `rollcall restore FILE`",
-    ),
-    (
-        "export",
-        "use `rollcall backup FILE` or `rollcall config export FILE`",
-    ),
+    ("cordon|uncordon|undrain", "use `rollcall drain NODE` or `rollcall drain NODE --cancel`"),
+    ("snapshot|save|dump", "use `rollcall backup FILE` or `rollcall restore FILE`"),
+    ("export", "use `rollcall backup FILE` or `rollcall config export FILE`"),
     (
         "import|migrate",
         "use `rollcall import-nacos URL`, `rollcall config import FILE` or `rollcall restore FILE`",
@@ -153,24 +111,15 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
         "`rollcall access` manages access keys and their permissions",
     ),
     ("login", CREDENTIALS),
-    (
-        "cert|certs|certificate",
-        "`rollcall tls` creates and revokes certificates",
-    ),
+    ("cert|certs|certificate", "`rollcall tls` creates and revokes certificates"),
     ("namespace|namespaces|ns", NAMESPACES),
     (
         "log|logs|monitor|event|events",
         "`rollcall history` shows the changes of services; a node logs to standard error (journalctl -u rollcall)",
     ),
-    (
-        "metrics|stats",
-        "`rollcall top` shows the load, and every node serves /metrics on port 9615",
-    ),
+    ("metrics|stats", "`rollcall top` shows the load, and every node serves /metrics on port 9615"),
     ("ping", "`rollcall ready` checks one node"),
-    (
-        "ui|console|dashboard|web",
-        "open http://HOST:9603/console in a browser",
-    ),
+    ("ui|console|dashboard|web", "open http://HOST:9603/console in a browser"),
     (
         "compact|compaction|defrag",
         "a node compacts its journal by itself; `rollcall journal DIR` shows the size",
@@ -188,37 +137,22 @@ const OPTION_TIPS: &[(&str, &str)] = &[
         "--cacert|--cert|--key|--ca-file",
         "name the TLS files in a configuration file, such as --config tls/operator.toml",
     ),
-    (
-        "-o|--output|--format|-w|--write-out",
-        "commands that read have --json",
-    ),
+    ("-o|--output|--format|-w|--write-out", "commands that read have --json"),
     ("-n|--tenant", "--namespace selects a namespace"),
-    (
-        "-c|--config-file|--config-dir",
-        "--config names the configuration file",
-    ),
+    ("-c|--config-file|--config-dir", "--config names the configuration file"),
     ("--join|--retry-join|--initial-cluster", JOIN),
-    (
-        "-v",
-        "--version prints the version, and --log sets the log level",
-    ),
+    ("-v", "--version prints the version, and --log sets the log level"),
 ];
 
 /// Adds the aliases of the command at `path`, such as `rollcall config set`.
 pub(super) fn with_aliases(command: Command, path: &str) -> Command {
-    let own = ALIASES
-        .iter()
-        .filter(|(it, _)| path.strip_prefix("rollcall ") == Some(it));
+    let own = ALIASES.iter().filter(|(it, _)| path.strip_prefix("rollcall ") == Some(it));
     command.aliases(own.flat_map(|(_, aliases)| aliases.split('|')))
 }
 
 /// The words of a command line from the command on. Every option before it has a value.
 fn command_words(line: &[OsString]) -> Vec<&str> {
-    let mut words = line
-        .iter()
-        .skip(1)
-        .map(|it| it.to_str().unwrap_or_default())
-        .peekable();
+    let mut words = line.iter().skip(1).map(|it| it.to_str().unwrap_or_default()).peekable();
     while let Some(option) = words.next_if(|it| it.starts_with("--")) {
         if !option.contains('=') {
             words.next();
@@ -233,19 +167,15 @@ pub(super) fn with_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error
     let argument = error.get(ContextKind::InvalidArg).map(ToString::to_string);
     let tip = match (error.kind(), argument) {
         (ErrorKind::UnknownArgument, Some(it)) if it.starts_with('-') => find(OPTION_TIPS, &[&it]),
-        (ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand, _) => find(
-            COMMAND_TIPS,
-            words.strip_prefix(&["help"]).unwrap_or(&words),
-        ),
+        (ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand, _) => {
+            find(COMMAND_TIPS, words.strip_prefix(&["help"]).unwrap_or(&words))
+        }
         _ => None,
     };
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
 }
@@ -255,7 +185,5 @@ fn find(tips: &[(&str, &'static str)], words: &[&str]) -> Option<&'static str> {
         let mut parts = pattern.split(' ').enumerate();
         parts.all(|(at, part)| part.split('|').any(|it| words.get(at) == Some(&it)))
     };
-    tips.iter()
-        .find(|(it, _)| is_match(it))
-        .map(|(_, tip)| *tip)
+    tips.iter().find(|(it, _)| is_match(it)).map(|(_, tip)| *tip)
 }

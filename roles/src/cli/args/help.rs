@@ -18,18 +18,12 @@ pub const EXIT_CODES: [(&str, &str); 5] = [
         "1",
         "A request failed or was refused, the cluster is degraded (status), or the journal is damaged (journal --verify).",
     ),
-    (
-        "64",
-        "Invalid usage, configuration or input. Fix the errors listed on standard error.",
-    ),
+    ("64", "Invalid usage, configuration or input. Fix the errors listed on standard error."),
     (
         "69",
         "This host cannot run the node: for example, a port or the data directory is in use, or a limit is too low.",
     ),
-    (
-        "70",
-        "Internal error, or standard output cannot be written.",
-    ),
+    ("70", "Internal error, or standard output cannot be written."),
 ];
 
 /// Each signal that a node handles, and its effect.
@@ -42,10 +36,7 @@ pub const SIGNALS: [(&str, &str); 3] = [
         "A second SIGTERM or SIGINT",
         "Stop immediately. The first signal does the same while the node is starting.",
     ),
-    (
-        "SIGHUP",
-        "Reload the [log] settings and the TLS certificate files. The node keeps running.",
-    ),
+    ("SIGHUP", "Reload the [log] settings and the TLS certificate files. The node keeps running."),
 ];
 
 /// What the help of a command shows below its options.
@@ -81,11 +72,7 @@ pub fn command() -> Command {
     let root = with_topics(without_topics(), "rollcall");
     let topic = root.get_after_help().map(ToString::to_string);
     let codes = EXIT_CODES.map(|(code, meaning)| format!("\n  {code:<3} {meaning}"));
-    root.after_help(format!(
-        "{}\n\nExit codes:{}",
-        topic.unwrap_or_default(),
-        codes.concat()
-    ))
+    root.after_help(format!("{}\n\nExit codes:{}", topic.unwrap_or_default(), codes.concat()))
 }
 
 /// Every command but `help`, parents first, for generated documentation. Its `get_bin_name` is the path of its [`HelpTopic`].
@@ -94,9 +81,7 @@ pub fn all_commands() -> Vec<Command> {
         let below = command.get_subcommands().flat_map(flatten);
         std::iter::once(command.clone()).chain(below).collect()
     }
-    let mut root = without_topics()
-        .bin_name("rollcall")
-        .disable_help_subcommand(true);
+    let mut root = without_topics().bin_name("rollcall").disable_help_subcommand(true);
     root.build();
     flatten(&root)
 }

@@ -62,7 +62,5 @@ fn grace(text: &str) -> Result<Duration, String> {
     if (PLACEHOLDER_GRACE_MIN..=PLACEHOLDER_GRACE_MAX).contains(&grace) {
         return Ok(grace);
     }
-    Err(format!(
-        "must be from {PLACEHOLDER_GRACE_MIN:?} to {PLACEHOLDER_GRACE_MAX:?}"
-    ))
+    Err(format!("must be from {PLACEHOLDER_GRACE_MIN:?} to {PLACEHOLDER_GRACE_MAX:?}"))
 }

@@ -31,11 +31,7 @@ fn page(command: &Command) -> Result<String, Error> {
     let summary = command.get_about().map(ToString::to_string);
     let details = topic.map_or("", |topic| topic.details);
     let description = format!("{}.\n\n{details}", summary.unwrap_or_default());
-    let manual = Man::new(
-        command
-            .clone()
-            .long_about(description.trim_end().to_owned()),
-    );
+    let manual = Man::new(command.clone().long_about(description.trim_end().to_owned()));
     let manual = manual.source(concat!("rollcall ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
     manual.render(&mut page).map_err(Error::Output)?;

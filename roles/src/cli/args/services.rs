@@ -61,10 +61,7 @@ impl ScopeArgs {
 }
 
 fn selected<'a>(namespace: Option<&'a str>, instance_id: Option<&'a str>) -> &'a str {
-    namespace
-        .map(tools::instance_id)
-        .or(instance_id)
-        .unwrap_or_default()
+    namespace.map(tools::instance_id).or(instance_id).unwrap_or_default()
 }
 
 /// The arguments of `rollcall list`.
@@ -74,12 +71,7 @@ pub struct ServiceListArgs {
     #[command(flatten)]
     pub scope: ScopeArgs,
     /// Only services whose names contain TEXT
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub named: String,
     /// Only services with a provider at HOST or HOST:PORT
     #[arg(long, default_value = "", hide_default_value = true)]

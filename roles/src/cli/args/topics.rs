@@ -49,10 +49,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
                   unready or degraded, stopped pushes, incomplete slots and missing replicas. The runtime and the\n\
                   warnings are those of the queried node; warnings do not change the exit code.\n\n\
                   Use `--wait` between the steps of a rolling restart: when it exits with 0, you can stop the next node.",
-        examples: &[
-            "rollcall status",
-            "rollcall status --http 10.0.0.1:9615 --wait 300",
-        ],
+        examples: &["rollcall status", "rollcall status --http 10.0.0.1:9615 --wait 300"],
     },
     HelpTopic {
         path: "rollcall ready",
@@ -167,10 +164,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall config list",
         details: "Any admin role lists all entries. A key without one lists those that it may read.",
-        examples: &[
-            "rollcall config list",
-            "rollcall config list orders --namespace prod --json",
-        ],
+        examples: &["rollcall config list", "rollcall config list orders --namespace prod --json"],
     },
     HelpTopic {
         path: "rollcall config import",
@@ -228,26 +222,14 @@ pub(super) const TOPICS: &[HelpTopic] = &[
                   For a meta node, use `rollcall meta remove`.",
         examples: &["rollcall forget n4"],
     },
-    HelpTopic {
-        path: "rollcall copies",
-        details: "",
-        examples: &["rollcall copies 3"],
-    },
+    HelpTopic { path: "rollcall copies", details: "", examples: &["rollcall copies 3"] },
     HelpTopic {
         path: "rollcall meta",
         details: "Meta nodes store the cluster's membership and settings with Raft. Members change without downtime.",
         examples: &["rollcall meta replace n1 n4"],
     },
-    HelpTopic {
-        path: "rollcall meta add",
-        details: "",
-        examples: &["rollcall meta add n4"],
-    },
-    HelpTopic {
-        path: "rollcall meta remove",
-        details: "",
-        examples: &["rollcall meta remove n1"],
-    },
+    HelpTopic { path: "rollcall meta add", details: "", examples: &["rollcall meta add n4"] },
+    HelpTopic { path: "rollcall meta remove", details: "", examples: &["rollcall meta remove n1"] },
     HelpTopic {
         path: "rollcall meta replace",
         details: "",
@@ -272,10 +254,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall last-ref-time",
         details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. `legacy` values are\n\
                   higher, so restart the running Nacos clients after you switch to `milliseconds`.",
-        examples: &[
-            "rollcall last-ref-time",
-            "rollcall last-ref-time milliseconds",
-        ],
+        examples: &["rollcall last-ref-time", "rollcall last-ref-time milliseconds"],
     },
     HelpTopic {
         path: "rollcall center",
@@ -377,11 +356,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "Removing the last key can open the registry to all clients. The command then prints a warning.",
         examples: &["rollcall access remove-key orders"],
     },
-    HelpTopic {
-        path: "rollcall access list",
-        details: "",
-        examples: &["rollcall access list"],
-    },
+    HelpTopic { path: "rollcall access list", details: "", examples: &["rollcall access list"] },
     HelpTopic {
         path: "rollcall tls",
         details: "Use these commands if you have no certificate authority of your own. They change local files only.",

@@ -109,9 +109,7 @@ fn stored_value(response: &Value) -> Result<Option<Value>, String> {
     value["data"] = text("data")?.into();
     if let Some(version) = stored.get("version").filter(|it| !it.is_null()) {
         let version = version.as_i64().or_else(|| version.as_str()?.parse().ok());
-        value["version"] = version
-            .ok_or("has a version that is not an integer")?
-            .into();
+        value["version"] = version.ok_or("has a version that is not an integer")?.into();
     }
     Ok(Some(value))
 }
@@ -152,10 +150,7 @@ mod tests {
             (r#"{"values":[],"configs":[{"dataId"#, "EOF"),
             (r#"{"configs":[{"dataId":1}]}"#, "number 1: a value"),
             (r#"{"values":1}"#, "not a list"),
-            (
-                r#"{"configs":[{"dataId":"a b","content":"1"}]}"#,
-                "number 1",
-            ),
+            (r#"{"configs":[{"dataId":"a b","content":"1"}]}"#, "number 1"),
         ] {
             let error = BackupFile::parse(text).err().expect(text);
 

@@ -42,16 +42,10 @@ impl Ledger {
         issued_file: PathBuf,
         revoked_file: PathBuf,
     ) -> Result<Self, CertificateError> {
-        let issued = records(&issued_file)?
-            .into_iter()
-            .filter_map(|(serial, rest)| {
-                let (not_before_s, name) = rest.split_once(' ')?;
-                Some(Issued {
-                    serial,
-                    not_before_s: not_before_s.parse().ok()?,
-                    name: name.to_owned(),
-                })
-            });
+        let issued = records(&issued_file)?.into_iter().filter_map(|(serial, rest)| {
+            let (not_before_s, name) = rest.split_once(' ')?;
+            Some(Issued { serial, not_before_s: not_before_s.parse().ok()?, name: name.to_owned() })
+        });
         Ok(Self {
             issued: issued.collect(),
             revoked: records(&revoked_file)?,
@@ -106,9 +100,7 @@ impl Ledger {
     /// covers that second.
     pub(super) fn start_of_next(&self, name: &str, usual_s: i64) -> i64 {
         let names = self.revoked_serials().filter_map(RevokedName::from_serial);
-        let ends = names
-            .filter(|it| it.is_for(name))
-            .map(|it| it.until_s() + 1);
+        let ends = names.filter(|it| it.is_for(name)).map(|it| it.until_s() + 1);
         ends.fold(usual_s, i64::max)
     }
 
@@ -134,14 +126,11 @@ fn records(file: &Path) -> Result<Vec<(Vec<u8>, String)>, CertificateError> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(|error| CertificateError::File(file.to_owned(), error))?,
     };
-    let records = text
-        .trim_start_matches(BYTE_ORDER_MARK)
-        .lines()
-        .filter_map(|line| {
-            let (serial, rest) = line.split_once(' ').unwrap_or((line, ""));
-            let serial = decode_hex(serial).filter(|serial| !serial.is_empty())?;
-            Some((serial, rest.to_owned()))
-        });
+    let records = text.trim_start_matches(BYTE_ORDER_MARK).lines().filter_map(|line| {
+        let (serial, rest) = line.split_once(' ').unwrap_or((line, ""));
+        let serial = decode_hex(serial).filter(|serial| !serial.is_empty())?;
+        Some((serial, rest.to_owned()))
+    });
     Ok(records.collect())
 }
 
@@ -180,20 +169,13 @@ mod tests {
             name: name.to_owned(),
         };
         let mut ledger = Ledger {
-            issued: vec![
-                issued(1, "orders"),
-                issued(2, "billing"),
-                issued(3, "orders"),
-            ],
+            issued: vec![issued(1, "orders"), issued(2, "billing"), issued(3, "orders")],
             ..Ledger::default()
         };
 
         ledger.revoke("orders", 100);
 
-        assert_eq!(
-            [1, 2, 3].map(|serial| ledger.is_revoked(&[serial])),
-            [true, false, true]
-        );
+        assert_eq!([1, 2, 3].map(|serial| ledger.is_revoked(&[serial])), [true, false, true]);
         assert_eq!(ledger.start_of_next("orders", 100), 501);
     }
 }

@@ -29,37 +29,18 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     let namespace = any_key.namespace();
     let unwritable = |error| Error::File(args.file.clone(), error);
     output_file::check(&args.file).map_err(unwritable)?;
-    let path = format!(
-        "/api/configs/export?namespace={}&group={}",
-        escaped(namespace),
-        escaped(group)
-    );
+    let path =
+        format!("/api/configs/export?namespace={}&group={}", escaped(namespace), escaped(group));
     let export: ParsedExport = client.request_json("GET", &path, "")?;
     let entries: Result<Vec<_>, _> = export.configs.iter().map(|it| it.to_entry(0)).collect();
     let entries = entries.map_err(|why| client.unexpected(&why))?;
     warn_if_stale(export.stale);
-    let elsewhere = if args.namespace.is_none() {
-        export.elsewhere
-    } else {
-        0
-    };
-    let encrypted = entries
-        .iter()
-        .filter(|it| !it.data_key().is_empty())
-        .count();
+    let elsewhere = if args.namespace.is_none() { export.elsewhere } else { 0 };
+    let encrypted = entries.iter().filter(|it| !it.data_key().is_empty()).count();
     for (count, what) in [
-        (
-            export.unreadable,
-            "entries that are left out because you may not read them",
-        ),
-        (
-            elsewhere,
-            "entries in other namespaces, which need their own export with --namespace",
-        ),
-        (
-            encrypted,
-            "encrypted entries, whose data keys Nacos does not import",
-        ),
+        (export.unreadable, "entries that are left out because you may not read them"),
+        (elsewhere, "entries in other namespaces, which need their own export with --namespace"),
+        (encrypted, "encrypted entries, whose data keys Nacos does not import"),
     ] {
         if count > 0 {
             warn(&format!("{what}: {count}"));
@@ -75,11 +56,7 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
         config_archive::write(sink, &entries, ExportFormat::V2)
     })
     .map_err(unwritable)?;
-    let noun = if entries.len() == 1 {
-        "entry"
-    } else {
-        "entries"
-    };
+    let noun = if entries.len() == 1 { "entry" } else { "entries" };
     Ok(Output::line(format!(
         "Exported {} {noun} of namespace {namespace} to {}",
         entries.len(),

@@ -88,12 +88,7 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
             (&args.namespace, key.namespace()),
             (&args.group, key.group()),
         ]
-        .map(|(given, part)| {
-            given
-                .as_ref()
-                .or(args.data_id.as_ref())
-                .map_or("", |_| part)
-        });
+        .map(|(given, part)| given.as_ref().or(args.data_id.as_ref()).map_or("", |_| part));
         let wanted = ScopedName::entry(name, namespace, group);
         let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
         warn(&format!("no change matches{scope}{near}"));
@@ -115,9 +110,7 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
             it.version.to_string(),
             utc(it.time_ms),
             it.action,
-            it.after
-                .map(|it| it["bytes"].to_string())
-                .unwrap_or_default(),
+            it.after.map(|it| it["bytes"].to_string()).unwrap_or_default(),
             it.key,
             it.address.unwrap_or_default(),
             it.protocol,
@@ -125,12 +118,7 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
         ];
         cells.map(|it| if it.is_empty() { "-".to_owned() } else { it })
     });
-    Ok(table(
-        [
-            "VERSION", "TIME", "CHANGE", "BYTES", "KEY", "ADDRESS", "THROUGH", "ENTRY",
-        ],
-        rows,
-    ))
+    Ok(table(["VERSION", "TIME", "CHANGE", "BYTES", "KEY", "ADDRESS", "THROUGH", "ENTRY"], rows))
 }
 
 /// The newest versions, and whether there may be more.
@@ -149,10 +137,7 @@ fn fetch_list(
     }
     let (mut versions, mut below) = (Vec::new(), None::<u64>);
     while let left @ 1.. = (args.limit as usize).saturating_sub(versions.len()) {
-        let mut path = format!(
-            "{path}&limit={}",
-            left.min(limits::CONFIG_VERSIONS_PAGE_MAX)
-        );
+        let mut path = format!("{path}&limit={}", left.min(limits::CONFIG_VERSIONS_PAGE_MAX));
         path.extend(below.map(|id| format!("&below={id}")));
         let page: ParsedVersions = client.request_json("GET", &path, "")?;
         warn_if_stale(page.stale);
@@ -179,17 +164,8 @@ pub(super) fn diff(client: &CommandClient, args: &DiffArgs) -> Result<Output, Er
     let [old, new] = match &args.file {
         Some(path) => {
             let content = read_file(path).map_err(Error::input)?;
-            let state = Some(EntryState {
-                content,
-                fields: Value::Null,
-            });
-            [
-                side(args.from)?,
-                DiffSide {
-                    label: path.display().to_string(),
-                    state,
-                },
-            ]
+            let state = Some(EntryState { content, fields: Value::Null });
+            [side(args.from)?, DiffSide { label: path.display().to_string(), state }]
         }
         None if args.change || args.from.is_none() => fetch_version(client, &key, args.from)?,
         None => [side(args.from)?, side(args.to)?],
@@ -204,10 +180,7 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
         let is_before = args.before || args.to.is_none() || after.state.is_none();
         let target = if is_before { before } else { after };
         if target.state.is_none() {
-            let why = format!(
-                "{} does not exist, and a rollback never deletes",
-                target.label
-            );
+            let why = format!("{} does not exist, and a rollback never deletes", target.label);
             return Err(StatusError::Refused(why).into());
         }
         let summary = Output::line("Dry run: nothing was changed");
@@ -223,12 +196,8 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
             false => error,
         }
     })?;
-    let ParsedRollback {
-        version,
-        before,
-        md5,
-        changed,
-    } = client.data(client.confirmed(&response)?)?;
+    let ParsedRollback { version, before, md5, changed } =
+        client.data(client.confirmed(&response)?)?;
     let side = if before { "the state before " } else { "" };
     Ok(Output::line(match changed {
         true => format!("Rolled {key} back to {side}version {version}, with MD5 {md5}"),
@@ -244,19 +213,11 @@ fn fetch_version(
 ) -> Result<[DiffSide; 2], StatusError> {
     let mut route = "/api/config/version".to_owned();
     route.extend(id.map(|id| format!("?version={id}")));
-    let ParsedVersion {
-        version,
-        before,
-        after,
-        stale,
-    } = client.parse(&request(client, "GET", &route, key, "")?)?;
+    let ParsedVersion { version, before, after, stale } =
+        client.parse(&request(client, "GET", &route, key, "")?)?;
     warn_if_stale(stale);
-    Ok(
-        [("before ", before), ("", after)].map(|(side, state)| DiffSide {
-            label: format!("{key} ({side}version {version})"),
-            state,
-        }),
-    )
+    Ok([("before ", before), ("", after)]
+        .map(|(side, state)| DiffSide { label: format!("{key} ({side}version {version})"), state }))
 }
 
 fn fetch_current(client: &CommandClient, key: &ConfigKey) -> Result<DiffSide, StatusError> {
@@ -267,10 +228,7 @@ fn fetch_current(client: &CommandClient, key: &ConfigKey) -> Result<DiffSide, St
         }
         body => Some(client.parse(&body?)?),
     };
-    Ok(DiffSide {
-        label: format!("{key} (current)"),
-        state,
-    })
+    Ok(DiffSide { label: format!("{key} (current)"), state })
 }
 
 /// The changed attributes, and then a unified diff. A pipe gets it byte for byte, so `patch` can apply it.

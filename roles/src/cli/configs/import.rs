@@ -28,9 +28,7 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     if !args.dry_run {
         let report = upload::store(client, &records, args.on_conflict)?;
         let counts = counts(&report, invalid);
-        return Ok(Output::line(format!(
-            "Imported into namespace {namespace}: {counts}"
-        )));
+        return Ok(Output::line(format!("Imported into namespace {namespace}: {counts}")));
     }
     let counts = counts(&plan, invalid);
     let rows = records.into_iter().zip(plan.actions);
@@ -47,11 +45,8 @@ fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize)
     }
     let file = File::open(&args.file).map_err(|error| error.to_string());
     let export = file.and_then(|file| config_archive::read(BufReader::new(file), namespace));
-    let Export {
-        entries,
-        mut invalid,
-        warnings,
-    } = export.map_err(|why| Error::input(unusable(&why)))?;
+    let Export { entries, mut invalid, warnings } =
+        export.map_err(|why| Error::input(unusable(&why)))?;
     warnings.iter().for_each(|warning| warn(warning));
     if entries.is_empty() {
         let why = "it has no entry to import; an export has one file GROUP/DATA_ID for each";
@@ -95,9 +90,7 @@ fn counts(report: &ImportReport, invalid: usize) -> String {
     let counts = [Create, Overwrite, Unchanged, Skip].map(|it| (count(report, it), outcome(it)));
     let counts = counts.into_iter().chain([(invalid, "invalid")]);
     let counts = counts.filter(|(count, _)| *count > 0);
-    let counts: Vec<_> = counts
-        .map(|(count, what)| format!("{count} {what}"))
-        .collect();
+    let counts: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
     counts.join(", ")
 }
 

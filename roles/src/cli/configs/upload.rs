@@ -19,12 +19,7 @@ pub(in crate::cli) fn check(
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
     let mut total = ImportReport::default();
-    send(
-        client,
-        records,
-        &(path(on_conflict) + "&dryRun=true"),
-        &mut total,
-    )?;
+    send(client, records, &(path(on_conflict) + "&dryRun=true"), &mut total)?;
     Ok(total)
 }
 
@@ -74,9 +69,8 @@ fn send(
         }
         // A batch that creates entries has less room.
         total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
-        total.added_memory_bytes = total
-            .added_memory_bytes
-            .saturating_add(report.added_memory_bytes);
+        total.added_memory_bytes =
+            total.added_memory_bytes.saturating_add(report.added_memory_bytes);
         total.actions.extend(report.actions);
         total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
     }

@@ -55,15 +55,10 @@ fn check_ports(ip: Ipv4Addr) -> Result<(), String> {
         ListenOrOff::At(listen) => Some(listen.port()),
         ListenOrOff::Off => None,
     };
-    let optional = [config.nacos.http, config.nacos.grpc, config.dns.listen]
-        .into_iter()
-        .filter_map(port_of);
+    let optional =
+        [config.nacos.http, config.nacos.grpc, config.dns.listen].into_iter().filter_map(port_of);
     let required = config.listeners().map(|(_, it)| it.port());
-    for port in required
-        .into_iter()
-        .chain(optional)
-        .chain([config.cluster.listen.port()])
-    {
+    for port in required.into_iter().chain(optional).chain([config.cluster.listen.port()]) {
         listener::check((ip, port).into()).map_err(|error| match error {
             listener::ListenError::InUse { .. } => in_use(port),
             other => other.to_string(),

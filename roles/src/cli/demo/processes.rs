@@ -12,11 +12,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The variables that describe this host, and not a registry.
-const INHERITED: [&str; 3] = [
-    "ROLLCALL__NODE__CORES",
-    "ROLLCALL__NODE__RUNTIME",
-    "ROLLCALL__NODE__TRANSPORT",
-];
+const INHERITED: [&str; 3] =
+    ["ROLLCALL__NODE__CORES", "ROLLCALL__NODE__RUNTIME", "ROLLCALL__NODE__TRANSPORT"];
 /// The access policy, without which a node does not start on a network address.
 const OPEN: &str = "ROLLCALL__ACCESS__OPEN";
 
@@ -36,11 +33,7 @@ impl Drop for Process {
 /// This program with these arguments, and without input or output.
 pub(super) fn rollcall(words: &[&str]) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command
-        .args(words)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
+    command.args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("ROLLCALL_") && !INHERITED.contains(&&*text) {
@@ -60,24 +53,14 @@ pub(super) struct DemoNodes {
 
 impl DemoNodes {
     pub(super) fn start(addresses: &[Ipv4Addr]) -> io::Result<Self> {
-        let mut started = Self {
-            nodes: Vec::new(),
-            token: random_secret(),
-            folder: tempfile::tempdir()?,
-        };
+        let mut started =
+            Self { nodes: Vec::new(), token: random_secret(), folder: tempfile::tempdir()? };
         let all = Vec::from_iter(addresses.iter().map(Ipv4Addr::to_string)).join(",");
         let secret = random_secret();
         for &address in addresses {
             let at = address.to_string();
-            let mut node = rollcall(&[
-                "serve",
-                "--bind",
-                &at,
-                "--drain-ms",
-                "0",
-                "--log-format",
-                "json",
-            ])?;
+            let mut node =
+                rollcall(&["serve", "--bind", &at, "--drain-ms", "0", "--log-format", "json"])?;
             node.arg("--data-dir").arg(started.folder.path().join(&at));
             node.env("ROLLCALL__ADMIN__TOKEN", &started.token);
             node.env("ROLLCALL__ADMIN__TRUST_LOOPBACK", "true");
@@ -109,9 +92,7 @@ impl DemoNodes {
         let is_ready = |line: &str| {
             serde_json::from_str::<Value>(line).is_ok_and(|it| it["message"] == "ready")
         };
-        self.nodes
-            .iter()
-            .all(|(address, _)| self.log(*address).lines().any(is_ready))
+        self.nodes.iter().all(|(address, _)| self.log(*address).lines().any(is_ready))
     }
 
     /// Fails if one of the first `count` nodes has exited.
@@ -122,14 +103,8 @@ impl DemoNodes {
             return Ok(());
         };
         let log = self.log(address);
-        let error = log
-            .lines()
-            .rev()
-            .find_map(|it| it.strip_prefix("rollcall: "));
-        Err(format!(
-            "the node at {address} exited: {}",
-            error.unwrap_or(&status.to_string())
-        ))
+        let error = log.lines().rev().find_map(|it| it.strip_prefix("rollcall: "));
+        Err(format!("the node at {address} exited: {}", error.unwrap_or(&status.to_string())))
     }
 
     fn log_file(&self, address: Ipv4Addr) -> PathBuf {
@@ -142,7 +117,5 @@ impl DemoNodes {
 }
 
 fn random_secret() -> String {
-    random_bytes::<16>()
-        .map(|byte| format!("{byte:02x}"))
-        .concat()
+    random_bytes::<16>().map(|byte| format!("{byte:02x}")).concat()
 }

@@ -96,19 +96,14 @@ pub(super) fn label(id: &DataInfoId) -> String {
 impl NacosCatalog {
     /// Whether the namespace of a service was listed.
     pub(super) fn has_namespace_of(&self, id: &DataInfoId) -> bool {
-        !self
-            .unread_namespaces
-            .contains(namespace_name(id.instance_id()))
+        !self.unread_namespaces.contains(namespace_name(id.instance_id()))
     }
 }
 
 impl CatalogReader {
     /// A reader whose first lists do not wait for all details, because consumers already depend on the placeholders.
     pub(super) fn resuming() -> Self {
-        Self {
-            is_resuming: true,
-            ..Self::default()
-        }
+        Self { is_resuming: true, ..Self::default() }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -162,12 +157,9 @@ impl CatalogReader {
         self.is_resuming &= self.services.values().any(TrackedService::is_urgent);
 
         let services = self.services.iter();
-        let mut services = services
-            .map(|(id, it)| (id.clone(), Arc::clone(&it.current)))
-            .collect();
+        let mut services = services.map(|(id, it)| (id.clone(), Arc::clone(&it.current))).collect();
         if self.frozen_at.is_some() {
-            self.clients
-                .correct_all(&mut services, &self.unread_namespaces);
+            self.clients.correct_all(&mut services, &self.unread_namespaces);
         }
         Ok(NacosCatalog {
             read_at,
@@ -191,13 +183,12 @@ impl CatalogReader {
     }
 
     fn read_switches(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let read = job
-            .source
-            .get(NacosRoute::Switches, &[])
-            .and_then(|it| match it["pushEnabled"].is_boolean() {
-                true => Ok(it),
-                false => Err(missing("pushEnabled")),
-            });
+        let read = job.source.get(NacosRoute::Switches, &[]).and_then(|it| match it["pushEnabled"]
+            .is_boolean()
+        {
+            true => Ok(it),
+            false => Err(missing("pushEnabled")),
+        });
         if let Some(switches) = unless_refused(job, "a catalog that may be frozen", read)? {
             self.switches = switches;
         }
@@ -236,9 +227,7 @@ impl CatalogReader {
         let is_unread = |name: &NacosService| self.unread_namespaces.contains(&name.namespace);
         if self.frozen_at.is_some() {
             for name in self.clients.services().filter(|it| !is_unread(it)) {
-                overviews
-                    .entry(name.id())
-                    .or_insert_with(|| ServiceOverview::empty(name.clone()));
+                overviews.entry(name.id()).or_insert_with(|| ServiceOverview::empty(name.clone()));
             }
         }
         self.services.retain(|id, it| {
@@ -312,13 +301,8 @@ impl CatalogReader {
 }
 
 fn list(job: &ImportJob<'_>, namespace: &str) -> Fallible<Vec<ServiceOverview>> {
-    let listed = job
-        .source
-        .get_all(NacosRoute::Overview, &[("namespaceId", namespace)])?;
-    rows(&listed)?
-        .iter()
-        .map(|row| ServiceOverview::parse(namespace, row))
-        .collect()
+    let listed = job.source.get_all(NacosRoute::Overview, &[("namespaceId", namespace)])?;
+    rows(&listed)?.iter().map(|row| ServiceOverview::parse(namespace, row)).collect()
 }
 
 /// Records a refusal as a problem of the instances of `name`. An unavailable server ends the round.
@@ -334,8 +318,7 @@ pub(super) fn unless_refused<T>(
                 // A refusal by Rollcall, after a switch of the address, is not a problem of the copy.
                 job.source.check()?;
             }
-            job.tally
-                .set_problem(ItemKind::Live, name, read.as_ref().err());
+            job.tally.set_problem(ItemKind::Live, name, read.as_ref().err());
             Ok(read.ok())
         }
     }
@@ -348,10 +331,7 @@ pub(super) fn missing(field: &str) -> StatusError {
 
 /// A string that a row must have.
 pub(super) fn required(row: &Value, field: &str) -> Fallible<String> {
-    row[field]
-        .as_str()
-        .map(str::to_owned)
-        .ok_or_else(|| missing(field))
+    row[field].as_str().map(str::to_owned).ok_or_else(|| missing(field))
 }
 
 /// Besides the overviews, a round reads the switches and the state.
@@ -362,10 +342,7 @@ fn round_interval(namespaces: usize, instances: usize) -> Duration {
 
 fn has_udp_pushes(switches: &Value, version: u32) -> bool {
     let is_reached = |(name, value): (&String, &Value)| {
-        let major = text(value)
-            .split('.')
-            .next()
-            .and_then(|it| it.parse::<u32>().ok());
+        let major = text(value).split('.').next().and_then(|it| it.parse::<u32>().ok());
         // Nacos 1 has no way to change the version for C#.
         let is_fixed = version < 2 && name == "pushCSharpVersion";
         name.starts_with("push")
@@ -392,16 +369,8 @@ mod tests {
     #[test]
     fn udp_pushes_go_on_while_a_client_reaches_one_of_the_versions() {
         for (switches, version, expected) in [
-            (
-                json!({"pushJavaVersion": "99.0.0", "pushGoVersion": "0.1.0"}),
-                2,
-                true,
-            ),
-            (
-                json!({"pushEnabled": false, "pushGoVersion": "0.1.0"}),
-                2,
-                false,
-            ),
+            (json!({"pushJavaVersion": "99.0.0", "pushGoVersion": "0.1.0"}), 2, true),
+            (json!({"pushEnabled": false, "pushGoVersion": "0.1.0"}), 2, false),
             (json!({"pushVersionOfGo": "0.1.0"}), 3, true),
             (json!({"pushVersionOfGo": "99.0.0"}), 3, false),
             (json!({"pushCSharpVersion": "0.9.0"}), 2, true),

@@ -110,11 +110,7 @@ impl ListComparison {
                     Some(Some(&(known, since))) if known == difference => since,
                     _ => now,
                 };
-                let line = format!(
-                    "{} at {address} {}",
-                    label(&pair.service),
-                    difference.phrase()
-                );
+                let line = format!("{} at {address} {}", label(&pair.service), difference.phrase());
                 if difference.is_blocking(now - since) {
                     verdict.differences.push(line);
                     verdict.has_missing |= difference == ListDifference::Missing;
@@ -153,17 +149,11 @@ impl AddressSides<'_> {
             return (!self.registered.is_empty()).then_some(ListDifference::Moved);
         }
         // Consumers get no placeholder for an address that a client has registered.
-        let served = if self.registered.is_empty() {
-            &self.placeholders
-        } else {
-            &self.registered
-        };
+        let served = if self.registered.is_empty() { &self.placeholders } else { &self.registered };
         let is_ephemeral = self.nacos.iter().all(|it| it.ephemeral);
         let is_enabled = |side: &[&Instance]| side.iter().any(|it| it.enabled);
         let has_equal = |one: &&Instance| {
-            served
-                .iter()
-                .any(|it| it.weight == one.weight && it.metadata == one.metadata)
+            served.iter().any(|it| it.weight == one.weight && it.metadata == one.metadata)
         };
         if !is_ephemeral && self.registered.is_empty() {
             return Some(ListDifference::MissingPersistent);
@@ -188,11 +178,7 @@ fn compare(
     let mut addresses = BTreeMap::<_, AddressSides<'_>>::new();
     let address_of = |it: &Instance| InstanceAddress::new(&it.ip, it.port);
     for instance in nacos {
-        addresses
-            .entry(address_of(instance))
-            .or_default()
-            .nacos
-            .push(instance);
+        addresses.entry(address_of(instance)).or_default().nacos.push(instance);
     }
     for listed in rollcall {
         let sides = addresses.entry(address_of(&listed.instance)).or_default();
@@ -202,6 +188,5 @@ fn compare(
         }
     }
     let all = addresses.into_iter();
-    all.filter_map(|(address, sides)| address.zip(sides.difference()))
-        .collect()
+    all.filter_map(|(address, sides)| address.zip(sides.difference())).collect()
 }

@@ -49,9 +49,7 @@ impl ConfigCopier {
         if is_first || !self.listener.is_due() {
             return Ok(());
         }
-        let changed = self
-            .listener
-            .poll(job, &self.schedule.probes(Instant::now()))?;
+        let changed = self.listener.poll(job, &self.schedule.probes(Instant::now()))?;
         for name in &changed {
             self.schedule.on_reported(Instant::now(), name.clone());
         }
@@ -66,24 +64,18 @@ impl ConfigCopier {
         let is_whole = listing.unread.is_empty();
         self.schedule.on_listing(listing);
         let why = "Nacos has no entry left and may have lost its database, so the copies stay";
-        job.tally.set_problem(
-            Config,
-            "*",
-            (is_whole && self.schedule.is_wiped()).then_some(why),
-        );
+        job.tally.set_problem(Config, "*", (is_whole && self.schedule.is_wiped()).then_some(why));
         Ok(())
     }
 
     fn copy_all(&mut self, job: &ImportJob<'_>, names: &[EntryName]) -> Fallible {
         let mut done = 0;
-        let result = names
-            .chunks(limits::IMPORT_BATCH_ITEMS)
-            .try_for_each(|batch| {
-                self.copy(job, batch)?;
-                done += batch.len();
-                job.tally.progress("config entries", done, names.len());
-                job.check_running()
-            });
+        let result = names.chunks(limits::IMPORT_BATCH_ITEMS).try_for_each(|batch| {
+            self.copy(job, batch)?;
+            done += batch.len();
+            job.tally.progress("config entries", done, names.len());
+            job.check_running()
+        });
         result.and(job.save_ledger())
     }
 
@@ -96,8 +88,7 @@ impl ConfigCopier {
                 Ok(None) => match self.schedule.on_absent(name) {
                     EntryAbsence::Confirmed => read.push((name, None)),
                     EntryAbsence::Unconfirmed if job.args.follow => {
-                        self.lister
-                            .expire(self.schedule.tenant(name).unwrap_or_default());
+                        self.lister.expire(self.schedule.tenant(name).unwrap_or_default());
                         self.schedule.on_compared(Instant::now(), name, None, true);
                     }
                     _ => {
@@ -110,8 +101,7 @@ impl ConfigCopier {
             }
         }
         let copied = in_parallel(&read, |(name, entry)| {
-            self.entries
-                .copy(job, name, entry.as_ref().map(|it| &it.record))
+            self.entries.copy(job, name, entry.as_ref().map(|it| &it.record))
         });
         for ((name, entry), result) in copied {
             let hashes = entry.as_ref().map(|it| it.hashes.clone());
@@ -131,8 +121,7 @@ impl ConfigCopier {
         outcome: CopyOutcome,
     ) {
         let has_failed = matches!(outcome, CopyOutcome::Failed(_));
-        self.schedule
-            .on_compared(Instant::now(), name, hashes, has_failed);
+        self.schedule.on_compared(Instant::now(), name, hashes, has_failed);
         job.tally.record(Config, &name.to_string(), outcome);
     }
 
@@ -160,13 +149,8 @@ impl ConfigCopier {
 
 fn warn_of_empty(namespaces: &[String], listing: &EntryListing) {
     let used = BTreeSet::from_iter(listing.entries.keys().map(|it| &it.namespace));
-    for namespace in namespaces
-        .iter()
-        .filter(|it| !it.is_empty() && !used.contains(it))
-    {
+    for namespace in namespaces.iter().filter(|it| !it.is_empty() && !used.contains(it)) {
         let near = near_matches::among(namespace, &used);
-        warn(&format!(
-            "Nacos lists no config entry in namespace {namespace}{near}"
-        ));
+        warn(&format!("Nacos lists no config entry in namespace {namespace}{near}"));
     }
 }

@@ -34,11 +34,7 @@ impl<'a> ImportJob<'a> {
         target: ImportTarget,
     ) -> Fallible<Self> {
         let mut ledger = ImportLedger::default();
-        for (id, shard) in target
-            .values()?
-            .iter()
-            .filter(|(id, _)| id.group() == STORAGE_GROUP)
-        {
+        for (id, shard) in target.values()?.iter().filter(|(id, _)| id.group() == STORAGE_GROUP) {
             let damaged =
                 |error| StatusError::Refused(format!("the stored value {id} is damaged: {error}"));
             ledger.load(shard).map_err(damaged)?;
@@ -70,9 +66,7 @@ impl<'a> ImportJob<'a> {
 
     pub(super) fn check_running(&self) -> Fallible {
         match self.is_stopping() {
-            true => Err(StatusError::Unavailable(
-                "the command is stopping".to_owned(),
-            )),
+            true => Err(StatusError::Unavailable("the command is stopping".to_owned())),
             false => Ok(()),
         }
     }

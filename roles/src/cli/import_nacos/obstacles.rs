@@ -55,9 +55,9 @@ fn of_cluster(job: &ImportJob<'_>) -> Fallible<Option<String>> {
 }
 
 fn of_memory(job: &ImportJob<'_>) -> Fallible<Option<String>> {
-    let metrics = job.target.request(limits::IMPORT_SHORT_TIMEOUT, |node| {
-        node.request("GET", "/metrics", "")
-    })?;
+    let metrics = job
+        .target
+        .request(limits::IMPORT_SHORT_TIMEOUT, |node| node.request("GET", "/metrics", ""))?;
     Ok(lack_of_memory(&metrics))
 }
 

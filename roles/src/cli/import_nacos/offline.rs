@@ -64,11 +64,7 @@ enum OfflineStep {
 impl OfflineFacts {
     fn step(self) -> OfflineStep {
         let is_pinned = self.holder == AddressHolder::Nobody;
-        match (
-            self.is_enabled_in_nacos,
-            self.is_copy_pinned,
-            self.is_enabled_by_override,
-        ) {
+        match (self.is_enabled_in_nacos, self.is_copy_pinned, self.is_enabled_by_override) {
             // Once a client has moved, its state is up to its owner.
             (Some(false), Some(false), _) if self.holder == AddressHolder::EnabledClient => {
                 OfflineStep::Keep
@@ -118,12 +114,7 @@ impl OfflineCopier {
         if let Some(catalog) = latest.filter(|it| self.catalog_at != Some(it.read_at)) {
             self.round(job, Some(catalog))?;
             (self.catalog_at, self.waiting_since) = (Some(catalog.read_at), None);
-        } else if self
-            .waiting_since
-            .get_or_insert_with(Instant::now)
-            .elapsed()
-            >= job.args.grace
-        {
+        } else if self.waiting_since.get_or_insert_with(Instant::now).elapsed() >= job.args.grace {
             self.round(job, None)?;
         }
         Ok(())
@@ -145,14 +136,10 @@ impl OfflineCopier {
         (self.compared, self.has_pins) = (None, false);
         let (overrides, mut resolved) = (read_overrides(job)?, self.differing.clone());
         let was_read = |id: &DataInfoId| catalog.is_none_or(|it| it.has_namespace_of(id));
-        let dropped = overrides
-            .keys()
-            .filter(|it| !enabled.contains_key(it) && was_read(&it.0));
+        let dropped = overrides.keys().filter(|it| !enabled.contains_key(it) && was_read(&it.0));
         for at in enabled.keys().chain(dropped) {
             let name = format!("{} at {}", label(&at.0), at.1);
-            let mark = job
-                .mark(Offline, &name)
-                .filter(|it| it.rollcall == job.version(""));
+            let mark = job.mark(Offline, &name).filter(|it| it.rollcall == job.version(""));
             let facts = OfflineFacts {
                 is_enabled_in_nacos: enabled.get(at).copied(),
                 is_enabled_by_override: overrides.get(at).copied(),
@@ -193,10 +180,7 @@ impl OfflineCopier {
         }
         let change = |action: &str, body: Value| {
             let (service, address) = (service_query(&at.0), escaped(&at.1.to_string()));
-            job.change(
-                &format!("/api/instances/{action}?{service}&address={address}"),
-                &body,
-            )
+            job.change(&format!("/api/instances/{action}?{service}&address={address}"), &body)
         };
         let (is_pinned, outcome) = match facts.step() {
             OfflineStep::Copy { is_pinned } => {
@@ -218,10 +202,7 @@ impl OfflineCopier {
         };
         self.has_pins |= is_pinned == Some(true);
         if is_pinned != facts.is_copy_pinned {
-            let mark = is_pinned.map(|it| CopyMark {
-                nacos: it.into(),
-                rollcall: job.version(""),
-            });
+            let mark = is_pinned.map(|it| CopyMark { nacos: it.into(), rollcall: job.version("") });
             job.set_mark(Offline, name, mark);
         }
         Ok(outcome)

@@ -149,16 +149,11 @@ impl PlaceholderKeeper {
         if self.catalog_at.replace(catalog.read_at) == Some(catalog.read_at) {
             return;
         }
-        let lists = catalog
-            .services
-            .iter()
-            .map(|(id, it)| (id, &it.instances[..]));
+        let lists = catalog.services.iter().map(|(id, it)| (id, &it.instances[..]));
         // The time since Nacos sent the lists is part of the grace period, but must leave the clients time to move.
         let listed_at = Clock::monotonic() - catalog.read_at.elapsed().min(job.args.grace / 10);
         self.mirror
-            .on_partial_nacos(listed_at, &lists.collect(), |id| {
-                catalog.has_namespace_of(id)
-            });
+            .on_partial_nacos(listed_at, &lists.collect(), |id| catalog.has_namespace_of(id));
     }
 
     /// Warns once of a slow Nacos, although each of its lists is recent when it arrives.
@@ -171,11 +166,7 @@ impl PlaceholderKeeper {
                     age.as_secs()
                 ));
             }
-        } else if self
-            .slow_at
-            .take_if(|at| at.elapsed() > 2 * age_max)
-            .is_some()
-        {
+        } else if self.slow_at.take_if(|at| at.elapsed() > 2 * age_max).is_some() {
             report("the lists of Nacos arrive in time again");
         }
     }
@@ -192,15 +183,10 @@ impl PlaceholderKeeper {
             && !leases.is_empty()
             && !rows(&job.target.get("/api/access")?)?.is_empty()
         {
-            let key = job.target.post(
-                &format!("/api/access/add?name={KEY}&publish=*"),
-                &Value::Null,
-            )?;
+            let key =
+                job.target.post(&format!("/api/access/add?name={KEY}&publish=*"), &Value::Null)?;
             self.credential_at = Instant::now();
-            self.credential = Some(MaskedString::new(format!(
-                "{KEY}:{}",
-                text(&key["secretKey"])
-            )));
+            self.credential = Some(MaskedString::new(format!("{KEY}:{}", text(&key["secretKey"]))));
             report(&format!(
                 "the placeholders belong to the access key {KEY}; remove it after the migration"
             ));
@@ -233,16 +219,10 @@ impl PlaceholderKeeper {
     /// The outer error means that no node responds. The inner one concerns this lease, and must not hold up the others.
     fn send(&self, job: &ImportJob<'_>, lease: &PlaceholderLease) -> Fallible<Fallible> {
         let (id, ttl) = (&lease.service, lease.ttl.as_secs().to_string());
-        let parameters = query(&[
-            ("instanceId", id.instance_id()),
-            ("group", id.group()),
-            ("ttl", &ttl),
-        ]);
-        let path = format!(
-            "/v1/services/{}/{}?{parameters}",
-            escaped(id.data_id()),
-            escaped(&lease.name)
-        );
+        let parameters =
+            query(&[("instanceId", id.instance_id()), ("group", id.group()), ("ttl", &ttl)]);
+        let path =
+            format!("/v1/services/{}/{}?{parameters}", escaped(id.data_id()), escaped(&lease.name));
         let has_response = std::cell::Cell::new(false);
         let sent = job.target.request(limits::IMPORT_SHORT_TIMEOUT, |node| {
             let mut node = node.clone();
@@ -256,19 +236,14 @@ impl PlaceholderKeeper {
             }
             response.accept(&node, &path).map(drop)
         });
-        if has_response.get() {
-            Ok(sent)
-        } else {
-            sent.map(Ok)
-        }
+        if has_response.get() { Ok(sent) } else { sent.map(Ok) }
     }
 
     fn find_changed_lists(&mut self, job: &ImportJob<'_>) -> Fallible {
         let listing = job.target.get("/api/services?sort=name")?;
         let services = rows(&listing["services"])?.iter();
-        let current: BTreeMap<_, _> = services
-            .map(|it| (id_in(it, "service"), text(&it["version"]).to_owned()))
-            .collect();
+        let current: BTreeMap<_, _> =
+            services.map(|it| (id_in(it, "service"), text(&it["version"]).to_owned())).collect();
         let changed = current
             .keys()
             .chain(self.versions.keys())
@@ -336,10 +311,8 @@ impl PlaceholderKeeper {
                 _ => None,
             };
         }
-        for ((id, address), _) in self
-            .removals
-            .iter()
-            .filter(|(at, time)| before.get(at) != Some(time))
+        for ((id, address), _) in
+            self.removals.iter().filter(|(at, time)| before.get(at) != Some(time))
         {
             if let Ok(address) = address.parse() {
                 self.mirror.on_stopped(Clock::monotonic(), id, address);
@@ -349,10 +322,7 @@ impl PlaceholderKeeper {
 }
 
 fn services_with_new_losses(before: &MoveProgress, after: &MoveProgress) -> Vec<DataInfoId> {
-    let added = after
-        .lost
-        .iter()
-        .filter(|it| before.lost.binary_search(it).is_err());
+    let added = after.lost.iter().filter(|it| before.lost.binary_search(it).is_err());
     let mut services = Vec::from_iter(added.map(|(id, _)| id.clone()));
     services.dedup();
     services
@@ -368,9 +338,7 @@ fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
 }
 
 pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
-    let listed = job
-        .target
-        .get(&format!("/api/instances?{}", service_query(id)))?;
+    let listed = job.target.get(&format!("/api/instances?{}", service_query(id)))?;
     let instances = rows(&listed["instances"])?.iter().filter_map(|it| {
         Some(ListedInstance {
             placeholder: it["placeholder"].as_str().map(str::to_owned),
@@ -388,26 +356,19 @@ mod tests {
     fn only_a_service_with_a_new_loss_is_read_again_and_only_once() {
         let id = |name| DataInfoId::new(name, "", "");
         let lost = |name, address: &str| (id(name), address.parse().expect("an address"));
-        let before = MoveProgress {
-            lost: vec![lost("cart", "10.0.0.7:80")],
-            ..MoveProgress::default()
-        };
+        let before =
+            MoveProgress { lost: vec![lost("cart", "10.0.0.7:80")], ..MoveProgress::default() };
         let mut after = before.clone();
-        after
-            .lost
-            .extend([lost("shop", "10.0.0.7:80"), lost("shop", "10.0.0.8:80")]);
+        after.lost.extend([lost("shop", "10.0.0.7:80"), lost("shop", "10.0.0.8:80")]);
         assert_eq!(services_with_new_losses(&before, &after), [id("shop")]);
     }
 
     #[test]
     fn many_placeholders_lengthen_every_lease_but_the_last() {
         let longest = limits::PLACEHOLDER_GRACE_MAX + limits::PLACEHOLDER_RENEWAL_MAX;
-        for (placeholders, ttl, expected) in [
-            (999, 80, 80),
-            (5_000, 80, 380),
-            (5_000, 1, 1),
-            (1_000_000, longest.as_secs(), 3_560),
-        ] {
+        for (placeholders, ttl, expected) in
+            [(999, 80, 80), (5_000, 80, 380), (5_000, 1, 1), (1_000_000, longest.as_secs(), 3_560)]
+        {
             let mut leases = [PlaceholderLease {
                 service: DataInfoId::new("shop", "", ""),
                 name: "placeholder".to_owned(),

@@ -58,11 +58,7 @@ impl ProgressReporter {
             warn(&lost_line(instance));
         }
         let counts = counts_line(&progress);
-        if self
-            .latest
-            .as_ref()
-            .is_none_or(|it| counts_line(it) != counts)
-        {
+        if self.latest.as_ref().is_none_or(|it| counts_line(it) != counts) {
             report(&counts);
         }
         if self.named_at.elapsed() >= limits::IMPORT_REVIEW_INTERVAL
@@ -124,10 +120,7 @@ fn name_of((service, address): &MovingInstance) -> String {
 }
 
 fn lost_line(instance: &MovingInstance) -> String {
-    format!(
-        "lost: {} left Nacos and has not registered in Rollcall",
-        name_of(instance)
-    )
+    format!("lost: {} left Nacos and has not registered in Rollcall", name_of(instance))
 }
 
 fn counts_line(progress: &MoveProgress) -> String {

@@ -47,12 +47,9 @@ impl SwitchReadiness {
             self.report_waiting(&verdict.differences);
             return Ok(());
         }
-        let differences = [
-            job.tally.differences(),
-            abridged(verdict.differences),
-            obstacles::all(job, catalog),
-        ]
-        .concat();
+        let differences =
+            [job.tally.differences(), abridged(verdict.differences), obstacles::all(job, catalog)]
+                .concat();
         job.check_running()?;
         if !differences.is_empty() {
             self.warn_of(job, differences, &verdict.notes);
@@ -68,9 +65,8 @@ impl SwitchReadiness {
 
     fn report_waiting(&mut self, differences: &[String]) {
         let reported_at = self.reported_at.get_or_insert_with(Instant::now);
-        if let Some(first) = differences
-            .first()
-            .filter(|_| reported_at.elapsed() >= REPORT_INTERVAL)
+        if let Some(first) =
+            differences.first().filter(|_| reported_at.elapsed() >= REPORT_INTERVAL)
         {
             *reported_at = Instant::now();
             report(&format!(
@@ -126,9 +122,7 @@ pub(super) fn compare_lists(
         Some(services) => services,
         None => {
             let listing = job.target.get("/api/services?sort=name")?;
-            let listed = rows(&listing["services"])?
-                .iter()
-                .map(|it| id_in(it, "service"));
+            let listed = rows(&listing["services"])?.iter().map(|it| id_in(it, "service"));
             listed.chain(catalog.services.keys().cloned()).collect()
         }
     };
@@ -141,19 +135,13 @@ pub(super) fn compare_lists(
             Err(error) if !error.is_transient() => Vec::new(),
             listed => listed?,
         };
-        Ok(ListPair {
-            service: id.clone(),
-            nacos: nacos.unwrap_or_default(),
-            rollcall,
-        })
+        Ok(ListPair { service: id.clone(), nacos: nacos.unwrap_or_default(), rollcall })
     });
     let lists: Fallible<Vec<_>> = read.into_iter().map(|(_, pair)| pair).collect();
     let mut verdict = comparison.on_lists(Instant::now(), &lists?);
     // A failed read is a difference already. Details that are merely pending arrive with a later catalog.
     if !catalog.is_complete && job.tally.problems().is_empty() {
-        verdict
-            .differences
-            .push("some services of Nacos have not been read in full".to_owned());
+        verdict.differences.push("some services of Nacos have not been read in full".to_owned());
     }
     Ok(verdict)
 }
@@ -164,26 +152,17 @@ mod tests {
 
     #[test]
     fn only_an_unexplained_missing_placeholder_is_awaited_without_a_limit() {
-        assert!(!is_worth_waiting(
-            &ListVerdict::default(),
-            Duration::ZERO,
-            false
-        ));
-        for (has_missing, has_problems, expected) in [
-            (true, false, true),
-            (true, true, false),
-            (false, false, false),
-        ] {
+        assert!(!is_worth_waiting(&ListVerdict::default(), Duration::ZERO, false));
+        for (has_missing, has_problems, expected) in
+            [(true, false, true), (true, true, false), (false, false, false)]
+        {
             let verdict = ListVerdict {
                 differences: vec!["shop".to_owned()],
                 has_missing,
                 ..ListVerdict::default()
             };
             assert!(is_worth_waiting(&verdict, Duration::ZERO, has_problems));
-            assert_eq!(
-                is_worth_waiting(&verdict, SETTLING_TIME_MAX, has_problems),
-                expected
-            );
+            assert_eq!(is_worth_waiting(&verdict, SETTLING_TIME_MAX, has_problems), expected);
         }
     }
 }

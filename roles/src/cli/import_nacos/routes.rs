@@ -47,20 +47,16 @@ impl NacosRoute {
     pub(super) fn path(self, api: SourceApi) -> Option<&'static str> {
         let (v1, v3) = match self {
             Self::State => ("v1/console/server/state", Some("v3/admin/core/state")),
-            Self::Namespaces => (
-                "v1/console/namespaces",
-                Some("v3/admin/core/namespace/list"),
-            ),
+            Self::Namespaces => ("v1/console/namespaces", Some("v3/admin/core/namespace/list")),
             Self::ServiceNames => ("v1/ns/service/names", None),
             Self::Overview => ("v1/ns/catalog/services", Some("v3/admin/ns/service/list")),
             Self::Instances => ("v1/ns/catalog/instances", None),
             Self::Settings => ("v1/ns/catalog/service", Some("v3/admin/ns/service")),
             Self::Switches => ("v1/ns/operator/switches", Some("v3/admin/ns/ops/switches")),
             Self::Clients => ("v2/ns/client/list", Some("v3/admin/ns/client/list")),
-            Self::Published => (
-                "v2/ns/client/publish/list",
-                Some("v3/admin/ns/client/publish/list"),
-            ),
+            Self::Published => {
+                ("v2/ns/client/publish/list", Some("v3/admin/ns/client/publish/list"))
+            }
             Self::EntryNames => ("v1/cs/history/configs", Some("v3/admin/cs/history/configs")),
             Self::EntrySearch => ("v1/cs/configs", Some("v3/admin/cs/config/list")),
             Self::Entry => ("v1/cs/configs", Some("v3/admin/cs/config")),
@@ -198,24 +194,19 @@ pub(super) fn is_unknown_path(status: u16) -> bool {
 /// Whether a page has fewer rows than its list.
 pub(super) fn is_partial(page: &Value) -> bool {
     let count = page["pageItems"].as_array().map_or(0, Vec::len);
-    page["totalCount"]
-        .as_u64()
-        .is_some_and(|total| total > count as u64)
+    page["totalCount"].as_u64().is_some_and(|total| total > count as u64)
 }
 
 fn unwrapped(mut body: Value) -> Result<Value, String> {
     if let Some(code) = body["code"].as_i64().filter(|it| ![0, 200].contains(it)) {
         return Err(format!("error code {code}; check the log of Nacos"));
     }
-    body.get_mut("data")
-        .map(Value::take)
-        .ok_or_else(|| "the response has no data".to_owned())
+    body.get_mut("data").map(Value::take).ok_or_else(|| "the response has no data".to_owned())
 }
 
 fn has_columns(list: &Value, columns: &[&str]) -> bool {
     let is_whole = |row: &Value| columns.iter().all(|&it| row[it].is_string());
-    list.as_array()
-        .is_some_and(|rows| rows.iter().all(is_whole))
+    list.as_array().is_some_and(|rows| rows.iter().all(is_whole))
 }
 
 fn translate_settings(mut service: Value) -> Option<Value> {

@@ -57,10 +57,7 @@ pub(super) struct NacosNamespaces {
 
 impl NacosSource {
     pub(super) fn new(args: &ImportNacosArgs) -> Result<Self, String> {
-        let source = Self {
-            transport: SourceTransport::new(args)?,
-            facts: Mutex::default(),
-        };
+        let source = Self { transport: SourceTransport::new(args)?, facts: Mutex::default() };
         for id in &args.extra_namespaces {
             source.add_namespace(id);
         }
@@ -157,23 +154,16 @@ impl NacosSource {
     fn read_namespaces(&self) -> Fallible<NacosNamespaces> {
         let mut created = rows(&self.get(NacosRoute::Namespaces, &[])?)?.clone();
         created.retain(|it| !["", PUBLIC_NAMESPACE].contains(&text(&it["namespace"])));
-        let names = self
-            .find(NacosRoute::ServiceNames, &[])?
-            .unwrap_or_default();
-        let used = ["META-INF/services", "services"]
-            .into_iter()
-            .find_map(|it| names[it].as_object());
+        let names = self.find(NacosRoute::ServiceNames, &[])?.unwrap_or_default();
+        let used =
+            ["META-INF/services", "services"].into_iter().find_map(|it| names[it].as_object());
         let ids = created
             .iter()
             .map(|it| text(&it["namespace"]))
             .chain(used.into_iter().flatten().map(|(id, _)| id.as_str()))
             .chain([PUBLIC_NAMESPACE]);
         let ids = ids.filter(|it| !it.is_empty()).map(str::to_owned).collect();
-        Ok(NacosNamespaces {
-            created,
-            ids,
-            has_all_used: used.is_some(),
-        })
+        Ok(NacosNamespaces { created, ids, has_all_used: used.is_some() })
     }
 
     /// Reads a list as one page. Lists are unsorted, so pages could miss a row.
@@ -187,10 +177,7 @@ impl NacosSource {
                 return Ok(page);
             }
         }
-        Err(StatusError::Refused(format!(
-            "{} returned only a part of a list",
-            self.url()
-        )))
+        Err(StatusError::Refused(format!("{} returned only a part of a list", self.url())))
     }
 
     /// The result of a route. It is null if Nacos confirms that the item is absent.
@@ -219,10 +206,7 @@ impl NacosSource {
             let target = format!("{path}?{}", route.parameters(api, pairs));
             let (status, body) = self.transport.get(target.trim_end_matches('?'))?;
             let refusal = |why| {
-                StatusError::Refused(format!(
-                    "{}/{path} returned HTTP {status}: {why}",
-                    self.url()
-                ))
+                StatusError::Refused(format!("{}/{path} returned HTTP {status}: {why}", self.url()))
             };
             if let Some(result) = route.interpret(api, status, &body).map_err(refusal)? {
                 if status == 200 {
@@ -258,9 +242,6 @@ impl NacosSource {
 
 /// A custom build may report no number. The API that has served its state then decides.
 fn major_version(state: &Value, api: Option<&SourceApi>) -> u32 {
-    let reported = text(&state["version"])
-        .split('.')
-        .next()
-        .and_then(|it| it.parse().ok());
+    let reported = text(&state["version"]).split('.').next().and_then(|it| it.parse().ok());
     reported.unwrap_or(if api == Some(&SourceApi::V3) { 3 } else { 2 })
 }

@@ -37,14 +37,8 @@ const NOUNS: [(&str, &str); 7] = [
 ];
 
 /// The name of each kind of stored data in JSON.
-const JSON_NAMES: [&str; 6] = [
-    "namespaces",
-    "users",
-    "configs",
-    "serviceSettings",
-    "persistentInstances",
-    "offlineStates",
-];
+const JSON_NAMES: [&str; 6] =
+    ["namespaces", "users", "configs", "serviceSettings", "persistentInstances", "offlineStates"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CopyOutcome {
@@ -169,9 +163,8 @@ impl ImportTally {
             Some(mut total) => {
                 total.actions.extend(report.actions);
                 total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
-                total.added_memory_bytes = total
-                    .added_memory_bytes
-                    .saturating_add(report.added_memory_bytes);
+                total.added_memory_bytes =
+                    total.added_memory_bytes.saturating_add(report.added_memory_bytes);
                 total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
                 total
             }
@@ -208,9 +201,7 @@ impl ImportTally {
     fn lines(&self, is_wanted: impl Fn(&CopyOutcome) -> bool) -> Vec<String> {
         let outcomes = locked(&self.outcomes);
         let wanted = outcomes.iter().filter(|(_, outcome)| is_wanted(outcome));
-        wanted
-            .map(|((kind, name), outcome)| self.line(*kind, name, outcome))
-            .collect()
+        wanted.map(|((kind, name), outcome)| self.line(*kind, name, outcome)).collect()
     }
 
     fn line(&self, kind: ItemKind, name: &str, outcome: &CopyOutcome) -> String {
@@ -226,9 +217,7 @@ impl ImportTally {
         let outcomes = locked(&self.outcomes);
         Value::from_iter(JSON_NAMES.into_iter().enumerate().map(|(number, name)| {
             let count = |is_counted: fn(&CopyOutcome) -> bool| {
-                let own = outcomes
-                    .iter()
-                    .filter(|((kind, _), _)| *kind as usize == number);
+                let own = outcomes.iter().filter(|((kind, _), _)| *kind as usize == number);
                 own.filter(|(_, outcome)| is_counted(outcome)).count()
             };
             let counts = json!({
@@ -245,27 +234,19 @@ impl ImportTally {
     pub(super) fn summary(&self) -> Output {
         let mut counts = NOUNS.map(|_| BTreeMap::<_, usize>::new());
         for ((kind, _), outcome) in locked(&self.outcomes).iter() {
-            *counts[*kind as usize]
-                .entry(outcome.label(self.is_dry_run))
-                .or_default() += 1;
+            *counts[*kind as usize].entry(outcome.label(self.is_dry_run)).or_default() += 1;
         }
         let stored = NOUNS.iter().zip(counts).take(ItemKind::Live as usize);
         let lines = stored.map(|((_, plural), counts)| {
-            let parts = Vec::from_iter(
-                counts
-                    .iter()
-                    .map(|(label, count)| format!("{count} {label}")),
-            );
+            let parts =
+                Vec::from_iter(counts.iter().map(|(label, count)| format!("{count} {label}")));
             match parts.is_empty() {
                 true => format!("{plural}: none"),
                 false => format!("{plural}: {}", parts.join(", ")),
             }
         });
         Output::lines(
-            lines.chain(
-                self.is_dry_run
-                    .then(|| "Dry run: nothing was changed".to_owned()),
-            ),
+            lines.chain(self.is_dry_run.then(|| "Dry run: nothing was changed".to_owned())),
         )
     }
 }
@@ -310,10 +291,7 @@ mod tests {
         assert!(tally.has_outcome(ItemKind::User, "ann"));
         assert_eq!(
             tally.problems(),
-            [
-                "not copied: user eve (LDAP)",
-                "not copied: config entry bob (beta)"
-            ]
+            ["not copied: user eve (LDAP)", "not copied: config entry bob (beta)"]
         );
     }
 

@@ -40,18 +40,14 @@ impl ImportTarget {
     }
 
     pub(super) fn get(&self, path: &str) -> Fallible<Value> {
-        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| {
-            node.request_json("GET", path, "")
-        })
+        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| node.request_json("GET", path, ""))
     }
 
     /// Like [`Self::get`], for something that may not exist.
     pub(super) fn find(&self, path: &str) -> Fallible<Option<Value>> {
-        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| {
-            match node.send("GET", path, "")? {
-                response if response.status == 404 => Ok(None),
-                response => node.parse(&response.accept(node, path)?),
-            }
+        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| match node.send("GET", path, "")? {
+            response if response.status == 404 => Ok(None),
+            response => node.parse(&response.accept(node, path)?),
         })
     }
 
@@ -93,37 +89,20 @@ impl ImportTarget {
                 None => removed.push([id.data_id(), id.instance_id(), id.group()]),
             }
         }
-        self.post(
-            "/api/operators",
-            &json!({"values": stored, "removedValues": removed}),
-        )
-        .map(drop)
+        self.post("/api/operators", &json!({"values": stored, "removedValues": removed})).map(drop)
     }
 }
 
 /// The id in a row of the admin API, which has its name in `field`.
 pub(super) fn id_in(row: &Value, field: &str) -> DataInfoId {
-    DataInfoId::new(
-        text(&row[field]),
-        text(&row["instanceId"]),
-        text(&row["group"]),
-    )
+    DataInfoId::new(text(&row[field]), text(&row["instanceId"]), text(&row["group"]))
 }
 
 /// The parameters that name a service.
 pub(super) fn service_query(id: &DataInfoId) -> String {
-    query(&[
-        ("service", id.data_id()),
-        ("instanceId", id.instance_id()),
-        ("group", id.group()),
-    ])
+    query(&[("service", id.data_id()), ("instanceId", id.instance_id()), ("group", id.group())])
 }
 
 pub(super) fn query(pairs: &[(&str, &str)]) -> String {
-    Vec::from_iter(
-        pairs
-            .iter()
-            .map(|(name, value)| format!("{name}={}", escaped(value))),
-    )
-    .join("&")
+    Vec::from_iter(pairs.iter().map(|(name, value)| format!("{name}={}", escaped(value)))).join("&")
 }

@@ -33,18 +33,13 @@ pub(super) struct UserCopier {
 impl UserCopier {
     /// Fails if Rollcall would serve to everybody what Nacos protects.
     pub(super) fn round(&mut self, job: &ImportJob<'_>) -> Fallible {
-        if self
-            .done_at
-            .is_some_and(|at| at.elapsed() < limits::IMPORT_REVIEW_INTERVAL)
-        {
+        if self.done_at.is_some_and(|at| at.elapsed() < limits::IMPORT_REVIEW_INTERVAL) {
             return Ok(());
         }
         let state = job.source.check()?;
         let keys = job.target.get("/api/access")?;
-        let keys: BTreeMap<_, _> = rows(&keys)?
-            .iter()
-            .map(|it| (text(&it["accessKey"]), it))
-            .collect();
+        let keys: BTreeMap<_, _> =
+            rows(&keys)?.iter().map(|it| (text(&it["accessKey"]), it)).collect();
         if job.source.requires_login(&state)? {
             match read(job) {
                 Ok(users) => self.copy(job, users, &keys)?,
@@ -73,14 +68,9 @@ impl UserCopier {
         users: BTreeMap<String, Value>,
         keys: &BTreeMap<&str, &Value>,
     ) -> Fallible {
-        let mark = Some(CopyMark {
-            nacos: 0,
-            rollcall: job.version(""),
-        });
-        let path = format!(
-            "/api/access/import?anyway={}&dryRun={}",
-            job.args.anyway, job.args.dry_run
-        );
+        let mark = Some(CopyMark { nacos: 0, rollcall: job.version("") });
+        let path =
+            format!("/api/access/import?anyway={}&dryRun={}", job.args.anyway, job.args.dry_run);
         self.sent.retain(|name, sent| users.get(name) == Some(sent));
         for name in std::mem::take(&mut self.removed) {
             if !users.contains_key(&name) {
@@ -109,18 +99,14 @@ impl UserCopier {
         }
         // Removing the last key would open the registry.
         let has_survivor = keys.keys().any(|&name| users.contains_key(name));
-        for (&name, key) in keys
-            .iter()
-            .filter(|(name, _)| has_survivor && !users.contains_key(**name))
+        for (&name, key) in
+            keys.iter().filter(|(name, _)| has_survivor && !users.contains_key(**name))
         {
             if job.mark(User, name) == mark
                 && key["imported"] == true
                 && key["changedSinceImport"] != true
             {
-                job.change(
-                    &format!("/api/access/remove?name={}", escaped(name)),
-                    &Value::Null,
-                )?;
+                job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
                 job.set_mark(User, name, None);
                 job.tally.record(User, name, CopyOutcome::Deleted);
             }
@@ -139,9 +125,7 @@ fn read(job: &ImportJob<'_>) -> Fallible<BTreeMap<String, Value>> {
     };
     job.source.check()?;
     let UserPlan { requests, problems } = tables.plan(job.source.major_version()? >= 3);
-    job.tally.forget_problems(User, |it| {
-        !requests.contains_key(it) && !problems.contains_key(it)
-    });
+    job.tally.forget_problems(User, |it| !requests.contains_key(it) && !problems.contains_key(it));
     for (label, why) in problems {
         job.tally.set_problem(User, &label, Some(why));
     }
@@ -164,14 +148,12 @@ struct UserPlan {
 
 impl UserTables {
     fn plan(mut self, is_nacos_3: bool) -> UserPlan {
-        self.permissions
-            .push(json!({"role": ADMIN_ROLE, "resource": "*", "action": "rw"}));
+        self.permissions.push(json!({"role": ADMIN_ROLE, "resource": "*", "action": "rw"}));
         let mut plan = UserPlan::default();
         for user in &self.users {
             let (name, mut patterns) = (text(&user["username"]), UserPatterns::default());
             if name.starts_with(LDAP_PREFIX) {
-                plan.problems
-                    .insert(name.to_owned(), "LDAP is not supported".to_owned());
+                plan.problems.insert(name.to_owned(), "LDAP is not supported".to_owned());
                 continue;
             }
             let own = self.roles.iter().filter(|it| it["username"] == name);
@@ -182,8 +164,7 @@ impl UserTables {
             {
                 let resource = text(&permission["resource"]);
                 if let Err(why) = patterns.add(resource, text(&permission["action"]), is_nacos_3) {
-                    plan.problems
-                        .insert(format!("{name}, permission {resource}"), why.to_string());
+                    plan.problems.insert(format!("{name}, permission {resource}"), why.to_string());
                 }
             }
             let mut request = json!(patterns);
@@ -205,18 +186,10 @@ mod tests {
 
     #[test]
     fn only_an_administrator_may_operate_and_an_ldap_user_is_reported() {
-        let users = [
-            ("root", ADMIN_ROLE),
-            ("shop", "apps"),
-            ("LDAP_ann", ADMIN_ROLE),
-        ];
+        let users = [("root", ADMIN_ROLE), ("shop", "apps"), ("LDAP_ann", ADMIN_ROLE)];
         let tables = UserTables {
-            users: users
-                .map(|(name, _)| json!({"username": name, "password": "hash"}))
-                .into(),
-            roles: users
-                .map(|(name, role)| json!({"username": name, "role": role}))
-                .into(),
+            users: users.map(|(name, _)| json!({"username": name, "password": "hash"})).into(),
+            roles: users.map(|(name, role)| json!({"username": name, "role": role})).into(),
             permissions: vec![json!({"role": "apps", "resource": "prod:*:*", "action": "rw"})],
         };
 

@@ -35,12 +35,7 @@ pub(super) struct ValueCopier {
 
 impl ValueCopier {
     pub(super) fn new(grace: Duration) -> Self {
-        Self {
-            grace,
-            missing_since: BTreeMap::new(),
-            compared: None,
-            again_at: None,
-        }
+        Self { grace, missing_since: BTreeMap::new(), compared: None, again_at: None }
     }
 
     pub(super) fn round(&mut self, job: &ImportJob<'_>, catalog: &NacosCatalog) -> Fallible {
@@ -55,10 +50,8 @@ impl ValueCopier {
                 && is_removable(catalog, id)
                 && job.mark(kind_of(id), &name_of(id)).is_some()
         });
-        let all = wanted
-            .iter()
-            .map(|(id, value)| (id, Some(&**value)))
-            .chain(gone.map(|id| (id, None)));
+        let all =
+            wanted.iter().map(|(id, value)| (id, Some(&**value))).chain(gone.map(|id| (id, None)));
         let mut changes = Vec::from_iter(
             all.filter(|&it| needs_write(job, it, stored.get(it.0).map(String::as_str))),
         );
@@ -85,8 +78,7 @@ impl ValueCopier {
                     .into_iter()
                     .try_for_each(|(_, result)| result)?;
                 done += part.len();
-                job.tally
-                    .progress("settings and persistent instances", done, changes.len());
+                job.tally.progress("settings and persistent instances", done, changes.len());
                 job.check_running()
             });
         result.and(job.save_ledger())?;
@@ -98,10 +90,7 @@ impl ValueCopier {
 /// Whether a value that Nacos lacks was removed there. Nacos drops a service with its settings once its providers have moved.
 fn is_removable(catalog: &NacosCatalog, id: &DataInfoId) -> bool {
     match ServiceSettings::service(id) {
-        Some(service) => catalog
-            .services
-            .get(&service)
-            .is_some_and(|it| !it.instances.is_empty()),
+        Some(service) => catalog.services.get(&service).is_some_and(|it| !it.instances.is_empty()),
         None => kind_of(id) == ItemKind::Persistent || *id == namespaces::id(id.data_id()),
     }
 }
@@ -114,24 +103,16 @@ fn is_fully_read(catalog: &NacosCatalog, id: &DataInfoId, stored: Option<&String
     });
     service.map_or(catalog.is_complete, |service| {
         catalog.has_namespace_of(&service)
-            && catalog
-                .services
-                .get(&service)
-                .is_none_or(|it| it.is_complete)
+            && catalog.services.get(&service).is_none_or(|it| it.is_complete)
     })
 }
 
 /// Records the outcome of a value that needs no write.
 fn needs_write(job: &ImportJob<'_>, (id, value): ValueChange<'_>, stored: Option<&str>) -> bool {
-    let (kind, name, limit) = (
-        kind_of(id),
-        name_of(id),
-        limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX,
-    );
-    let (nacos, rollcall) = (
-        value.map(|it| job.version(it)),
-        stored.map(|it| version(job, id, it)),
-    );
+    let (kind, name, limit) =
+        (kind_of(id), name_of(id), limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX);
+    let (nacos, rollcall) =
+        (value.map(|it| job.version(it)), stored.map(|it| version(job, id, it)));
     let (mark, bytes) = (job.mark(kind, &name), value.map_or(0, str::len));
     let outcome = match CopyStep::decide(mark, nacos, rollcall) {
         _ if value == stored => {
@@ -152,16 +133,10 @@ fn needs_write(job: &ImportJob<'_>, (id, value): ValueChange<'_>, stored: Option
 }
 
 fn write(job: &ImportJob<'_>, batch: &[ValueChange<'_>]) -> Fallible {
-    let result = if job.args.dry_run {
-        Ok(())
-    } else {
-        job.target.store(batch)
-    };
+    let result = if job.args.dry_run { Ok(()) } else { job.target.store(batch) };
     match (result, batch) {
         (Err(error), _) if error.is_transient() => return Err(error),
-        (Err(error), [(id, _)]) => job
-            .tally
-            .set_problem(kind_of(id), &name_of(id), Some(error)),
+        (Err(error), [(id, _)]) => job.tally.set_problem(kind_of(id), &name_of(id), Some(error)),
         (Err(_), _) => return batch.chunks(1).try_for_each(|it| write(job, it)),
         (Ok(()), _) => {
             for &(id, value) in batch {
@@ -178,10 +153,7 @@ fn write(job: &ImportJob<'_>, batch: &[ValueChange<'_>]) -> Fallible {
 }
 
 fn set_mark(job: &ImportJob<'_>, (id, value): ValueChange<'_>) {
-    let mark = value.map(|it| CopyMark {
-        nacos: job.version(it),
-        rollcall: version(job, id, it),
-    });
+    let mark = value.map(|it| CopyMark { nacos: job.version(it), rollcall: version(job, id, it) });
     job.set_mark(kind_of(id), &name_of(id), mark);
 }
 
@@ -201,10 +173,7 @@ fn values_of(catalog: &NacosCatalog) -> BTreeMap<DataInfoId, Arc<str>> {
             name: text(&row["namespaceShowName"]).to_owned(),
             description: row["namespaceDesc"].as_str().map(str::to_owned),
         };
-        values.insert(
-            namespaces::id(text(&row["namespace"])),
-            json!(info).to_string().into(),
-        );
+        values.insert(namespaces::id(text(&row["namespace"])), json!(info).to_string().into());
     }
     for (id, service) in &catalog.services {
         // A persistent instance must not be probed before its health check is known.
@@ -215,10 +184,8 @@ fn values_of(catalog: &NacosCatalog) -> BTreeMap<DataInfoId, Arc<str>> {
             values.insert(ServiceSettings::id(id), settings.value());
         }
         for instance in service.instances.iter().filter(|it| !it.ephemeral) {
-            let persistent = PersistentInstance {
-                service: service.name.clone(),
-                instance: instance.clone(),
-            };
+            let persistent =
+                PersistentInstance { service: service.name.clone(), instance: instance.clone() };
             values.insert(persistent.id(0), persistent.value(None::<&Value>));
         }
     }

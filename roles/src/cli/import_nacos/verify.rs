@@ -45,12 +45,8 @@ pub(super) fn run(job: &ImportJob<'_>) -> Result<(), Error> {
         verdict = compare_lists(job, &catalog, &mut comparison)?;
     }
     notes.extend(verdict.notes);
-    let differences = [
-        job.tally.differences(),
-        verdict.differences,
-        obstacles::all(job, &catalog),
-    ]
-    .concat();
+    let differences =
+        [job.tally.differences(), verdict.differences, obstacles::all(job, &catalog)].concat();
 
     let is_safe = differences.is_empty();
     let lines = Output::lines(notes.iter().map(|it| format!("note: {it}")))
@@ -82,9 +78,7 @@ fn users_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
     let extra = names
         .filter(|name| ![placeholder::KEY, auth::ANONYMOUS].contains(name))
         .filter(|name| !is_known(name) && !is_known("*"));
-    Ok(extra
-        .map(|name| format!("user {name} exists only in Rollcall"))
-        .collect())
+    Ok(extra.map(|name| format!("user {name} exists only in Rollcall")).collect())
 }
 
 /// An entry that was deleted in Nacos after a switch back would return with the next switch.

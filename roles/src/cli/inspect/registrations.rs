@@ -67,13 +67,8 @@ impl RegistrationRows {
         }
         self.0.extend(found.into_iter().map(|registration| {
             let key = (registration.id(), registration.client.clone());
-            let own = acknowledged
-                .get(&key)
-                .filter(|_| is_subscriber(&registration));
-            Row {
-                acknowledged: own.cloned(),
-                registration,
-            }
+            let own = acknowledged.get(&key).filter(|_| is_subscriber(&registration));
+            Row { acknowledged: own.cloned(), registration }
         }));
     }
 
@@ -120,10 +115,7 @@ impl RegistrationRows {
     ) -> Output {
         let mut tables = BTreeMap::<_, Vec<_>>::new();
         for row in &self.0 {
-            tables
-                .entry(title(&row.registration))
-                .or_default()
-                .push(row);
+            tables.entry(title(&row.registration)).or_default().push(row);
         }
         let tables = tables.into_iter();
         tables.fold(Output::default(), |text, (title, rows)| {
@@ -144,9 +136,7 @@ fn acknowledgements(
     };
     let mut subscribers = client.parse::<SubscriberList>(&body)?.subscribers;
     if subscribers.len() >= limit {
-        warn(&format!(
-            "only {limit} subscribers are shown with their acknowledged versions"
-        ));
+        warn(&format!("only {limit} subscribers are shown with their acknowledged versions"));
     }
     // Of a client's several subscriptions to a service, the one that is furthest behind counts.
     subscribers.sort_by_key(|it| std::cmp::Reverse(it.acknowledged.acknowledged_version));
@@ -167,10 +157,7 @@ fn table_of(rows: &[&Row], first_title: &str, first: impl Fn(&Registration) -> S
             RegistrationKind::Watcher => "watcher",
         };
         let scope = it.scope.as_ref().map(|scope| format!("scope {scope}"));
-        let [version, at] = row
-            .acknowledged
-            .as_ref()
-            .map_or_else(Default::default, texts);
+        let [version, at] = row.acknowledged.as_ref().map_or_else(Default::default, texts);
         [
             first(it),
             kind.to_owned(),
@@ -183,16 +170,7 @@ fn table_of(rows: &[&Row], first_title: &str, first: impl Fn(&Registration) -> S
         ]
     };
     let rows: Vec<_> = rows.iter().map(cells).collect();
-    let mut head = [
-        first_title,
-        "TYPE",
-        "DATA",
-        "APP",
-        "ZONE",
-        "STATE",
-        "ACKNOWLEDGED",
-        "AT",
-    ];
+    let mut head = [first_title, "TYPE", "DATA", "APP", "ZONE", "STATE", "ACKNOWLEDGED", "AT"];
     for (column, title) in head.iter_mut().enumerate().skip(5) {
         if rows.iter().all(|row| row[column].is_empty()) {
             *title = "";

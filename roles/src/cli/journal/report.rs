@@ -10,25 +10,14 @@ use serde_json::json;
 use super::{JournalFault, JournalReport, SegmentEnd, SegmentReport, ShardReport};
 
 const SEGMENTS: [&str; 6] = ["core", "segment", "bytes", "records", "damaged", "state"];
-const CORES: [&str; 7] = [
-    "core",
-    "bytes",
-    "live",
-    "dead",
-    "publishers",
-    "services",
-    "version limit",
-];
+const CORES: [&str; 7] =
+    ["core", "bytes", "live", "dead", "publishers", "services", "version limit"];
 
 impl fmt::Display for JournalReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (generation, cores) = (self.current.generation, self.current.cores);
         let path = self.path.display();
-        write!(
-            f,
-            "{path}: generation {generation}, {cores} {}",
-            plural(cores, "core")
-        )?;
+        write!(f, "{path}: generation {generation}, {cores} {}", plural(cores, "core"))?;
         match self.cluster {
             Some(cluster) => writeln!(f, ", cluster id {cluster:016x}\n")?,
             None => writeln!(f, "\n")?,
@@ -50,9 +39,7 @@ impl fmt::Display for JournalReport {
             0 => writeln!(f, "No damage."),
             count => writeln!(f, "Damage in {count} {}:", plural(count, "region")),
         }?;
-        self.faults
-            .iter()
-            .try_for_each(|fault| writeln!(f, "  {fault}"))
+        self.faults.iter().try_for_each(|fault| writeln!(f, "  {fault}"))
     }
 }
 
@@ -102,15 +89,10 @@ impl ShardReport {
     }
 
     fn row(&self) -> [String; 7] {
-        let version_limit = self
-            .version_limit
-            .map(|version_limit| version_limit.number().to_string());
+        let version_limit =
+            self.version_limit.map(|version_limit| version_limit.number().to_string());
         let core = self.core.to_string();
-        row(
-            core,
-            std::slice::from_ref(self),
-            version_limit.unwrap_or_default(),
-        )
+        row(core, std::slice::from_ref(self), version_limit.unwrap_or_default())
     }
 
     fn bytes(&self) -> u64 {
@@ -119,10 +101,7 @@ impl ShardReport {
 
     fn has_torn_tail(&self) -> bool {
         let is_torn = |segment: &SegmentReport| {
-            matches!(
-                segment.end,
-                SegmentEnd::At(Tail::Torn { .. } | Tail::Damaged { .. })
-            )
+            matches!(segment.end, SegmentEnd::At(Tail::Torn { .. } | Tail::Damaged { .. }))
         };
         self.segments.iter().any(is_torn)
     }
@@ -131,11 +110,7 @@ impl ShardReport {
 fn total(shards: &[ShardReport]) -> [String; 7] {
     let version_limit = shards.iter().filter_map(|shard| shard.version_limit).max();
     let version_limit = version_limit.map(|version_limit| version_limit.number().to_string());
-    row(
-        "total".to_owned(),
-        shards,
-        version_limit.unwrap_or_default(),
-    )
+    row("total".to_owned(), shards, version_limit.unwrap_or_default())
 }
 
 fn row(core: String, shards: &[ShardReport], version_limit: String) -> [String; 7] {
@@ -160,9 +135,7 @@ fn table<const N: usize>(
     head: [&str; N],
     rows: Vec<[String; N]>,
 ) -> fmt::Result {
-    let rows: Vec<_> = std::iter::once(head.map(str::to_owned))
-        .chain(rows)
-        .collect();
+    let rows: Vec<_> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max();
     for row in &rows {
         let (last, numbers) = row.split_last().expect("a table has columns");

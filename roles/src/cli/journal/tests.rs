@@ -21,10 +21,8 @@ struct Directory {
 
 impl Directory {
     fn new(generation: u64, cores: u16) -> Self {
-        let directory = Self {
-            temp: tempfile::tempdir().expect("a temporary directory"),
-            generation,
-        };
+        let directory =
+            Self { temp: tempfile::tempdir().expect("a temporary directory"), generation };
         for core in 0..cores {
             fs::create_dir_all(directory.shard(core)).expect("a directory");
         }
@@ -44,14 +42,11 @@ impl Directory {
     }
 
     fn shard(&self, core: u16) -> PathBuf {
-        self.journal()
-            .join(self.generation.to_string())
-            .join(core.to_string())
+        self.journal().join(self.generation.to_string()).join(core.to_string())
     }
 
     fn segment(&self, core: u16, number: u64) -> PathBuf {
-        self.shard(core)
-            .join(JournalFile::Segment(number).to_string())
+        self.shard(core).join(JournalFile::Segment(number).to_string())
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) {
@@ -84,10 +79,7 @@ impl Directory {
         for number in put {
             let (service, publisher) = (service(number), publisher(number));
             let version = DatumVersion::new(100 + number);
-            writer.append(
-                &JournalEntry::put(&service, &publisher, version),
-                &mut bytes,
-            );
+            writer.append(&JournalEntry::put(&service, &publisher, version), &mut bytes);
         }
         for number in removed {
             let (service, publisher) = (service(number), publisher(number));
@@ -130,17 +122,11 @@ fn service(number: u64) -> DataInfoId {
 fn publisher(number: u64) -> Publisher {
     // Give each publisher different data.
     let letter = |index| b'a' + ((number + 1) * (index + 7) % 26) as u8;
-    let text: String = (0_u64..200)
-        .map(|index| char::from(letter(index)))
-        .collect();
+    let text: String = (0_u64..200).map(|index| char::from(letter(index))).collect();
     Publisher {
         register_id: RegisterId::new(&format!("publisher {number}")),
         holder: Holder::RESTORED,
-        precedence: Precedence {
-            version: 1,
-            stamp: 0,
-            timestamp: 1,
-        },
+        precedence: Precedence { version: 1, stamp: 0, timestamp: 1 },
         zone: Name::from("DEFAULT_ZONE"),
         app: Name::from("test"),
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, 12_200)).into(),
@@ -165,11 +151,7 @@ fn usual() -> Directory {
 #[test]
 fn an_intact_journal_is_summarized() {
     let directory = usual();
-    let len = |core, number| {
-        fs::metadata(directory.segment(core, number))
-            .expect("a file")
-            .len()
-    };
+    let len = |core, number| fs::metadata(directory.segment(core, number)).expect("a file").len();
 
     let report = directory.inspect();
 
@@ -188,27 +170,18 @@ fn an_intact_journal_is_summarized() {
     let actual: Vec<_> = text.lines().map(words).collect();
     let (live, dead) = (first.live_bytes, all - first.live_bytes);
     for line in [
-        &format!(
-            "{}: generation 3, 2 cores, cluster id 0000000000000009",
-            report.path.display()
-        ),
+        &format!("{}: generation 3, 2 cores, cluster id 0000000000000009", report.path.display()),
         "core segment bytes records damaged state",
         &format!("0 4 {} 15 0 intact", len(0, 4)),
         &format!("0 6 {} 3 0 intact", len(0, 6)),
         "0 7 0 0 0 not started",
-        &format!(
-            "0 5 {} 0 0 orphaned: not in the manifest, skipped",
-            len(0, 5)
-        ),
+        &format!("0 5 {} 0 0 orphaned: not in the manifest, skipped", len(0, 5)),
         &format!("1 1 {} 401 0 intact", len(1, 1)),
         "core bytes live dead publishers services version limit",
         &format!("0 {all} {live} {dead} 8 4 5006"),
         "No damage.",
     ] {
-        assert!(
-            actual.iter().any(|actual| actual == line),
-            "{line}\n\n{text}"
-        );
+        assert!(actual.iter().any(|actual| actual == line), "{line}\n\n{text}");
     }
 }
 
@@ -236,33 +209,15 @@ fn damage_is_reported_with_file_and_offsets() {
     let report = directory.inspect();
 
     assert_eq!(report.damages(), 1);
-    let [(from, to)] = report
-        .faults
-        .iter()
-        .filter_map(|fault| fault.range)
-        .collect::<Vec<_>>()[..]
+    let [(from, to)] = report.faults.iter().filter_map(|fault| fault.range).collect::<Vec<_>>()[..]
     else {
         panic!("{report}");
     };
     let hit = BLOCK_BYTES as u64 + 1_000;
-    assert!(
-        from <= hit && hit < to && to - from <= 2 * BLOCK_BYTES as u64,
-        "{report}"
-    );
-    let line = format!(
-        "  {}: bytes {from} to {to}: checksum mismatch",
-        path.display()
-    );
-    assert!(
-        report
-            .to_string()
-            .ends_with(&format!("Damage in 1 region:\n{line}\n")),
-        "{report}"
-    );
-    assert!(
-        (250..400).contains(&report.shards[1].publishers),
-        "{report}"
-    );
+    assert!(from <= hit && hit < to && to - from <= 2 * BLOCK_BYTES as u64, "{report}");
+    let line = format!("  {}: bytes {from} to {to}: checksum mismatch", path.display());
+    assert!(report.to_string().ends_with(&format!("Damage in 1 region:\n{line}\n")), "{report}");
+    assert!((250..400).contains(&report.shards[1].publishers), "{report}");
 }
 
 #[test]
@@ -291,23 +246,14 @@ fn without_a_sound_manifest_all_segments_are_read() {
 
 #[test]
 fn without_a_valid_marker_the_last_generation_is_read() {
-    for spoil in [
-        |path: &Path| fs::write(path, b"x"),
-        |path: &Path| fs::remove_file(path),
-    ] {
+    for spoil in [|path: &Path| fs::write(path, b"x"), |path: &Path| fs::remove_file(path)] {
         let directory = usual();
         spoil(&directory.journal().join(CURRENT)).expect("spoilt");
 
         let report = directory.inspect();
 
         assert_eq!(report.damages(), 1);
-        assert_eq!(
-            report.current,
-            CurrentGeneration {
-                generation: 3,
-                cores: 2
-            }
-        );
+        assert_eq!(report.current, CurrentGeneration { generation: 3, cores: 2 });
         assert_eq!(report.shards[1].publishers, 400);
     }
 }
@@ -322,14 +268,8 @@ fn a_lost_segment_is_reported() {
 
     assert_eq!(report.damages(), 2);
     let text = report.to_string();
-    assert!(
-        text.contains("0000000004.segment: empty or missing"),
-        "{text}"
-    );
-    assert!(
-        text.contains("0000000001.segment: empty or missing"),
-        "{text}"
-    );
+    assert!(text.contains("0000000004.segment: empty or missing"), "{text}");
+    assert!(text.contains("0000000001.segment: empty or missing"), "{text}");
 }
 
 #[test]
@@ -340,10 +280,7 @@ fn a_gap_marker_is_reported() {
     let report = directory.inspect();
 
     assert_eq!(report.damages(), 1);
-    assert!(
-        report.to_string().contains("gap: the disk failed"),
-        "{report}"
-    );
+    assert!(report.to_string().contains("gap: the disk failed"), "{report}");
 }
 
 #[test]
@@ -369,10 +306,5 @@ fn a_directory_without_a_journal_is_refused() {
     let refused = inspect(temp.path()).expect_err("nothing is there");
 
     assert!(matches!(refused, JournalError::NotFound(_)));
-    assert!(
-        refused
-            .to_string()
-            .contains("give the data directory of a node"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("give the data directory of a node"), "{refused}");
 }

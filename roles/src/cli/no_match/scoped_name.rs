@@ -26,12 +26,7 @@ impl From<&DataInfoId> for ScopedName {
 impl ScopedName {
     pub(in crate::cli) fn entry(name: &str, namespace: &str, group: &str) -> Self {
         let [name, namespace, group] = [name, namespace, group].map(str::to_owned);
-        Self {
-            name,
-            namespace,
-            group,
-            is_instance_id: false,
-        }
+        Self { name, namespace, group, is_instance_id: false }
     }
 
     pub(in crate::cli) fn service(name: &str, instance_id: &str, group: &str) -> Self {
@@ -53,11 +48,7 @@ impl ScopedName {
 
     /// The words ` in group G of namespace N`, as far as those are given.
     pub(in crate::cli) fn scope(&self) -> String {
-        let kind = if self.is_instance_id {
-            "instance id"
-        } else {
-            "namespace"
-        };
+        let kind = if self.is_instance_id { "instance id" } else { "namespace" };
         match (&*self.group, &*self.namespace) {
             ("", "") => String::new(),
             ("", namespace) => format!(" in {kind} {namespace}"),
@@ -93,11 +84,7 @@ impl ScopedName {
         if !self.namespace.is_empty() && self.is_instance_id != other.is_instance_id {
             namespace = namespace.max(Likeness::Variant);
         }
-        [
-            of(&self.name, &other.name),
-            namespace,
-            of(&self.group, &other.group),
-        ]
+        [of(&self.name, &other.name), namespace, of(&self.group, &other.group)]
     }
 
     /// The arguments that select `other`. A default is written only if this search differs from it.

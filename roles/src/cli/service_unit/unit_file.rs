@@ -17,15 +17,10 @@ impl UnitFile {
     /// Reads `rollcall.service` or an instance of the template. An earlier directory has precedence.
     pub(super) fn read(directories: &[&Path], instance: Option<&str>) -> Option<Self> {
         let names = match instance {
-            Some(it) => vec![
-                format!("rollcall@{it}.service"),
-                "rollcall@.service".to_owned(),
-            ],
+            Some(it) => vec![format!("rollcall@{it}.service"), "rollcall@.service".to_owned()],
             None => vec!["rollcall.service".to_owned()],
         };
-        let paths = directories
-            .iter()
-            .flat_map(|it| names.iter().map(|name| it.join(name)));
+        let paths = directories.iter().flat_map(|it| names.iter().map(|name| it.join(name)));
         let main = paths.clone().find(|it| it.exists())?;
         let mut drop_ins = BTreeMap::new();
         let folders = paths.filter_map(|it| fs::read_dir(it.with_extension("service.d")).ok());
@@ -34,15 +29,9 @@ impl UnitFile {
                 drop_ins.entry(entry.file_name()).or_insert(entry.path());
             }
         }
-        let mut unit = Self {
-            name: names.first()?.clone(),
-            directives: Vec::new(),
-        };
+        let mut unit = Self { name: names.first()?.clone(), directives: Vec::new() };
         for file in [main].into_iter().chain(drop_ins.into_values()) {
-            unit.add(
-                &fs::read_to_string(file).unwrap_or_default(),
-                instance.unwrap_or_default(),
-            );
+            unit.add(&fs::read_to_string(file).unwrap_or_default(), instance.unwrap_or_default());
         }
         Some(unit)
     }
@@ -57,9 +46,7 @@ impl UnitFile {
             ("%S", "/var/lib"),
         ];
         let expand = |part: &str| {
-            specifiers
-                .iter()
-                .fold(part.to_owned(), |it, (from, to)| it.replace(from, to))
+            specifiers.iter().fold(part.to_owned(), |it, (from, to)| it.replace(from, to))
         };
         let mut is_service = false;
         for line in logical_lines(text, " ").lines() {
@@ -69,8 +56,7 @@ impl UnitFile {
                 Some((key, "")) if is_service => self.directives.retain(|(it, _)| it != key.trim()),
                 Some((key, value)) if is_service => {
                     let parts: Vec<_> = value.trim().split("%%").map(expand).collect();
-                    self.directives
-                        .push((key.trim().to_owned(), parts.join("%")));
+                    self.directives.push((key.trim().to_owned(), parts.join("%")));
                 }
                 _ => {}
             }
@@ -91,10 +77,7 @@ impl UnitFile {
 
 /// The text without comments, and with each continued line joined to the next.
 fn logical_lines(text: &str, joint: &str) -> String {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .filter(|it| !it.starts_with(['#', ';']));
+    let lines = text.lines().map(str::trim).filter(|it| !it.starts_with(['#', ';']));
     Vec::from_iter(lines).join("\n").replace("\\\n", joint)
 }
 
@@ -120,9 +103,7 @@ pub(super) fn words(value: &str) -> Vec<String> {
 pub(super) fn environment(text: &str) -> Vec<(String, String)> {
     let text = logical_lines(text, "");
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    pairs
-        .map(|(name, value)| (name.trim().to_owned(), unquoted(value.trim())))
-        .collect()
+    pairs.map(|(name, value)| (name.trim().to_owned(), unquoted(value.trim()))).collect()
 }
 
 /// Quotes count only around the whole value, and backslashes work as in a shell.

@@ -42,10 +42,8 @@ pub fn publish(
     }
     let suffix = format!("/{}", escaped(provider));
     let renew_path = path(service, &suffix, &format!("&ttl={TTL_S}"));
-    let renew = |node: &CommandClient| {
-        node.confirmed(&node.request("PUT", &renew_path, "")?)
-            .map(drop)
-    };
+    let renew =
+        |node: &CommandClient| node.confirmed(&node.request("PUT", &renew_path, "")?).map(drop);
     let (sender, ended) = mpsc::sync_channel(1);
     let forwarder = command.as_ref().map(|_| SignalForwarder::catch());
     let forwarder = forwarder.transpose().map_err(failed)?;
@@ -58,11 +56,7 @@ pub fn publish(
     }
     nodes.request(renew)?;
     nodes.set_timeout(RENEW_TIMEOUT);
-    report(&format!(
-        "registered {provider} for {} at {}",
-        service.service,
-        nodes.current()
-    ));
+    report(&format!("registered {provider} for {} at {}", service.service, nodes.current()));
     if let Some((forwarder, command)) = forwarder.zip(command) {
         thread::spawn(move || drop(sender.send(forwarder.run(&command).map(exit_code))));
     }
@@ -71,10 +65,7 @@ pub fn publish(
         match ended.recv_timeout(lease.next_attempt_in()) {
             Err(RecvTimeoutError::Timeout) => {
                 let outcome = nodes.request(renew);
-                lease
-                    .record(outcome, Instant::now())
-                    .iter()
-                    .for_each(|line| report(line));
+                lease.record(outcome, Instant::now()).iter().for_each(|line| report(line));
             }
             Err(RecvTimeoutError::Disconnected) => break Ok(0),
             Ok(code) => break code,
@@ -94,9 +85,7 @@ pub fn publish(
 
 /// As in a shell, a command that a signal ended has the code 128 plus the number of that signal.
 fn exit_code(status: ExitStatus) -> i32 {
-    status
-        .code()
-        .unwrap_or(128 + status.signal().unwrap_or_default())
+    status.code().unwrap_or(128 + status.signal().unwrap_or_default())
 }
 
 /// Deregisters a provider. A node that is down refuses nothing: the lease expires by itself.
@@ -132,12 +121,7 @@ struct Lease {
 
 impl Lease {
     fn new(now: Instant) -> Self {
-        Self {
-            renewed_at: now,
-            failure: None,
-            is_expired: false,
-            refusal: None,
-        }
+        Self { renewed_at: now, failure: None, is_expired: false, refusal: None }
     }
 
     fn next_attempt_in(&self) -> Duration {
@@ -198,18 +182,12 @@ mod tests {
             (7, true, "renewed the registration"),
             (10, false, "cannot renew the registration: down (retrying)"),
             (16, false, ""),
-            (
-                17,
-                false,
-                "the provider is not registered: its lease was not renewed for 10 s",
-            ),
+            (17, false, "the provider is not registered: its lease was not renewed for 10 s"),
             (18, false, ""),
             (19, true, "the provider is registered again"),
             (22, true, ""),
         ] {
-            let outcome = is_renewed
-                .then_some(())
-                .ok_or(StatusError::Unavailable("down".into()));
+            let outcome = is_renewed.then_some(()).ok_or(StatusError::Unavailable("down".into()));
 
             let lines = lease.record(outcome, start + Duration::from_secs(second));
 

@@ -56,11 +56,7 @@ pub fn subscribe(
     if list.providers.is_empty() {
         let wanted = ScopedName::from(&service.id());
         let near = nodes.request(|node| Ok(node.near_services(&wanted)))?;
-        warn(&format!(
-            "{} has no providers{}{near}",
-            service.service,
-            wanted.scope()
-        ));
+        warn(&format!("{} has no providers{}{near}", service.service, wanted.scope()));
     }
     let mut previous = BTreeSet::new();
     loop {
@@ -86,11 +82,7 @@ fn next_list(
     service: &ServiceName,
     version: &str,
 ) -> Result<ProviderList, StatusError> {
-    let path = path(
-        service,
-        "",
-        &format!("&wait={WAIT_S}&after={}", escaped(version)),
-    );
+    let path = path(service, "", &format!("&wait={WAIT_S}&after={}", escaped(version)));
     let poll = |node: &CommandClient| match node.send("GET", &path, "")? {
         response if response.status == 304 => Ok(None),
         response => ProviderList::parse(node, response.accept(node, &path)?).map(Some),

@@ -34,10 +34,7 @@ pub(super) fn text(view: &TopView) -> Output {
     let rows = view.services.len() + view.nodes.len() + view.faults.len();
     let lines = u16::try_from(rows + 40).unwrap_or(u16::MAX);
     let Ok(mut terminal) = Terminal::new(TestBackend::new(TEXT_COLUMNS, lines));
-    let view = TopView {
-        keys: String::new(),
-        ..view.clone()
-    };
+    let view = TopView { keys: String::new(), ..view.clone() };
     let Ok(drawn) = terminal.draw(|frame| draw(frame, &view));
     let cells = drawn.buffer.content().chunks(usize::from(TEXT_COLUMNS));
     let lines = cells.map(|cells| {
@@ -56,11 +53,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
     let cores = cores(&view.cores, usize::from(area.width));
     let counts = view.counts.len().max(view.latency.len() + 1);
     // Text output has no keys, and is as long as it needs to be.
-    let faults_max = if view.keys.is_empty() {
-        usize::MAX
-    } else {
-        2 + 2 * usize::from(gap)
-    };
+    let faults_max = if view.keys.is_empty() { usize::MAX } else { 2 + 2 * usize::from(gap) };
     let faults = view.faults.len().clamp(1, faults_max);
     let nodes = match view.nodes.len() {
         0 => 0,
@@ -84,20 +77,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
         Constraint::Fill(1),
         lines(usize::from(!view.keys.is_empty())),
     ]);
-    let [
-        title,
-        health,
-        _,
-        first,
-        memory,
-        _,
-        busy,
-        _,
-        cluster,
-        _,
-        services,
-        keys,
-    ] = parts.areas(area);
+    let [title, health, _, first, memory, _, busy, _, cluster, _, services, keys] =
+        parts.areas(area);
     draw_title(frame, view, title);
     frame.render_widget(health_of(view, faults), health);
     let columns = [Constraint::Length(COUNTS_COLUMNS), Constraint::Max(50)];
@@ -115,20 +96,12 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
 fn draw_title(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let bar = Style::new().reversed();
     frame.render_widget(
-        Line::from(format!(" Rollcall: {}", clipped(&view.title)))
-            .style(bar)
-            .bold(),
+        Line::from(format!(" Rollcall: {}", clipped(&view.title))).style(bar).bold(),
         area,
     );
     let about = Line::from(format!("{} ", view.about)).right_aligned();
-    let width = u16::try_from(about.width())
-        .unwrap_or(u16::MAX)
-        .min(area.width);
-    let right = Rect {
-        x: area.right() - width,
-        width,
-        ..area
-    };
+    let width = u16::try_from(about.width()).unwrap_or(u16::MAX).min(area.width);
+    let right = Rect { x: area.right() - width, width, ..area };
     frame.render_widget(about.style(bar), right);
 }
 
@@ -137,10 +110,7 @@ fn health_of(view: &TopView, lines: usize) -> Text<'_> {
     let hidden = view.faults.len().saturating_sub(lines);
     let faults = view.faults.iter().enumerate().map(|(index, fault)| {
         if hidden > 0 && index + 1 == lines {
-            Line::from(format!(
-                "({hidden} more in `rollcall status`) {}",
-                clipped(fault)
-            ))
+            Line::from(format!("({hidden} more in `rollcall status`) {}", clipped(fault)))
         } else {
             Line::from(clipped(fault))
         }
@@ -155,11 +125,7 @@ fn draw_counts(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let rows = view.counts.iter();
     let rows =
         rows.map(|[name, count, rate]| Row::new([plain(name), number(count).bold(), plain(rate)]));
-    let widths = [
-        Constraint::Length(13),
-        Constraint::Length(9),
-        Constraint::Fill(1),
-    ];
+    let widths = [Constraint::Length(13), Constraint::Length(9), Constraint::Fill(1)];
     frame.render_widget(Table::new(rows, widths).column_spacing(1), area);
 }
 
@@ -169,11 +135,7 @@ fn draw_latency(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let rows = view.latency.iter();
     let rows =
         rows.map(|[name, median, high]| Row::new([plain(name), number(median), number(high)]));
-    let widths = [
-        Constraint::Fill(1),
-        Constraint::Length(7),
-        Constraint::Length(7),
-    ];
+    let widths = [Constraint::Fill(1), Constraint::Length(7), Constraint::Length(7)];
     let table = Table::new(rows, widths).header(head).column_spacing(1);
     frame.render_widget(table, area);
 }
@@ -215,15 +177,7 @@ fn percent(part: f64) -> String {
 }
 
 fn draw_nodes(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
-    let head = [
-        "Node",
-        "State",
-        "Owned",
-        "Replicas",
-        "Clients",
-        "Publishers",
-        "Subscribers",
-    ];
+    let head = ["Node", "State", "Owned", "Replicas", "Clients", "Publishers", "Subscribers"];
     let rows = view.nodes.iter().map(|node| {
         let row = in_columns(&node.cells, 2);
         match (node.is_unhealthy, node.is_selected) {
@@ -235,65 +189,41 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let numbers = [6, 8, 8, 10, 11].map(Constraint::Length);
     let states = view.nodes.iter().map(|node| node.cells[1].len());
     let state = states.max().unwrap_or_default().clamp(8, 20) as u16;
-    let widths = [Constraint::Fill(1), Constraint::Length(state)]
-        .into_iter()
-        .chain(numbers);
-    frame.render_widget(
-        Table::new(rows, widths).header(head_of(&head, 2, None)),
-        area,
-    );
+    let widths = [Constraint::Fill(1), Constraint::Length(state)].into_iter().chain(numbers);
+    frame.render_widget(Table::new(rows, widths).header(head_of(&head, 2, None)), area);
 }
 
 fn draw_services(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     const NUMBERS: [u16; 4] = [9, 11, 12, 11];
-    let head = [
-        "Service",
-        "Changes/s",
-        "Publishers",
-        "Subscribers",
-        "Changed",
-    ];
+    let head = ["Service", "Changes/s", "Publishers", "Subscribers", "Changed"];
     let sorted = match view.order {
         SortOrder::Name => 0,
         SortOrder::Changes => 1,
         SortOrder::Publishers => 2,
         SortOrder::Subscribers => 3,
     };
-    let room = area
-        .width
-        .saturating_sub(NUMBERS.iter().map(|width| width + 1).sum());
+    let room = area.width.saturating_sub(NUMBERS.iter().map(|width| width + 1).sum());
     let rows = view.services.iter().map(|cells| {
         let mut cells = cells.clone();
         cells[0] = end_of(&printable(&cells[0]), usize::from(room));
         in_columns(&cells, 1)
     });
-    let widths = [Constraint::Fill(1)]
-        .into_iter()
-        .chain(NUMBERS.map(Constraint::Length));
+    let widths = [Constraint::Fill(1)].into_iter().chain(NUMBERS.map(Constraint::Length));
     let table = Table::new(rows, widths).header(head_of(&head, 1, Some(sorted)));
     frame.render_widget(table, area);
     if view.services.is_empty() && area.height > 1 {
-        let below = Rect {
-            y: area.y + 1,
-            height: 1,
-            ..area
-        };
-        frame.render_widget(
-            Line::from("No matching service has changed recently.").dim(),
-            below,
-        );
+        let below = Rect { y: area.y + 1, height: 1, ..area };
+        frame.render_widget(Line::from("No matching service has changed recently.").dim(), below);
     }
 }
 
 /// A row whose first `texts` cells are text, and the rest numbers.
 fn in_columns<const COLUMNS: usize>(cells: &[String; COLUMNS], texts: usize) -> Row<'static> {
-    Row::new(cells.iter().enumerate().map(|(column, cell)| {
-        if column < texts {
-            plain(cell)
-        } else {
-            number(cell)
-        }
-    }))
+    Row::new(cells.iter().enumerate().map(
+        |(column, cell)| {
+            if column < texts { plain(cell) } else { number(cell) }
+        },
+    ))
 }
 
 fn head_of<const COLUMNS: usize>(
@@ -302,16 +232,8 @@ fn head_of<const COLUMNS: usize>(
     sorted: Option<usize>,
 ) -> Row<'static> {
     let cells = names.iter().enumerate().map(|(column, name)| {
-        let cell = if column < texts {
-            plain(name)
-        } else {
-            number(name)
-        };
-        if sorted == Some(column) {
-            cell.bold()
-        } else {
-            cell
-        }
+        let cell = if column < texts { plain(name) } else { number(name) };
+        if sorted == Some(column) { cell.bold() } else { cell }
     });
     Row::new(cells).reversed()
 }
@@ -350,9 +272,7 @@ mod tests {
         let Ok(mut terminal) = Terminal::new(TestBackend::new(width, height));
         let Ok(drawn) = terminal.draw(|frame| draw(frame, view));
         let cells = drawn.buffer.content().chunks(usize::from(width));
-        cells
-            .map(|line| line.iter().map(|cell| cell.symbol()).collect())
-            .collect()
+        cells.map(|line| line.iter().map(|cell| cell.symbol()).collect()).collect()
     }
 
     fn view() -> TopView {
@@ -379,14 +299,9 @@ mod tests {
         ] {
             assert!(has(part), "{part}\n{}", lines.join("\n"));
         }
-        let orders = lines
-            .iter()
-            .find(|line| line.contains("com.example.Orders"));
+        let orders = lines.iter().find(|line| line.contains("com.example.Orders"));
         let cells: Vec<_> = orders.expect("it is there").split_whitespace().collect();
-        assert_eq!(
-            cells,
-            ["com.example.Orders", "13", "3", "7", "2", "s", "ago"]
-        );
+        assert_eq!(cells, ["com.example.Orders", "13", "3", "7", "2", "s", "ago"]);
     }
 
     #[test]
@@ -402,14 +317,9 @@ mod tests {
 
         let lines = drawn(80, 24, &TopView { cores, ..view() });
 
-        let summary = lines
-            .iter()
-            .position(|line| line.starts_with("64 cores, busiest at 100 %"));
+        let summary = lines.iter().position(|line| line.starts_with("64 cores, busiest at 100 %"));
         let levels = &lines[summary.expect("a line") + 1];
-        assert!(
-            levels.starts_with("▁▁") && levels.trim_end().ends_with('█'),
-            "{levels}"
-        );
+        assert!(levels.starts_with("▁▁") && levels.trim_end().ends_with('█'), "{levels}");
     }
 
     #[test]

@@ -168,29 +168,15 @@ impl StatsInterval {
         let now = &self.now;
         let count = |name: &str, count, rate| [name.to_owned(), figures::count(count), rate];
         let published = self.rate(|it| it.requests_publish.saturating_add(it.requests_unpublish));
-        let subscribed = self.rate(|it| {
-            it.requests_subscribe
-                .saturating_add(it.requests_unsubscribe)
-        });
+        let subscribed =
+            self.rate(|it| it.requests_subscribe.saturating_add(it.requests_unsubscribe));
         let dns_queries = |it: &Stats| it.dns_answered.saturating_add(it.dns_truncated);
         let mut counts = vec![
             count("Bolt clients", now.connections_bolt, String::new()),
             count("Nacos clients", now.connections_nacos, String::new()),
-            count(
-                "Publishers",
-                now.publishers,
-                format!("{published} registrations"),
-            ),
-            count(
-                "Subscribers",
-                now.subscribers,
-                format!("{subscribed} subscriptions"),
-            ),
-            count(
-                "Services",
-                now.datums,
-                format!("{} changes", self.rate(|it| it.datum_versions)),
-            ),
+            count("Publishers", now.publishers, format!("{published} registrations")),
+            count("Subscribers", now.subscribers, format!("{subscribed} subscriptions")),
+            count("Services", now.datums, format!("{} changes", self.rate(|it| it.datum_versions))),
             count(
                 "In flight",
                 now.pushes_in_flight,
@@ -214,27 +200,19 @@ impl StatsInterval {
 
     fn memory(&self, resident_bytes: u64) -> String {
         let mut kinds: Vec<_> = self.now.memory().collect();
-        let accounted = kinds
-            .iter()
-            .map(|(_, bytes)| *bytes)
-            .fold(0, u64::saturating_add);
+        let accounted = kinds.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
         kinds.push(("other", resident_bytes.saturating_sub(accounted)));
         kinds.retain(|(_, bytes)| *bytes > 0);
         kinds.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
-        let parts = kinds
-            .iter()
-            .map(|(kind, bytes)| format!("{kind} {}", figures::bytes(*bytes)));
+        let parts = kinds.iter().map(|(kind, bytes)| format!("{kind} {}", figures::bytes(*bytes)));
         parts.collect::<Vec<_>>().join(", ")
     }
 
     fn latency(&self) -> Vec<[String; 3]> {
         let stages = STAGES.iter().map(|(name, stage)| {
             let times = stage(&self.now).since(stage(&self.then));
-            let [half, most] = [0.5, 0.99].map(|part| {
-                times
-                    .quantile(part)
-                    .map_or_else(|| "–".to_owned(), figures::latency)
-            });
+            let [half, most] = [0.5, 0.99]
+                .map(|part| times.quantile(part).map_or_else(|| "–".to_owned(), figures::latency));
             [(*name).to_owned(), half, most]
         });
         stages.collect()
@@ -313,10 +291,7 @@ fn name_of(id: &str) -> String {
     };
     let usual = DataInfoId::new("", "", "");
     let mut name = id.data_id().to_owned();
-    let others = [
-        (id.group(), usual.group()),
-        (id.instance_id(), usual.instance_id()),
-    ];
+    let others = [(id.group(), usual.group()), (id.instance_id(), usual.instance_id())];
     for (part, _) in others.iter().filter(|(part, usual)| part != usual) {
         name.push_str(&format!(" ({part})"));
     }
@@ -325,10 +300,7 @@ fn name_of(id: &str) -> String {
 
 fn keys(options: &TopOptions, has_others: bool) -> String {
     if options.is_typing {
-        return format!(
-            "Search services: “{}”   Enter: apply   Esc: clear",
-            options.search
-        );
+        return format!("Search services: “{}”   Enter: apply   Esc: clear", options.search);
     }
     let by = match options.order.next() {
         SortOrder::Changes => "changes",
@@ -405,17 +377,11 @@ pub(super) mod tests {
 
         let view = TopView::new(Some(&before), &now, &TopOptions::default(), None);
 
-        assert_eq!(
-            row(&view.counts, "Publishers")[1..],
-            ["1,234", "100/s registrations"]
-        );
+        assert_eq!(row(&view.counts, "Publishers")[1..], ["1,234", "100/s registrations"]);
         assert_eq!(row(&view.latency, STAGES[4].0)[1..], ["1 ms", "1 ms"]);
         assert_eq!(row(&view.latency, STAGES[2].0)[1..], ["–", "–"]);
         assert_eq!(view.cores, [0.0, 0.5]);
-        assert_eq!(
-            (&*view.title, &*view.latency_period),
-            ("n1 (a:1) in cluster prod", "last 2 s")
-        );
+        assert_eq!((&*view.title, &*view.latency_period), ("n1 (a:1) in cluster prod", "last 2 s"));
     }
 
     #[test]
@@ -433,16 +399,9 @@ pub(super) mod tests {
         let now = facts(10, 1);
         let names = |order, named: &str| {
             let named = named.to_owned();
-            let options = TopOptions {
-                order,
-                search: named,
-                ..TopOptions::default()
-            };
+            let options = TopOptions { order, search: named, ..TopOptions::default() };
             let view = TopView::new(None, &now, &options, None);
-            view.services
-                .into_iter()
-                .map(|row| row[0].clone())
-                .collect::<Vec<_>>()
+            view.services.into_iter().map(|row| row[0].clone()).collect::<Vec<_>>()
         };
 
         let [orders, search] = ["com.example.Orders", "com.example.Search"];

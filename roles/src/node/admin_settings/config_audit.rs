@@ -25,11 +25,7 @@ pub(super) fn audit(
         ConfigCommand::Remove { .. } | ConfigCommand::RemoveIf { .. } => "delete",
     };
     let (author, [before, after]) = (&write.context.author, stores);
-    for key in write
-        .command
-        .keys()
-        .filter(|key| !is_partial || before.get(key) != after.get(key))
-    {
+    for key in write.command.keys().filter(|key| !is_partial || before.get(key) != after.get(key)) {
         tracing::info!(
             target: "rollcall::admin::audit",
             action,

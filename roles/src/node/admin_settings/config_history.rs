@@ -108,23 +108,15 @@ impl ConfigHistory {
         &self,
         read: impl FnOnce(&HistoryReader) -> Result<T, HistoryError> + Send + 'static,
     ) -> Result<T, String> {
-        self.run(|store| {
-            store
-                .history()?
-                .map_or_else(|| Ok(T::default()), |it| read(&it))
-        })
-        .await
+        self.run(|store| store.history()?.map_or_else(|| Ok(T::default()), |it| read(&it))).await
     }
 
     /// Saves versions that a peer has sent, and deletes the expired ones.
     pub(crate) async fn amend(&self, history: u64, stored: Vec<Vec<u8>>) -> Result<(), String> {
         // One at a time, because a few bytes may decode to megabytes.
-        let versions = stored
-            .into_iter()
-            .filter_map(|it| VersionBytes::decode(&it));
+        let versions = stored.into_iter().filter_map(|it| VersionBytes::decode(&it));
         let retention = self.retention();
-        self.run(move |store| store.amend_history(history, versions, retention))
-            .await
+        self.run(move |store| store.amend_history(history, versions, retention)).await
     }
 
     async fn run<T: Send + 'static>(
@@ -141,9 +133,7 @@ impl ConfigHistory {
         let result = rt::spawn_blocking(move || {
             job(&mut store.lock().unwrap_or_else(PoisonError::into_inner))
         });
-        let result = result
-            .await
-            .map_err(|_| "the disk thread panicked".to_owned())?;
+        let result = result.await.map_err(|_| "the disk thread panicked".to_owned())?;
         result.map_err(|error| error.to_string())
     }
 }

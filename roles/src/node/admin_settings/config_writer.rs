@@ -56,11 +56,7 @@ impl ConfigWriter {
                 is_running: Cell::default(),
             })
         };
-        Self {
-            is_enabled,
-            queues: std::array::from_fn(queue),
-            counts: Cell::default(),
-        }
+        Self { is_enabled, queues: std::array::from_fn(queue), counts: Cell::default() }
     }
 
     fn enqueue(&self, queue: &WriteQueue, requester: Requester) {
@@ -69,14 +65,8 @@ impl ConfigWriter {
         if let Err(refusal) = allowed.and_then(|()| command.check_sizes()) {
             return self.respond(requester, outcome_of(Err(refusal)));
         }
-        let queued = queue
-            .waiting
-            .borrow_mut()
-            .push(Clock::monotonic(), command, requester);
-        self.fail(
-            queued.err(),
-            &ProposalError::NotCommitted(NotCommitted::Busy),
-        );
+        let queued = queue.waiting.borrow_mut().push(Clock::monotonic(), command, requester);
+        self.fail(queued.err(), &ProposalError::NotCommitted(NotCommitted::Busy));
     }
 
     fn fail(&self, requesters: impl IntoIterator<Item = Requester>, error: &ProposalError) {
@@ -112,8 +102,7 @@ impl AdminSettings {
         let is_large = write.command.encoded_bytes_max() > limits::COMMAND_PIECE_BYTES;
         let queue = Rc::clone(&self.config_writer.queues[usize::from(is_large)]);
         let (reply, result) = oneshot::channel();
-        self.config_writer
-            .enqueue(&queue, Requester { write, reply });
+        self.config_writer.enqueue(&queue, Requester { write, reply });
         if !queue.is_running.replace(true) {
             rt::spawn(Rc::clone(self).commit_config_queue(queue, commit));
         }
@@ -128,10 +117,7 @@ impl AdminSettings {
             // Operators turn it off to keep a downgrade possible.
             return outcome_of(Err(ConfigRefusal::Disabled)).map(drop);
         }
-        let cursor = HistoryCursor {
-            history: host::random(),
-            last_id: 0,
-        };
+        let cursor = HistoryCursor { history: host::random(), last_id: 0 };
         commit(MetaCommand::Upgrade(cursor)).await.map(drop)
     }
 
@@ -152,11 +138,7 @@ impl AdminSettings {
             }
             for (index, requester) in requesters.into_iter().enumerate() {
                 let own = |it: ProposalOutcome| {
-                    it.applied
-                        .config_results()
-                        .get(index)
-                        .cloned()
-                        .map_or_else(unknown, outcome_of)
+                    it.applied.config_results().get(index).cloned().map_or_else(unknown, outcome_of)
                 };
                 let result = result.clone().and_then(own);
                 audit(&requester.write, &result, [&before, self.state().configs()]);
@@ -176,19 +158,9 @@ impl AdminSettings {
         let memory_limit = self.config_memory.borrow().limit();
         let obstacle = match self.upgrade(commit).await {
             Ok(()) => {
-                let writes = requesters
-                    .iter()
-                    .map(|it| it.write.context.clone())
-                    .collect();
+                let writes = requesters.iter().map(|it| it.write.context.clone()).collect();
                 return self
-                    .commit_recorded(
-                        batch,
-                        BatchContext {
-                            writes,
-                            memory_limit,
-                        },
-                        commit,
-                    )
+                    .commit_recorded(batch, BatchContext { writes, memory_limit }, commit)
                     .await;
             }
             Err(ProposalError::Refused(MetaRefusal::Config(obstacle))) => obstacle,
@@ -198,19 +170,14 @@ impl AdminSettings {
         for requester in std::mem::take(requesters) {
             let command = match requester.write.command.needs_upgrade() {
                 true => Err(obstacle.clone()),
-                false => self
-                    .state()
-                    .configs()
-                    .without_context(&requester.write, memory_limit),
+                false => self.state().configs().without_context(&requester.write, memory_limit),
             };
             match command {
                 Ok(command) => {
                     batch.commands.push(command);
                     requesters.push(requester);
                 }
-                Err(refusal) => self
-                    .config_writer
-                    .respond(requester, outcome_of(Err(refusal))),
+                Err(refusal) => self.config_writer.respond(requester, outcome_of(Err(refusal))),
             }
         }
         if requesters.is_empty() {
@@ -227,11 +194,7 @@ impl AdminSettings {
         context: BatchContext,
         commit: &Commit,
     ) -> WriteResult {
-        let barrier = ConfigBatch {
-            writer: !batch.writer,
-            commands: Vec::new(),
-            ..batch
-        };
+        let barrier = ConfigBatch { writer: !batch.writer, commands: Vec::new(), ..batch };
         let command = MetaCommand::RecordedBatch(batch, context);
         let unchanged = || {
             let (batch, context) = command.config_batch()?;

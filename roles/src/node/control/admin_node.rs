@@ -43,14 +43,8 @@ impl admin::AdminNode for Control {
     fn facts(&self) -> NodeFacts {
         let member = self.member.get();
         let mut problems = self.local_warnings();
-        problems.extend(
-            member
-                .into_iter()
-                .flat_map(|member| member.degraded_reasons()),
-        );
-        let problem = self
-            .problem()
-            .filter(|_| self.phase.get() == NodePhase::Serving);
+        problems.extend(member.into_iter().flat_map(|member| member.degraded_reasons()));
+        let problem = self.problem().filter(|_| self.phase.get() == NodePhase::Serving);
         let preference = match member {
             _ if problem.is_some() => DiscoveryPreference::Last,
             Some(member) => member.client_priority(member.me().id),
@@ -125,9 +119,7 @@ impl admin::AdminNode for Control {
             let why = format!("{pending} admin queries are in progress; retry");
             return Box::pin(ready(Err(QueryError { core: None, why })));
         }
-        let answer = self
-            .cores
-            .request(core, |ticket| ToCore::Query(ticket, query));
+        let answer = self.cores.request(core, |ticket| ToCore::Query(ticket, query));
         Box::pin(async move {
             match answer.await {
                 Ok(ToControl::QueryResponse(_, answer)) => Ok(answer),
@@ -137,15 +129,12 @@ impl admin::AdminNode for Control {
     }
 
     fn execute(&self, command: AdminCommand) -> Pending<Result<u64, QueryError>> {
-        let replies = self
-            .cores
-            .request_all(|ticket| ToCore::Command(ticket, command.clone()));
+        let replies = self.cores.request_all(|ticket| ToCore::Command(ticket, command.clone()));
         Box::pin(total_affected(replies))
     }
 
     fn move_clients(&self, departure: ClientMove) {
-        self.cores
-            .broadcast(|| ToCore::MoveClients(departure.clone()));
+        self.cores.broadcast(|| ToCore::MoveClients(departure.clone()));
     }
 
     fn cluster(&self) -> Option<admin::ClusterFacts> {
@@ -269,23 +258,15 @@ pub(crate) fn initial_facts(
         cores,
         phase: NodePhase::Starting,
         preference: DiscoveryPreference::default(),
-        roles: if config.cluster.is_enabled() {
-            config.node.roles
-        } else {
-            admin::Roles::ALL
-        },
+        roles: if config.cluster.is_enabled() { config.node.roles } else { admin::Roles::ALL },
         data_center: config.node.data_center.clone(),
         zone: config.node.zone.clone(),
         bolt,
         nacos,
-        advertise: config
-            .node
-            .advertise
-            .as_ref()
-            .map(|advertise| admin::AdvertisedBolt {
-                host: advertise.host().to_owned(),
-                port: advertise.port(),
-            }),
+        advertise: config.node.advertise.as_ref().map(|advertise| admin::AdvertisedBolt {
+            host: advertise.host().to_owned(),
+            port: advertise.port(),
+        }),
         nacos_port: match config.nacos.http {
             rollcall_base::config::ListenOrOff::At(listen) => Some(listen.port()),
             rollcall_base::config::ListenOrOff::Off => None,

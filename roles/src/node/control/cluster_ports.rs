@@ -69,9 +69,7 @@ impl Control {
         peers.retain(|_, known| now.since(known.seen_at) < limits::DEPARTED_NODE_PORTS_TTL);
         for (&node, known) in &*peers {
             cluster.ports.merge(&known.ports);
-            cluster
-                .on_this_host
-                .extend(known.is_on_this_host.then_some(node));
+            cluster.on_this_host.extend(known.is_on_this_host.then_some(node));
         }
         cluster
     }

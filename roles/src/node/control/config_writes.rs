@@ -19,21 +19,12 @@ impl Control {
         &self,
         write: ClientConfigWrite,
     ) -> Result<ConfigOutcome, Refusal> {
-        let ClientConfigWrite {
-            caller,
-            command,
-            kept,
-            memory: _memory,
-        } = write;
+        let ClientConfigWrite { caller, command, kept, memory: _memory } = write;
         let is_audited = caller.is_operator && AccessKey::any_exists(&self.settings.state());
         let audited = is_audited.then(|| describe(&command));
         let keyless = if is_audited { "operator" } else { "" };
         let author = ConfigAuthor {
-            name: caller
-                .principal
-                .as_ref()
-                .map_or(keyless, |it| &it.name)
-                .into(),
+            name: caller.principal.as_ref().map_or(keyless, |it| &it.name).into(),
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
         };
@@ -69,11 +60,7 @@ impl Control {
         &self,
         id: u64,
     ) -> Result<Option<Box<ConfigVersion>>, Refusal> {
-        Ok(self
-            .config_version(id)
-            .await
-            .map_err(unavailable)?
-            .map(Box::new))
+        Ok(self.config_version(id).await.map_err(unavailable)?.map(Box::new))
     }
 }
 
@@ -95,10 +82,7 @@ fn describe(command: &ConfigCommand) -> (&'static str, String) {
     let action = match command {
         ConfigCommand::Remove { .. } => "remove config entry",
         ConfigCommand::PutAll { entries, .. } => {
-            return (
-                "import config entries",
-                format!("entries={}", entries.len()),
-            );
+            return ("import config entries", format!("entries={}", entries.len()));
         }
         _ => "publish config entry",
     };

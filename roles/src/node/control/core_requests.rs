@@ -41,12 +41,7 @@ impl Control {
                 ControlResponse::ClusterPorts(self.cluster_ports().await)
             }
             ControlRequest::Override(request) => {
-                let OverrideRequest {
-                    caller,
-                    service,
-                    address,
-                    change,
-                } = &*request;
+                let OverrideRequest { caller, service, address, change } = &*request;
                 let node: Rc<dyn admin::AdminNode> = self;
                 let changed =
                     admin::overrides::change_for_client(&node, caller, service, address, change);

@@ -53,8 +53,6 @@ impl PressureWatch {
     }
 
     fn reached_limit(&self) -> Option<usize> {
-        self.connections
-            .reached_limit()
-            .or_else(|| self.http_connections.reached_limit())
+        self.connections.reached_limit().or_else(|| self.http_connections.reached_limit())
     }
 }

@@ -94,8 +94,5 @@ fn describe(change: &StoredChange) -> Option<(&'static str, String)> {
     let (name, group, tenant) = (service.data_id(), service.group(), service.instance_id());
     let address = instance.map(|it| format!("ip={}&port={}&", it.ip, it.port));
     let address = address.unwrap_or_default();
-    Some((
-        action,
-        format!("{address}service={name}&group={group}&instanceId={tenant}"),
-    ))
+    Some((action, format!("{address}service={name}&group={group}&instanceId={tenant}")))
 }

@@ -37,11 +37,9 @@ const LOAD_PROTOCOL: u8 = 9;
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
         match action {
-            Action::Propose {
-                source,
-                proposal,
-                command,
-            } => self.submit(source, proposal, command, None),
+            Action::Propose { source, proposal, command } => {
+                self.submit(source, proposal, command, None)
+            }
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
             Action::Applied(index, command) => {
@@ -53,8 +51,7 @@ impl ClusterMember {
                 self.state_server.on_snapshot(index);
             }
             Action::SetCluster(parameters, generation) => {
-                self.local
-                    .set_cluster(parameters.cluster.0, u64::from(generation));
+                self.local.set_cluster(parameters.cluster.0, u64::from(generation));
             }
             Action::EnterGeneration(generation) => {
                 notices::log_recovery(generation);
@@ -142,15 +139,12 @@ impl ClusterMember {
             is_saved: machine.serves_saved_data(),
             table,
         });
-        self.node
-            .broadcast(|| ToCore::Topology(Arc::clone(&topology)));
+        self.node.broadcast(|| ToCore::Topology(Arc::clone(&topology)));
     }
 
     fn renew_lease(&self, leader: NodeId) {
-        let renewal = LeaseRenewal {
-            incarnation: self.me().incarnation,
-            clients: self.clients.local(),
-        };
+        let renewal =
+            LeaseRenewal { incarnation: self.me().incarnation, clients: self.clients.local() };
         // A lost renewal is covered by the next one.
         let _ = self.links.notify(leader, RENEW, &encode(&renewal));
     }

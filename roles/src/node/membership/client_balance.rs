@@ -39,11 +39,7 @@ impl ClientCounts {
         let delay = balance_after + 2 * limits::CLIENT_COUNT_INTERVAL;
         let balance =
             (!balance_after.is_zero()).then(|| RefCell::new(ClientBalancer::new(me, delay)));
-        Self {
-            local: Cell::default(),
-            by_node: RefCell::default(),
-            balance,
-        }
+        Self { local: Cell::default(), by_node: RefCell::default(), balance }
     }
 
     pub(super) fn local(&self) -> u64 {

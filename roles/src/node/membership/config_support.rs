@@ -20,15 +20,12 @@ impl ClusterMember {
         let links = self.local.link_table().links();
         ConfigRefusal::check_support(
             command.protocol(),
-            links
-                .iter()
-                .map(|link| NodeSupport::of(&link.hello.identity)),
+            links.iter().map(|link| NodeSupport::of(&link.hello.identity)),
         )
     }
 
     /// Refuses the nodes that cannot read this node's state.
     pub(super) fn exclude_earlier_releases(&self) {
-        self.local
-            .require_protocol(self.state().settings().protocol());
+        self.local.require_protocol(self.state().settings().protocol());
     }
 }

@@ -50,15 +50,12 @@ impl ClusterMember {
     pub(super) async fn learn_config_shares(self: Rc<Self>) {
         while let Some(settings) = self.node.settings.upgrade() {
             let (me, memory) = (self.me().id, &settings.config_memory);
-            let unknown = memory.borrow_mut().on_members(
-                Clock::monotonic(),
-                self.state().nodes().filter(|it| it.id != me),
-            );
+            let unknown = memory
+                .borrow_mut()
+                .on_members(Clock::monotonic(), self.state().nodes().filter(|it| it.id != me));
             for node in unknown {
                 if let Some(bytes) = self.config_share_of(node.id).await {
-                    memory
-                        .borrow_mut()
-                        .on_share(Clock::monotonic(), &node, bytes);
+                    memory.borrow_mut().on_share(Clock::monotonic(), &node, bytes);
                 }
             }
             rt::sleep(CHECK_INTERVAL).await;
@@ -94,16 +91,8 @@ impl ClusterMember {
             let gap = move |it: &HistoryReader| Ok(it.gap(below)?.map(|ids| (it.history(), ids)));
             let (history, ids) = Rc::clone(settings).read_history(gap).await.ok()??;
             below = *ids.start();
-            let fetched = self
-                .fetch_versions(
-                    peer,
-                    VersionsRequest {
-                        history,
-                        ids,
-                        number: 0,
-                    },
-                )
-                .await?;
+            let fetched =
+                self.fetch_versions(peer, VersionsRequest { history, ids, number: 0 }).await?;
             let Some(&(oldest, _)) = fetched.last() else {
                 continue;
             };
@@ -128,10 +117,8 @@ impl ClusterMember {
                 (fits && record.number == request.number && request.ids.contains(&record.id))
                     .then_some(())?;
                 partial.extend(record.bytes);
-                (request.ids, request.number) = (
-                    *request.ids.start()..=record.id,
-                    record.number.checked_add(1)?,
-                );
+                (request.ids, request.number) =
+                    (*request.ids.start()..=record.id, record.number.checked_add(1)?);
                 if record.is_last {
                     whole.push((record.id, std::mem::take(&mut partial)));
                     request.number = 0;

@@ -16,9 +16,7 @@ const MARK_INTERVAL: Duration = Duration::from_secs(60);
 /// The time since the node last served. A clock that went back counts like one that went forward.
 pub(super) fn since_last_mark(directory: &Path) -> Duration {
     let marked_at = fs::metadata(directory.join(node_id::FILE)).and_then(|it| it.modified());
-    marked_at.map_or(Duration::MAX, |at| {
-        at.elapsed().unwrap_or_else(|ahead| ahead.duration())
-    })
+    marked_at.map_or(Duration::MAX, |at| at.elapsed().unwrap_or_else(|ahead| ahead.duration()))
 }
 
 impl ClusterMember {

@@ -24,10 +24,7 @@ pub(super) struct ExitWatcher {
 
 impl ExitWatcher {
     pub(super) fn new(service: Rc<MembershipService>) -> Self {
-        Self {
-            service,
-            ports: Rc::default(),
-        }
+        Self { service, ports: Rc::default() }
     }
 }
 
@@ -79,9 +76,6 @@ async fn report_if_exited(member: Rc<ClusterMember>, port: PeerPort, link: LinkI
             address = &*peer.advertised.links,
             "peer has exited: its links are closed and its port refuses connections"
         );
-        member.handle(Event::PeerExited {
-            node: listed.id,
-            incarnation: listed.incarnation,
-        });
+        member.handle(Event::PeerExited { node: listed.id, incarnation: listed.incarnation });
     }
 }

@@ -190,10 +190,7 @@ impl FollowerState {
                     Err(LinkRequestError::Unsent(SendError::Full)) => Err(NotCommitted::Busy),
                     Err(_) => Err(NotCommitted::Unknown),
                 };
-                if !matches!(
-                    response,
-                    Err(NotCommitted::NoLeader | NotCommitted::LogFailed)
-                ) {
+                if !matches!(response, Err(NotCommitted::NoLeader | NotCommitted::LogFailed)) {
                     return response;
                 }
             }
@@ -214,11 +211,7 @@ impl FollowerState {
             }
             // Without a leader, a new link must be used soon.
             let is_urgent = || self.sources.borrow().leader().is_none() || self.is_finished();
-            rt::timeout(
-                limits::META_POLL_TIMEOUT,
-                self.changed.wait_until(is_urgent),
-            )
-            .await;
+            rt::timeout(limits::META_POLL_TIMEOUT, self.changed.wait_until(is_urgent)).await;
             if is_urgent() {
                 rt::sleep(RETRY_INTERVAL).await;
             }
@@ -230,10 +223,7 @@ impl FollowerState {
         while !self.is_finished() {
             let known = self.sources.borrow().leader_known_to(node);
             // No command follows this index, so only another leader ends the poll early.
-            let request = encode(&FollowRequest {
-                after: LogIndex(u64::MAX),
-                leader: known,
-            });
+            let request = encode(&FollowRequest { after: LogIndex(u64::MAX), leader: known });
             let timeout = limits::META_POLL_SILENCE_MAX;
             let reply = self.links.request(node, FOLLOW, &request, timeout).await;
             let response = reply.ok().and_then(|reply| decode(&reply));

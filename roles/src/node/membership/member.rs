@@ -62,10 +62,7 @@ pub(crate) struct ClusterMember {
 
 impl ClusterMember {
     pub(super) fn new(options: MemberOptions, links: Links, node: LocalNode) -> Self {
-        let share = node
-            .settings
-            .upgrade()
-            .map_or(0, |it| it.config_memory.borrow().share());
+        let share = node.settings.upgrade().map_or(0, |it| it.config_memory.borrow().share());
         Self {
             local: Arc::clone(&options.raft_options.local),
             clients: ClientCounts::new(options.machine.me().id, options.balance_after),
@@ -96,9 +93,7 @@ impl ClusterMember {
     /// once for a whole batch of events.
     pub(crate) fn handle(self: &Rc<Self>, event: Event) {
         let mut actions = Vec::new();
-        self.machine
-            .borrow_mut()
-            .handle(Clock::now(), event, &mut actions);
+        self.machine.borrow_mut().handle(Clock::now(), event, &mut actions);
         actions.into_iter().for_each(|action| self.perform(action));
         if let Some(timer) = self.timer.take() {
             timer.wake();
@@ -106,17 +101,10 @@ impl ClusterMember {
     }
 
     async fn run_timeouts(self: Rc<Self>) {
-        let due_at = || {
-            self.machine
-                .borrow()
-                .next_timeout()
-                .unwrap_or(Instant(u64::MAX))
-        };
+        let due_at = || self.machine.borrow().next_timeout().unwrap_or(Instant(u64::MAX));
         loop {
             let mut actions = Vec::new();
-            self.machine
-                .borrow_mut()
-                .handle_timeout(Clock::now(), &mut actions);
+            self.machine.borrow_mut().handle_timeout(Clock::now(), &mut actions);
             actions.into_iter().for_each(|action| self.perform(action));
             self.state_server.on_leader(self.machine().raft_leader());
             // This also drops the wakers of waits that have timed out.
@@ -124,11 +112,7 @@ impl ClusterMember {
             let deadline = due_at();
             let is_due_sooner = poll_fn(|context| {
                 self.timer.set(Some(context.waker().clone()));
-                if due_at() < deadline {
-                    Poll::Ready(())
-                } else {
-                    Poll::Pending
-                }
+                if due_at() < deadline { Poll::Ready(()) } else { Poll::Pending }
             });
             rt::timeout(deadline.since(Clock::monotonic()), is_due_sooner).await;
         }
@@ -218,10 +202,7 @@ impl ClusterMember {
     pub(crate) async fn wait_for_table(&self, signals: &mut Signals) -> bool {
         let condition = || self.has_table();
         let mut logged_at = Clock::monotonic();
-        while rt::timeout(SIGNAL_POLL_INTERVAL, self.wait_until(condition))
-            .await
-            .is_none()
-        {
+        while rt::timeout(SIGNAL_POLL_INTERVAL, self.wait_until(condition)).await.is_none() {
             if signals.take().is_some() || self.local.is_superseded() {
                 return false;
             }

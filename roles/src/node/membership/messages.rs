@@ -99,9 +99,7 @@ impl TransferResponse {
         let encoded = encode(self);
         if protocol >= compression::PROTOCOL
             && let Self::Commands { commands, .. } = self
-            && commands
-                .iter()
-                .all(|(_, command)| matches!(command, ClusterCommand::Slots(_)))
+            && commands.iter().all(|(_, command)| matches!(command, ClusterCommand::Slots(_)))
             && let Some(compressed) = compression::compress(&encoded)
         {
             return encode(&Self::Compressed(compressed.into()));
@@ -141,9 +139,7 @@ pub(super) enum PayloadContent {
 impl Payload {
     pub(super) fn of_state(index: LogIndex, encoded: &EncodedState) -> Self {
         let mut checksum = crc32fast::Hasher::new();
-        encoded
-            .pieces(limits::STATE_PIECE_BYTES_MAX)
-            .for_each(|piece| checksum.update(&piece));
+        encoded.pieces(limits::STATE_PIECE_BYTES_MAX).for_each(|piece| checksum.update(&piece));
         Self {
             content: PayloadContent::State,
             index,
@@ -153,11 +149,6 @@ impl Payload {
     }
 
     pub(super) fn of(content: PayloadContent, index: LogIndex, encoded: &[u8]) -> Self {
-        Self {
-            content,
-            index,
-            bytes: encoded.len(),
-            checksum: crc32fast::hash(encoded),
-        }
+        Self { content, index, bytes: encoded.len(), checksum: crc32fast::hash(encoded) }
     }
 }

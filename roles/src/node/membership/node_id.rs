@@ -27,10 +27,7 @@ pub(in crate::node) fn load_or_create(
     runs_meta: bool,
 ) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
-    let wrong = |why: String| NodeIdError {
-        file: file.clone(),
-        why,
-    };
+    let wrong = |why: String| NodeIdError { file: file.clone(), why };
     let stored = check_regular_file(&file).and_then(|()| read_if_exists(&file));
     let stored = stored.map_err(|error| wrong(format!("cannot be read: {error}")))?;
     let keeps_id = !(runs_meta && RaftFile::is_absent_from(directory));
@@ -64,10 +61,7 @@ mod tests {
         let id = load_or_create(one.path(), false).expect("a folder of ours");
 
         assert_eq!(load_or_create(one.path(), false).expect("written"), id);
-        assert_ne!(
-            load_or_create(other.path(), false).expect("a folder of ours"),
-            id
-        );
+        assert_ne!(load_or_create(other.path(), false).expect("a folder of ours"), id);
         assert!(id.0 > 0 && id.0 < 1 << 63);
         let file = one.path().join(FILE);
         let sound = std::fs::read(&file).expect("written");
@@ -78,13 +72,8 @@ mod tests {
             assert!(load_or_create(one.path(), false).is_err(), "bit {bit}");
         }
         std::fs::write(&file, &sound[..20]).expect("a folder of ours");
-        let refused = load_or_create(one.path(), false)
-            .expect_err("cut")
-            .to_string();
-        assert!(
-            refused.contains("is damaged; restore the file"),
-            "{refused}"
-        );
+        let refused = load_or_create(one.path(), false).expect_err("cut").to_string();
+        assert!(refused.contains("is damaged; restore the file"), "{refused}");
     }
 
     #[test]

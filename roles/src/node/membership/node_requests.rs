@@ -128,15 +128,10 @@ impl ClusterMember {
 
     /// Waits for a limited time until the owner of a service has applied all that this node has.
     pub(crate) async fn await_owner(self: &Rc<Self>, service: &DataInfoId) {
-        let owner = self
-            .state()
-            .slots()
-            .map(|table| table.row(table.slot_of(service)).owner);
+        let owner = self.state().slots().map(|table| table.row(table.slot_of(service)).owner);
         if let Some(owner) = owner {
             // An owner that does not respond applies it later, or its successor does.
-            let _ = self
-                .request(owner, NodeRequestKind::Applied(self.last_index()))
-                .await;
+            let _ = self.request(owner, NodeRequestKind::Applied(self.last_index())).await;
         }
     }
 
@@ -147,12 +142,7 @@ impl ClusterMember {
     }
 
     pub(super) async fn config_share_of(self: &Rc<Self>, node: NodeId) -> Option<usize> {
-        decode(
-            &self
-                .request(node, NodeRequestKind::ConfigShare)
-                .await
-                .ok()?,
-        )
+        decode(&self.request(node, NodeRequestKind::ConfigShare).await.ok()?)
     }
 
     pub(super) async fn version_records_of(
@@ -160,12 +150,7 @@ impl ClusterMember {
         node: NodeId,
         request: VersionsRequest,
     ) -> Option<Vec<VersionBytes>> {
-        decode(
-            &self
-                .request(node, NodeRequestKind::ConfigVersions(request))
-                .await
-                .ok()?,
-        )
+        decode(&self.request(node, NodeRequestKind::ConfigVersions(request)).await.ok()?)
     }
 
     /// Runs an admin query on a node. The request is sent before the future is polled.
@@ -208,9 +193,7 @@ impl ClusterMember {
             let _ = rt::timeout(META_CHANGE_TIMEOUT / 3, leads).await;
             let leader = self.leader();
             let leader = leader.ok_or_else(|| NotCommitted::NoLeader.to_string())?;
-            answer = self
-                .request(leader, NodeRequestKind::RemoveVoter(node))
-                .await;
+            answer = self.request(leader, NodeRequestKind::RemoveVoter(node)).await;
         }
         let silent = || Err("the node did not respond".to_owned());
         let answer = answer.ok().and_then(|answer| decode(&answer));
@@ -230,9 +213,9 @@ impl ClusterMember {
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
             NodeRequestKind::Forwarded(forwarded) => self.node.execute_forwarded(forwarded).await,
-            NodeRequestKind::ConfigShare => Some(encode(
-                &self.node.settings.upgrade()?.config_memory.borrow().share(),
-            )),
+            NodeRequestKind::ConfigShare => {
+                Some(encode(&self.node.settings.upgrade()?.config_memory.borrow().share()))
+            }
             NodeRequestKind::ConfigVersions(request) => {
                 Some(encode(&self.on_versions_request(request).await?))
             }
@@ -241,10 +224,7 @@ impl ClusterMember {
             }
             NodeRequestKind::Ports => {
                 let interfaces = interfaces::all_addresses();
-                Some(encode(&NodePorts::of_node(
-                    &self.node.listeners,
-                    &interfaces,
-                )))
+                Some(encode(&NodePorts::of_node(&self.node.listeners, &interfaces)))
             }
         }
     }
@@ -259,10 +239,7 @@ impl ClusterMember {
         rt::spawn(async move {
             let request = NodeRequest { target, kind };
             let answer = if target == member.me().id {
-                member
-                    .on_node_request(request)
-                    .await
-                    .ok_or(PeerError::Declined)
+                member.on_node_request(request).await.ok_or(PeerError::Declined)
             } else if member.links.is_up(target) {
                 member.send_request(target, &request).await
             } else {
@@ -301,24 +278,15 @@ impl ClusterMember {
         let mut relays = self.links.nodes();
         relays.sort_by_key(|&relay| {
             let is_meta = self.state().node(relay).is_some_and(|it| it.roles.meta);
-            (
-                !is_meta,
-                late_peers.late_at(now, relay),
-                Some(relay) != leader,
-            )
+            (!is_meta, late_peers.late_at(now, relay), Some(relay) != leader)
         });
         relays
     }
 
     /// Distinguishes a silent relay from a silent target, with a request that costs the relay little.
     async fn is_responding(&self, relay: NodeId) -> bool {
-        let probe = NodeRequest {
-            target: relay,
-            kind: NodeRequestKind::Clients,
-        };
-        rt::timeout(limits::RELAY_LATE_AFTER, self.send_request(relay, &probe))
-            .await
-            .is_some()
+        let probe = NodeRequest { target: relay, kind: NodeRequestKind::Clients };
+        rt::timeout(limits::RELAY_LATE_AFTER, self.send_request(relay, &probe)).await.is_some()
     }
 
     async fn send_request(

@@ -104,10 +104,7 @@ impl RecentCommands {
         if self.is_extended {
             let limit = self.extended_bytes_max.unwrap_or(usize::MAX);
             return self.bytes
-                > limit.clamp(
-                    limits::META_BACKLOG_BYTES_MAX,
-                    limits::META_CATCH_UP_BYTES_MAX,
-                );
+                > limit.clamp(limits::META_BACKLOG_BYTES_MAX, limits::META_CATCH_UP_BYTES_MAX);
         }
         self.commands.len() > limits::META_BACKLOG_COMMANDS_MAX
             || self.bytes > limits::META_BACKLOG_BYTES_MAX
@@ -124,10 +121,7 @@ mod tests {
     const LAST: u64 = limits::META_BACKLOG_COMMANDS_MAX as u64 + 2;
 
     fn command(number: u64) -> ClusterCommand {
-        ClusterCommand::Bootstrap {
-            cluster: ClusterId(number),
-            slots: SlotCount::new(16),
-        }
+        ClusterCommand::Bootstrap { cluster: ClusterId(number), slots: SlotCount::new(16) }
     }
 
     fn fill(recent: &mut RecentCommands) {

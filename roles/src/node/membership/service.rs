@@ -55,23 +55,10 @@ impl LinkService for MembershipService {
             }
             HEALTH_REPORT => decode(&body).map(|report| Event::Report(node, report)),
             HEALTH_REPORT_WITH_CONDITION => decode(&body).map(|(report, condition)| {
-                Event::Report(
-                    node,
-                    HealthReport {
-                        condition,
-                        ..report
-                    },
-                )
+                Event::Report(node, HealthReport { condition, ..report })
             }),
             HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
-                Event::Report(
-                    node,
-                    HealthReport {
-                        condition,
-                        load,
-                        ..report
-                    },
-                )
+                Event::Report(node, HealthReport { condition, load, ..report })
             }),
             HEALTH_SUMMARY_WITH_LOADS => decode(&body)
                 .map(|(summary, loads)| Event::Summary(node, HealthSummary { loads, ..summary })),

@@ -79,19 +79,8 @@ impl ConsensusSources {
         // A write that changes no configuration entry is answered without a commit.
         let is_committed = match outcome {
             // Each piece of a large command has been counted.
-            _ if pending
-                .admin_command
-                .as_ref()
-                .is_some_and(MetaCommand::is_large) =>
-            {
-                false
-            }
-            Ok(result)
-                if pending
-                    .admin_command
-                    .as_ref()
-                    .is_some_and(MetaCommand::is_config) =>
-            {
+            _ if pending.admin_command.as_ref().is_some_and(MetaCommand::is_large) => false,
+            Ok(result) if pending.admin_command.as_ref().is_some_and(MetaCommand::is_config) => {
                 matches!(result, Ok(ClusterApplied::Admin(it)) if it.changed_configs() > 0)
             }
             other => other.is_ok(),
@@ -243,11 +232,7 @@ impl ClusterMember {
             Ok(()) => Err(NotCommitted::Busy),
             Err(refusal) => Ok(Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))),
         };
-        self.on_consensus(
-            source,
-            true,
-            ConsensusEvent::ProposalResult(proposal, outcome),
-        );
+        self.on_consensus(source, true, ConsensusEvent::ProposalResult(proposal, outcome));
     }
 
     async fn propose_to(
@@ -258,10 +243,9 @@ impl ClusterMember {
         let (responder, result) = oneshot::channel();
         let proposal = self.machine.borrow_mut().next_proposal_id();
         self.submit(source, proposal, command, Some(responder));
-        result.await.unwrap_or(ProposalResult {
-            outcome: Err(NotCommitted::Unknown),
-            core_replies: None,
-        })
+        result
+            .await
+            .unwrap_or(ProposalResult { outcome: Err(NotCommitted::Unknown), core_replies: None })
     }
 
     pub(super) async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
@@ -285,15 +269,8 @@ impl ClusterMember {
         match result.outcome.map_err(ProposalError::NotCommitted)? {
             Ok(ClusterApplied::Admin(applied)) => {
                 // Without a command of its own, the result rests on earlier ones.
-                let barrier = || {
-                    Some(
-                        self.node
-                            .settings
-                            .upgrade()
-                            .filter(|_| is_config)?
-                            .sync_cores(),
-                    )
-                };
+                let barrier =
+                    || Some(self.node.settings.upgrade().filter(|_| is_config)?.sync_cores());
                 let replies = result.core_replies.or_else(barrier);
                 let affected = total_affected(replies.unwrap_or_default()).await;
                 affected
@@ -313,10 +290,8 @@ impl ClusterMember {
         let started_at = Clock::monotonic();
         loop {
             let mut result = self.propose(ClusterCommand::Admin(command.clone())).await;
-            let is_lost = matches!(
-                result.outcome,
-                Err(NotCommitted::Unknown | NotCommitted::LogFailed)
-            );
+            let is_lost =
+                matches!(result.outcome, Err(NotCommitted::Unknown | NotCommitted::LogFailed));
             if let MetaCommand::ConfigBatch(batch) | MetaCommand::RecordedBatch(batch, _) =
                 &mut command
             {

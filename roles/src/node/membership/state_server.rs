@@ -129,10 +129,7 @@ impl StateServer {
 
     fn log_oversize(&self, to: &Peer, bytes: u64) {
         let mut limiter = self.0.oversize_log.borrow_mut();
-        if limiter
-            .allow(Clock::monotonic(), to.hello.identity.node)
-            .is_none()
-        {
+        if limiter.allow(Clock::monotonic(), to.hello.identity.node).is_none() {
             return;
         }
         tracing::error!(
@@ -154,9 +151,8 @@ impl StateServer {
             Wanted::Changes(follow) => follow,
             Wanted::Piece(payload, offset) => {
                 let piece = self.piece(payload, offset, bytes_max);
-                return piece.map_or(TransferResponse::Gone, |piece| {
-                    TransferResponse::Piece(piece.into())
-                });
+                return piece
+                    .map_or(TransferResponse::Gone, |piece| TransferResponse::Piece(piece.into()));
             }
         };
         self.wait_for_change(follow).await;
@@ -212,10 +208,7 @@ impl StateServer {
         rt::timeout(limits::META_POLL_TIMEOUT, encoded).await;
         match self.usable_snapshot() {
             Some(payload) => TransferResponse::Offer(payload),
-            None => TransferResponse::Commands {
-                commands: Vec::new(),
-                has_more: true,
-            },
+            None => TransferResponse::Commands { commands: Vec::new(), has_more: true },
         }
     }
 

@@ -175,10 +175,6 @@ impl ClusterMember {
             is_lost.then(|| "no Raft leader: admin settings and membership cannot change, so failed nodes are not replaced and lists may be stale".to_owned())
         };
         let differences = self.machine().setting_differences().to_vec();
-        broken
-            .or_else(lost)
-            .into_iter()
-            .chain(differences)
-            .collect()
+        broken.or_else(lost).into_iter().chain(differences).collect()
     }
 }

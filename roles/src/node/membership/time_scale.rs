@@ -15,15 +15,10 @@ impl ClusterMember {
     /// Why the scale cannot be milliseconds, for each node that stands in the way.
     pub(crate) fn time_scale_obstacles(&self) -> Vec<String> {
         let (state, me) = (self.state(), self.me().id);
-        let sessions = state
-            .nodes()
-            .filter(|node| node.roles.session && node.id != me);
+        let sessions = state.nodes().filter(|node| node.roles.session && node.id != me);
         let obstacles = sessions.filter_map(|node| match self.links.protocol(node.id) {
             Some(time_scale::PROTOCOL..) => None,
-            Some(_) => Some(format!(
-                "{} runs an older release, upgrade it",
-                node.label()
-            )),
+            Some(_) => Some(format!("{} runs an older release, upgrade it", node.label())),
             None => Some(format!(
                 "{} has no link to this node, send the request to a meta node",
                 node.label()

@@ -35,20 +35,13 @@ impl ClusterMember {
             }
         };
         let mut outcome = Err(NotCommitted::Busy);
-        if rt::timeout(limits::CONFIG_QUEUE_TIMEOUT, turn)
-            .await
-            .is_some()
-        {
+        if rt::timeout(limits::CONFIG_QUEUE_TIMEOUT, turn).await.is_some() {
             running.update(|count| count + 1);
             let pieces = CommandPiece::split(&command, self.me().incarnation, proposal.0);
             outcome = self.commit_pieces(pieces).await;
             running.update(|count| count - 1);
         }
-        self.on_consensus(
-            source,
-            true,
-            ConsensusEvent::ProposalResult(proposal, outcome),
-        );
+        self.on_consensus(source, true, ConsensusEvent::ProposalResult(proposal, outcome));
     }
 
     async fn commit_pieces(
@@ -59,10 +52,7 @@ impl ClusterMember {
         while let Some(piece) = pieces.next() {
             let started_at = Clock::monotonic();
             for _ in 0..PIECE_TRIES {
-                outcome = self
-                    .propose(ClusterCommand::Piece(piece.clone()))
-                    .await
-                    .outcome;
+                outcome = self.propose(ClusterCommand::Piece(piece.clone())).await.outcome;
                 // A repetition of the last piece would not get the command's result.
                 if piece.is_last() || outcome != Err(NotCommitted::Unknown) {
                     break;

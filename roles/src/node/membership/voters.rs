@@ -29,9 +29,7 @@ impl ClusterMember {
         let (state, me) = (self.state(), self.me().id);
         let others = state.nodes().filter(|node| node.id != me);
         let metas = others.filter(|node| node.roles.meta);
-        metas
-            .map(|node| node.advertised.links.to_string())
-            .collect()
+        metas.map(|node| node.advertised.links.to_string()).collect()
     }
 
     /// Starts or stops the meta role on this node.
@@ -41,19 +39,13 @@ impl ClusterMember {
         }
         let roles = self.me().roles;
         if !(runs || roles.session || roles.data) {
-            return Err(
-                "meta is the only role of this node; stop the node first, then remove it"
-                    .to_owned(),
-            );
+            return Err("meta is the only role of this node; stop the node first, then remove it"
+                .to_owned());
         }
         if self.is_changing_roles.replace(true) {
             return Err("a role change is already in progress on this node".to_owned());
         }
-        let changed = if runs {
-            self.join_raft().await
-        } else {
-            self.leave_raft().await
-        };
+        let changed = if runs { self.join_raft().await } else { self.leave_raft().await };
         self.is_changing_roles.set(false);
         changed?;
         let roles = self.me().roles;
@@ -63,9 +55,7 @@ impl ClusterMember {
     }
 
     async fn join_raft(self: &Rc<Self>) -> Result<(), String> {
-        let handle = self
-            .start_raft(self.raft_options.joining(self.meta_addresses()))
-            .await?;
+        let handle = self.start_raft(self.raft_options.joining(self.meta_addresses())).await?;
         let (me, started_at) = (self.me().id, Clock::monotonic());
         let is_voter = || {
             handle
@@ -78,7 +68,7 @@ impl ClusterMember {
                     handle.stop();
                 }
                 return Err(
-                    "the Raft group did not admit the node in time; see the node's log".to_owned(),
+                    "the Raft group did not admit the node in time; see the node's log".to_owned()
                 );
             }
             rt::sleep(POLL_INTERVAL).await;

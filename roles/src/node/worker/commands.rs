@@ -27,10 +27,7 @@ impl Worker {
                 self.on_stored_change(None);
             }
             ToCore::Configs(ticket, store, written) => {
-                self.frontends
-                    .apis
-                    .gateway
-                    .set_configs(store, written.as_deref());
+                self.frontends.apis.gateway.set_configs(store, written.as_deref());
                 self.reply_done(ticket, 0);
             }
             ToCore::Topology(topology) => {
@@ -49,9 +46,7 @@ impl Worker {
                 };
                 let session = self.handler.engine.session();
                 let affected = session.count_affected(clients, takes_offline) + awaited;
-                self.handler
-                    .engine
-                    .enqueue(session::Event::AdminCommand(admin_command));
+                self.handler.engine.enqueue(session::Event::AdminCommand(admin_command));
                 self.reply_done(ticket, affected);
             }
             ToCore::Drain(duration) => self.begin_drain(duration),
@@ -65,12 +60,9 @@ impl Worker {
             ToCore::Behind(is_behind) => self.frontends.apis.gateway.set_behind(is_behind),
             ToCore::Load(load) => self.on_cluster_load(load),
             ToCore::Probe => self.on_probe(),
-            ToCore::Response(number, answer) => self
-                .frontends
-                .apis
-                .gateway
-                .control
-                .on_response(number, answer),
+            ToCore::Response(number, answer) => {
+                self.frontends.apis.gateway.control.on_response(number, answer)
+            }
             ToCore::Forwarded(ticket, request) => {
                 self.frontends.apis.nacos.on_forwarded(ticket, request)
             }
@@ -153,12 +145,7 @@ impl Worker {
                 None => MoveMethod::Close,
             };
             let peer = session.peer(id);
-            Some(MovableClient {
-                id,
-                stamp,
-                peer,
-                method,
-            })
+            Some(MovableClient { id, stamp, peer, method })
         });
         let selected = request.select(&movable.collect::<Vec<_>>(), connections);
         self.handover = Some(ClientHandover::to_targets(self.now().monotonic, selected));
@@ -188,10 +175,7 @@ impl Worker {
         let targets: Vec<_> = due.iter().map(|&id| handover.take_target(id)).collect();
         for (connect_id, to) in due.into_iter().zip(targets) {
             if connect_id.is_grpc() {
-                self.frontends
-                    .apis
-                    .nacos
-                    .send_away(connect_id, to.as_deref());
+                self.frontends.apis.nacos.send_away(connect_id, to.as_deref());
             } else {
                 self.close(connect_id, SocketEndedBy::Us(CloseReason::Drain));
             }
@@ -200,10 +184,7 @@ impl Worker {
             self.frontends.bolt.connections() + self.frontends.apis.gateway.connections() == 0;
         if self.shutdown.is_draining
             && are_gone
-            && self
-                .handover
-                .as_mut()
-                .is_some_and(ClientHandover::mark_reported)
+            && self.handover.as_mut().is_some_and(ClientHandover::mark_reported)
         {
             self.send_to_control(ToControl::Drained);
             return true;

@@ -39,10 +39,7 @@ impl ClientHandover {
         let duration = limits::CLIENT_MOVE_INTERVAL_MAX.saturating_mul(gaps);
         let duration = duration.min(limits::CLIENT_REBALANCE_WINDOW);
         let order = clients.iter().map(|&(id, _)| id).collect();
-        Self {
-            targets: clients.into_iter().collect(),
-            ..Self::new(now, duration, order)
-        }
+        Self { targets: clients.into_iter().collect(), ..Self::new(now, duration, order) }
     }
 
     pub(super) fn take_target(&mut self, client: ConnectId) -> MoveTarget {
@@ -83,16 +80,8 @@ mod tests {
     const DURATION: Duration = Duration::from_secs(4);
 
     fn handover(clients: u32) -> ClientHandover {
-        let client = |slot| ConnectId {
-            core: CoreId(0),
-            slot,
-            generation: 1,
-        };
-        ClientHandover::new(
-            Instant::default(),
-            DURATION,
-            (0..clients).map(client).collect(),
-        )
+        let client = |slot| ConnectId { core: CoreId(0), slot, generation: 1 };
+        ClientHandover::new(Instant::default(), DURATION, (0..clients).map(client).collect())
     }
 
     #[test]
@@ -115,14 +104,8 @@ mod tests {
     fn a_late_poll_returns_all_due_clients() {
         let mut handover = handover(4);
 
-        assert_eq!(
-            handover.take_due(Instant::default() + DURATION / 2).len(),
-            2
-        );
-        assert_eq!(
-            handover.take_due(Instant::default() + DURATION * 2).len(),
-            2
-        );
+        assert_eq!(handover.take_due(Instant::default() + DURATION / 2).len(), 2);
+        assert_eq!(handover.take_due(Instant::default() + DURATION * 2).len(), 2);
         assert_eq!(handover.next_due_at(), None);
     }
 

@@ -110,9 +110,7 @@ impl Worker {
     /// Reloads the remote data centers.
     pub(super) fn reload_centers(&mut self) {
         let operators = self.handler.engine.session().settings();
-        self.frontends
-            .federation
-            .set_centers(Center::all(operators));
+        self.frontends.federation.set_centers(Center::all(operators));
     }
 
     pub(super) fn close(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
@@ -125,10 +123,6 @@ impl Worker {
 
     pub(super) fn open_connections(&self) -> Vec<ConnectId> {
         let gateway_connections = self.frontends.apis.gateway.open_connections();
-        self.frontends
-            .bolt
-            .open_connections()
-            .chain(gateway_connections)
-            .collect()
+        self.frontends.bolt.open_connections().chain(gateway_connections).collect()
     }
 }

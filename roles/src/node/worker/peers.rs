@@ -77,10 +77,8 @@ impl Worker {
     pub(super) fn on_topology(&mut self, topology: &ClusterTopology) {
         let incarnation = Incarnation(topology.incarnation);
         let labels = &mut self.handler.engine.observer.labels;
-        if let Some(history) = self
-            .history
-            .as_ref()
-            .filter(|_| self.core.0 == 0 && *labels != topology.labels)
+        if let Some(history) =
+            self.history.as_ref().filter(|_| self.core.0 == 0 && *labels != topology.labels)
         {
             history.set_labels(Arc::clone(&topology.labels));
         }
@@ -120,11 +118,7 @@ impl Worker {
             links.charge.set(channels.memory_bytes());
             // The heartbeats of a busy peer are late, but its messages keep arriving on its own link.
             let is_active = |link: &&PeerSilence| link.silent_for <= limits::ADMISSION_PEER_SILENCE;
-            let active: BTreeSet<_> = silences
-                .iter()
-                .filter(is_active)
-                .map(|it| it.node)
-                .collect();
+            let active: BTreeSet<_> = silences.iter().filter(is_active).map(|it| it.node).collect();
             self.admission.has_silent_peer = channels.peer_ids().any(|it| !active.contains(&it));
         }
         let apis = &self.frontends.apis;
@@ -147,16 +141,11 @@ impl Worker {
         let mut counts = apis.gateway.requests.borrow().counts();
         // Each port queues its own TLS handshakes.
         let class = WorkClass::Handshake.index();
-        for port in [
-            self.frontends.bolt.handshakes().counts(),
-            apis.nacos.handshake_counts(),
-        ] {
+        for port in [self.frontends.bolt.handshakes().counts(), apis.nacos.handshake_counts()] {
             counts.refused[class] += port.refused[class];
         }
-        let mut load = self.load_meter.sample(
-            counts,
-            bolt.input_lag.max(grpc.input_lag).max(apis.http_lag()),
-        );
+        let mut load =
+            self.load_meter.sample(counts, bolt.input_lag.max(grpc.input_lag).max(apis.http_lag()));
         load.delays_heartbeats = apis.gateway.delays_renewals();
         // Without the kernel's statistics, any overload may be a lack of CPU.
         load.is_slow = self.cpu_wait.was_starved().unwrap_or(load.is_any());
@@ -203,17 +192,9 @@ impl Worker {
         self.run_engine();
         self.dispatch_output();
         self.flush(false);
-        let has_messages = self
-            .transport
-            .links
-            .as_ref()
-            .is_some_and(|it| it.unhandled.is_some());
+        let has_messages = self.transport.links.as_ref().is_some_and(|it| it.unhandled.is_some());
         has_messages
-            || self
-                .handler
-                .engine
-                .next_timeout()
-                .is_some_and(|at| at <= self.now().monotonic)
+            || self.handler.engine.next_timeout().is_some_and(|at| at <= self.now().monotonic)
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.
@@ -293,11 +274,7 @@ impl Worker {
         if output.peers.is_empty() {
             return;
         }
-        let links = self
-            .transport
-            .links
-            .as_mut()
-            .and_then(|links| links.channels.as_mut());
+        let links = self.transport.links.as_mut().and_then(|links| links.channels.as_mut());
         match links {
             Some(links) => links.send(output.peers.drain(..)),
             // A new link triggers a resync, which covers these messages.

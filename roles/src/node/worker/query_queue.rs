@@ -19,11 +19,7 @@ pub(crate) struct QueryQueue {
 
 impl QueryQueue {
     pub(crate) fn push(&mut self, ticket: Ticket, query: Query) {
-        let waiting = if query.is_cheap() {
-            &mut self.short
-        } else {
-            &mut self.long
-        };
+        let waiting = if query.is_cheap() { &mut self.short } else { &mut self.long };
         if waiting.len() == limits::QUERIES_QUEUED_MAX {
             // The control executor never has this many pending, so the oldest has timed out.
             waiting.pop_front();
@@ -46,13 +42,9 @@ mod tests {
     #[test]
     fn short_queries_go_before_listings() {
         let mut queue = QueryQueue::default();
-        let list = || Query::DataInfoIds {
-            after: PageCursor::default(),
-        };
+        let list = || Query::DataInfoIds { after: PageCursor::default() };
 
-        for (ticket, query) in [list(), list(), Query::Stats, Query::Counts]
-            .into_iter()
-            .enumerate()
+        for (ticket, query) in [list(), list(), Query::Stats, Query::Counts].into_iter().enumerate()
         {
             queue.push(Ticket(ticket as u64), query);
         }

@@ -64,26 +64,13 @@ impl EngineSetup {
         let session = Session::with_options(placement, seed, self.session_options.clone());
         let session = session.with_settings(MetaState::clone(&self.admin_state));
         let options = EngineOptions { me, cores, seed };
-        let mut engine = Engine::new(
-            options,
-            Clock::now(),
-            session,
-            data,
-            ChangeTracer::new(me.core),
-        );
+        let mut engine =
+            Engine::new(options, Clock::now(), session, data, ChangeTracer::new(me.core));
         engine.stored().load(self.listing.clone());
         let listeners = (self.listeners)(me.core);
         let zone = Name::clone(&self.zone);
         let cancel_policy = self.cancel_policy.clone();
-        Ok(ClientHandler::new(
-            engine,
-            names,
-            stats,
-            listeners,
-            zone,
-            cancel_policy,
-            requests,
-        ))
+        Ok(ClientHandler::new(engine, names, stats, listeners, zone, cancel_policy, requests))
     }
 
     fn recover_data(
@@ -142,7 +129,5 @@ impl EngineSetup {
 fn push_wait() -> Duration {
     let text = cfg!(debug_assertions).then(|| std::env::var("ROLLCALL_TEST_PUSH_WAIT_MS"));
     let ms = text.and_then(|text| text.ok()?.parse::<u32>().ok());
-    ms.map_or(limits::JOURNAL_WRITE_MAX, |ms| {
-        Duration::from_millis(ms.into())
-    })
+    ms.map_or(limits::JOURNAL_WRITE_MAX, |ms| Duration::from_millis(ms.into()))
 }

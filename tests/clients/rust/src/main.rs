@@ -89,10 +89,7 @@ fn say(mut event: Value) {
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    tracing_subscriber::fmt()
-        .with_max_level(LevelFilter::WARN)
-        .with_writer(std::io::stderr)
-        .init();
+    tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_writer(std::io::stderr).init();
     let mut driver = Driver::default();
     say(json!({"event": "ready"}));
     for line in std::io::stdin().lock().lines() {
@@ -140,8 +137,7 @@ impl Driver {
             "peek" => {
                 let service = self.services[&name].clone();
                 let instances =
-                    self.naming()?
-                        .get_all_instances(service, group(), Vec::new(), false);
+                    self.naming()?.get_all_instances(service, group(), Vec::new(), false);
                 say(json!({"event": "peek", "name": name, "zones": clusters(&instances.await?)}));
                 Ok(())
             }
@@ -163,16 +159,8 @@ impl Driver {
         let instances: Result<Vec<_>, _> = command.values.iter().map(|it| instance(it)).collect();
         let instances = instances?;
         match &instances[..] {
-            [one] => {
-                self.naming()?
-                    .register_instance(service, group(), one.clone())
-                    .await?
-            }
-            all => {
-                self.naming()?
-                    .batch_register_instance(service, group(), all.to_vec())
-                    .await?
-            }
+            [one] => self.naming()?.register_instance(service, group(), one.clone()).await?,
+            all => self.naming()?.batch_register_instance(service, group(), all.to_vec()).await?,
         }
         self.published.insert(command.name.clone(), instances);
         Ok(())
@@ -181,21 +169,11 @@ impl Driver {
     async fn unregister(&mut self, name: &str) -> Result<(), Failure> {
         let service = self.services[name].clone();
         if let Some(observer) = self.observers.remove(name) {
-            return Ok(self
-                .naming()?
-                .unsubscribe(service, group(), Vec::new(), observer)
-                .await?);
+            return Ok(self.naming()?.unsubscribe(service, group(), Vec::new(), observer).await?);
         }
         // What a connection has registered of a service goes as a whole.
-        let first = self
-            .published
-            .remove(name)
-            .ok_or("nothing is published")?
-            .swap_remove(0);
-        Ok(self
-            .naming()?
-            .deregister_instance(service, group(), first)
-            .await?)
+        let first = self.published.remove(name).ok_or("nothing is published")?.swap_remove(0);
+        Ok(self.naming()?.deregister_instance(service, group(), first).await?)
     }
 }
 
@@ -230,9 +208,8 @@ fn instance(text: &str) -> Result<ServiceInstance, Failure> {
     let (address, query) = text.split_once('?').unwrap_or((text, ""));
     let (ip, port) = address.rsplit_once(':').ok_or("an address has a port")?;
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let metadata: HashMap<_, _> = pairs
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect();
+    let metadata: HashMap<_, _> =
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     Ok(ServiceInstance {
         ip: ip.to_owned(),
         port: port.parse()?,
@@ -246,19 +223,10 @@ fn clusters(instances: &[ServiceInstance]) -> Zones {
     let mut told = Zones::new();
     for it in instances {
         let metadata: BTreeMap<_, _> = it.metadata.iter().collect();
-        let pairs: Vec<_> = metadata
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
-        let query = if pairs.is_empty() {
-            String::new()
-        } else {
-            format!("?{}", pairs.join("&"))
-        };
+        let pairs: Vec<_> = metadata.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let query = if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) };
         let cluster = it.cluster_name.clone().unwrap_or_default();
-        told.entry(cluster)
-            .or_default()
-            .push(format!("{}{query}", it.ip_and_port()));
+        told.entry(cluster).or_default().push(format!("{}{query}", it.ip_and_port()));
     }
     told
 }

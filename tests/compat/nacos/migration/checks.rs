@@ -21,45 +21,28 @@ fn prepared() -> (StandIn, Rollcall) {
     let (nacos, node) = (StandIn::start(NacosRelease::V2), crate::nacos::node(1));
     fill(&nacos);
     // A failed probe would change the backup.
-    nacos.change(
-        "PUT",
-        &format!("ns/cluster?serviceName=db&clusterName=DEFAULT&{NO_PROBES}"),
-    );
+    nacos.change("PUT", &format!("ns/cluster?serviceName=db&clusterName=DEFAULT&{NO_PROBES}"));
     nacos.responder().stop_udp_pushes();
     accept_tokens(&node, SIGNING_KEY);
     (nacos, node)
 }
 
 fn start_following(nacos: &StandIn, node: &Rollcall) -> Follower {
-    Follower::start(
-        nacos.import(slice::from_ref(node)),
-        "5m",
-        "you can switch the clients",
-    )
+    Follower::start(nacos.import(slice::from_ref(node)), "5m", "you can switch the clients")
 }
 
 /// Runs `--verify`, asserts its verdict and that it changes nothing, and returns the differences.
 #[track_caller]
 fn verify(nacos: &StandIn, node: &Rollcall, is_safe: bool) -> String {
     let before = backup(node);
-    let output = nacos
-        .import(slice::from_ref(node))
-        .args(["--verify", "--json"])
-        .output();
+    let output = nacos.import(slice::from_ref(node)).args(["--verify", "--json"]).output();
 
-    assert_eq!(
-        output.status.code(),
-        Some(i32::from(!is_safe)),
-        "{output:?}"
-    );
+    assert_eq!(output.status.code(), Some(i32::from(!is_safe)), "{output:?}");
     assert_eq!(backup(node), before);
     let printed = String::from_utf8_lossy(&output.stdout);
-    let mut events = printed
-        .lines()
-        .map(|it| serde_json::from_str::<Value>(it).expect("a line of JSON"));
-    let verdict = events
-        .find(|it| it["event"] == "verified")
-        .expect("a verdict");
+    let mut events =
+        printed.lines().map(|it| serde_json::from_str::<Value>(it).expect("a line of JSON"));
+    let verdict = events.find(|it| it["event"] == "verified").expect("a verdict");
     assert_eq!(verdict["safe"], is_safe, "{verdict}");
     verdict["differences"].to_string()
 }

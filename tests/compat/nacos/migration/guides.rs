@@ -44,9 +44,8 @@ fn run_blocks(guide: &str, directory: &Path, node: &Rollcall) {
             continue;
         }
         // Each block has its own shell, so the login is repeated for its variables.
-        let output = shell(&format!("{login}{script}"), directory, node)
-            .output()
-            .expect("bash starts");
+        let output =
+            shell(&format!("{login}{script}"), directory, node).output().expect("bash starts");
         assert!(output.status.success(), "{script}: {output:?}");
         if script.contains("/login") {
             login = script;
@@ -62,9 +61,7 @@ fn move_provider(node: &Rollcall, follower: &Follower) {
     eventually("the command counts the move", || {
         follower.log().contains("0 placeholders, 1 instance")
     });
-    Cli::line("instance offline shop 127.1.0.1:80")
-        .at(node.addresses.session)
-        .ok();
+    Cli::line("instance offline shop 127.1.0.1:80").at(node.addresses.session).ok();
     wait_for_enabled(node, false);
 }
 
@@ -108,10 +105,7 @@ fn follow(guide: &str, release: NacosRelease) {
     let export = fs::read(here.join("prod.zip")).expect("the export");
     assert!(String::from_utf8_lossy(&export).contains("DEFAULT_GROUP/app"));
     let keys = run_access_ok(&node, &["list"]);
-    assert!(
-        keys.contains("shop") && !keys.contains("nacos-import"),
-        "{keys}"
-    );
+    assert!(keys.contains("shop") && !keys.contains("nacos-import"), "{keys}");
 }
 
 #[test]

@@ -14,19 +14,9 @@ use super::stand_in::{PASSWORD_HASH, TOKEN, USER};
 const PUSH_SWITCHES: [[&str; 4]; 5] = [
     ["java", "pushJavaVersion", "pushVersionOfJava", "0.1.0"],
     ["go", "pushGoVersion", "pushVersionOfGo", "0.1.0"],
-    [
-        "python",
-        "pushPythonVersion",
-        "pushVersionOfPython",
-        "0.4.3",
-    ],
+    ["python", "pushPythonVersion", "pushVersionOfPython", "0.4.3"],
     ["c", "pushCVersion", "pushVersionOfC", "1.0.12"],
-    [
-        "csharp",
-        "pushCSharpVersion",
-        "pushVersionOfCsharp",
-        "0.9.0",
-    ],
+    ["csharp", "pushCSharpVersion", "pushVersionOfCsharp", "0.9.0"],
 ];
 const LISTENER: &str = "v1/cs/configs/listener";
 
@@ -87,10 +77,9 @@ impl NacosResponder {
         }
         let is_command = request.contains("rollcall-import-nacos");
         match path {
-            "v1/auth/login" | "v1/auth/users/login" | "v3/auth/user/login" => Some((
-                200,
-                json!({"accessToken": TOKEN, "tokenTtl": 18_000}).to_string(),
-            )),
+            "v1/auth/login" | "v1/auth/users/login" | "v3/auth/user/login" => {
+                Some((200, json!({"accessToken": TOKEN, "tokenTtl": 18_000}).to_string()))
+            }
             "v1/console/server/state" | "v3/admin/core/state" => Some(self.success(self.state())),
             _ if !is_command && !request.contains("curl/") => None,
             _ if !request.contains(TOKEN) => Some(error_page(403)),
@@ -169,13 +158,7 @@ impl NacosResponder {
 
     /// A list from the node, without the values of these fields and of those that no list of Nacos has.
     fn without(&self, target: &str, fields: &[&str]) -> NacosAnswer {
-        let never_listed = [
-            "lastModified",
-            "modifyTime",
-            "createTime",
-            "desc",
-            "configTags",
-        ];
+        let never_listed = ["lastModified", "modifyTime", "createTime", "desc", "configTags"];
         let reply = http::get(self.nacos_port, target);
         if reply.status != 200 {
             return (reply.status, reply.body);
@@ -222,10 +205,7 @@ impl NacosResponder {
 
 /// An error from the web framework of Nacos, which has no `code`.
 fn error_page(status: u16) -> NacosAnswer {
-    (
-        status,
-        json!({"status": status, "message": "No message available"}).to_string(),
-    )
+    (status, json!({"status": status, "message": "No message available"}).to_string())
 }
 
 fn page(rows: &[Value]) -> Value {

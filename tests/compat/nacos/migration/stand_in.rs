@@ -27,11 +27,7 @@ impl StandIn {
     pub(super) fn start(release: NacosRelease) -> Self {
         let node = crate::nacos::node(1);
         let responder = Arc::new(Mutex::new(NacosResponder::new(release, &node)));
-        Self {
-            own_address: address_for(&node, &responder),
-            node,
-            responder,
-        }
+        Self { own_address: address_for(&node, &responder), node, responder }
     }
 
     pub(super) fn responder(&self) -> MutexGuard<'_, NacosResponder> {
@@ -44,12 +40,7 @@ impl StandIn {
     }
 
     pub(super) fn change(&self, method: &str, path: &str) {
-        let reply = http::request(
-            self.node.nacos(),
-            method,
-            &format!("/nacos/v1/{path}"),
-            None,
-        );
+        let reply = http::request(self.node.nacos(), method, &format!("/nacos/v1/{path}"), None);
         assert_eq!(reply.status, 200, "{path}: {reply:?}");
     }
 
@@ -61,25 +52,19 @@ impl StandIn {
     }
 
     pub(super) fn import(&self, nodes: &[Rollcall]) -> Cli {
-        let command = Cli::line(&format!(
-            "import-nacos {} --username {USER}",
-            self.own_address.address
-        ));
+        let command =
+            Cli::line(&format!("import-nacos {} --username {USER}", self.own_address.address));
         nodes
             .iter()
-            .fold(command.env("NACOS_PASSWORD", PASSWORD), |it, node| {
-                it.at(node.addresses.session)
-            })
+            .fold(command.env("NACOS_PASSWORD", PASSWORD), |it, node| it.at(node.addresses.session))
     }
 }
 
 fn address_for(node: &Rollcall, responder: &Arc<Mutex<NacosResponder>>) -> Relay {
     let (node, responder) = (node.nacos(), Arc::clone(responder));
     Relay::with_filter(node.ip(), node, move |connection| {
-        let (is_nacos, is_answered) = (
-            connection.server.peer_addr()? == node,
-            AtomicBool::new(false),
-        );
+        let (is_nacos, is_answered) =
+            (connection.server.peer_addr()? == node, AtomicBool::new(false));
         let responder = Arc::clone(&responder);
         Ok(Box::new(move |direction, bytes| {
             if is_answered.load(Ordering::SeqCst) {

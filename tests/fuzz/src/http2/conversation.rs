@@ -86,10 +86,7 @@ impl Client<'_> {
             }
             7 => {
                 let message = self.choices.bytes(20_000);
-                self.uploads
-                    .entry(STREAM)
-                    .or_default()
-                    .extend(prefixed(&message));
+                self.uploads.entry(STREAM).or_default().extend(prefixed(&message));
                 self.stream_messages.push(message);
             }
             8 => {
@@ -98,9 +95,7 @@ impl Client<'_> {
                 self.pushes.push(message);
             }
             9 => self.answered_events = self.server.echo_from(self.answered_events),
-            10..=11 => self
-                .server
-                .write(self.choices.pick(&[1, 20_000, usize::MAX])),
+            10..=11 => self.server.write(self.choices.pick(&[1, 20_000, usize::MAX])),
             12 => {
                 let (id, increment) = (self.choices.pick(&[0, any_id]), self.choices.below(65_536));
                 self.grant(id, increment as u32 + 1);
@@ -140,22 +135,14 @@ impl Client<'_> {
     fn send_settings(&mut self) {
         let window = self.choices.pick(&[65_535_u32, 0, 1, 100, 20_000, 1 << 20]);
         let table_bytes = self.choices.pick(&[4_096_u32, 65_536, 4_095, 0]);
-        let settings = [
-            (1_u16, table_bytes),
-            (4, 7),
-            (0x99, 1),
-            (5, 1 << 20),
-            (4, window),
-        ];
+        let settings = [(1_u16, table_bytes), (4, 7), (0x99, 1), (5, 1 << 20), (4, window)];
         let entries =
             settings.map(|(name, value)| [&name.to_be_bytes()[..], &value.to_be_bytes()].concat());
         self.send(&frame(SETTINGS, 0, 0, &entries.concat()));
         self.owed_acknowledgements += 1;
         let change = i64::from(window) - self.initial_window;
         self.initial_window += change;
-        self.windows
-            .range_mut(1..)
-            .for_each(|(_, window)| *window += change);
+        self.windows.range_mut(1..).for_each(|(_, window)| *window += change);
         if table_bytes < 4_096 && !std::mem::replace(&mut self.has_lowered_table, true) {
             self.responses.expects_size_update = true;
         }
@@ -192,19 +179,15 @@ impl Client<'_> {
 
     fn open(&mut self, id: u32, path: &str, content_length: Option<usize>) {
         let field = |name: &str, value: &str| Field::new(name.as_bytes(), value.as_bytes());
-        let mut fields = vec![
-            field(":method", "POST"),
-            field(":scheme", "http"),
-            field(":path", path),
-        ];
+        let mut fields =
+            vec![field(":method", "POST"), field(":scheme", "http"), field(":path", path)];
         fields.rotate_left(self.choices.below(3));
         let token = "t".repeat(self.choices.below(2_000));
         let optional = [
             field(":authority", "localhost:9848"),
             field(
                 "content-type",
-                self.choices
-                    .pick(&["application/grpc", "application/grpc+proto"]),
+                self.choices.pick(&["application/grpc", "application/grpc+proto"]),
             ),
             field("te", "trailers"),
             field("grpc-encoding", self.choices.pick(&["identity", "gzip"])),
@@ -221,11 +204,8 @@ impl Client<'_> {
         let block = self.encoder.encode(fields, &mut self.choices);
         let (mut rest, mut kind) = (&block[..], HEADERS);
         for frames_left in (0..self.choices.pick(&[1, 1, 2, 3])).rev() {
-            let len = if frames_left == 0 {
-                rest.len()
-            } else {
-                self.choices.below(rest.len() + 1)
-            };
+            let len =
+                if frames_left == 0 { rest.len() } else { self.choices.below(rest.len() + 1) };
             let mut payload = rest.split_off(..len).unwrap_or_default().to_vec();
             if kind == HEADERS {
                 if self.choices.one_in(4) {
@@ -242,9 +222,7 @@ impl Client<'_> {
 
     /// Sometimes pads a payload. Returns the flag for that.
     fn pad(&mut self, payload: &mut Vec<u8>) -> u8 {
-        let padding = self
-            .choices
-            .pick(&[None, None, None, Some(0), Some(1), Some(255)]);
+        let padding = self.choices.pick(&[None, None, None, Some(0), Some(1), Some(255)]);
         let Some(padding) = padding.filter(|_| payload.len() + 256 <= PAYLOAD_BYTES_MAX) else {
             return 0;
         };
@@ -261,9 +239,7 @@ impl Client<'_> {
         if left.is_empty() && id != STREAM && self.choices.one_in(2) {
             return self.send_block(id, END_STREAM, &[Field::new(b"x-trailer", b"1")]);
         }
-        let len = self
-            .choices
-            .pick(&[PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_MAX, 5_000, 7, 2]);
+        let len = self.choices.pick(&[PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_MAX, 5_000, 7, 2]);
         let mut payload: Vec<_> = left.drain(..len.min(left.len())).collect();
         let is_last = left.is_empty() && id != STREAM && !self.choices.one_in(3);
         let flags = self.pad(&mut payload) | if is_last { END_STREAM } else { 0 };

@@ -84,10 +84,7 @@ impl Responses {
         assert!(!std::mem::take(&mut self.expects_size_update) || payload[0] == 0x20);
         let fields = hpack::decode(&mut self.decoder, payload).expect("a valid header block");
         assert_eq!(fields[0].name == b":status", !has_started);
-        assert!(
-            !has_started || response.has_ended,
-            "trailers without END_STREAM"
-        );
+        assert!(!has_started || response.has_ended, "trailers without END_STREAM");
         response.fields.extend(fields);
     }
 }

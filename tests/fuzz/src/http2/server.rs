@@ -95,13 +95,9 @@ impl Server {
                     break;
                 }
             };
-            assert!(
-                len >= self.needed,
-                "the server waited beyond the end of a frame"
-            );
+            assert!(len >= self.needed, "the server waited beyond the end of a frame");
             self.needed = 1;
-            self.connection
-                .on_frame(self.now, &bytes[..len], &mut self.out)?;
+            self.connection.on_frame(self.now, &bytes[..len], &mut self.out)?;
             bytes = &bytes[len..];
             after_frame(self)?;
         }
@@ -116,8 +112,7 @@ impl Server {
         self.out.events.extend_from_slice(&events);
         for event in events {
             if let Event::Request(call, message) = event {
-                self.connection
-                    .respond(self.now, call, in_two_parts(message), &mut self.out);
+                self.connection.respond(self.now, call, in_two_parts(message), &mut self.out);
             }
         }
         self.out.events.len()
@@ -125,10 +120,7 @@ impl Server {
 
     pub(super) fn push(&mut self, message: Vec<u8>, number: u32) {
         let message = in_two_parts(message.into());
-        assert_eq!(
-            self.connection.push(self.now, message, Some(number)),
-            Ok(())
-        );
+        assert_eq!(self.connection.push(self.now, message, Some(number)), Ok(()));
     }
 
     /// Writes about `room` bytes, and reports them as sent.
@@ -136,26 +128,16 @@ impl Server {
         self.out.full_at = self.out.bytes.len().saturating_add(room);
         self.connection.write(self.now, &mut self.out);
         for _ in 0..std::mem::take(&mut self.out.marks) {
-            self.out
-                .events
-                .extend(self.connection.on_sent(self.now).map(Event::PushSent));
+            self.out.events.extend(self.connection.on_sent(self.now).map(Event::PushSent));
         }
     }
 
     pub(super) fn wait(&mut self, time: Duration) -> Result<(), Http2Error> {
         self.now = self.now + time;
-        if self
-            .connection
-            .next_timeout()
-            .is_some_and(|at| at <= self.now)
-        {
+        if self.connection.next_timeout().is_some_and(|at| at <= self.now) {
             self.connection.handle_timeout(self.now, &mut self.out)?;
         }
-        assert!(
-            self.connection
-                .next_timeout()
-                .is_none_or(|at| at > self.now)
-        );
+        assert!(self.connection.next_timeout().is_none_or(|at| at > self.now));
         self.connection.shrink();
         Ok(())
     }
@@ -164,10 +146,7 @@ impl Server {
     pub(super) fn close(mut self, result: Result<(), Http2Error>) -> (Vec<u8>, Vec<Event>) {
         let code = result.map_or_else(Http2Error::code, |()| Http2ErrorCode::NoError);
         self.connection.go_away(code, "", &mut self.out.bytes);
-        assert_eq!(
-            (self.memory.received_bytes(), self.memory.unsent_bytes()),
-            (0, 0)
-        );
+        assert_eq!((self.memory.received_bytes(), self.memory.unsent_bytes()), (0, 0));
         (self.out.bytes, self.out.events)
     }
 }

@@ -62,11 +62,7 @@ impl Fleet {
     pub(in crate::owners) fn shed(&mut self, input: &GatewayInput) {
         if let GatewayInput::Call { ticket, .. } = *input {
             let refusal = Refusal::new(RefusalKind::Busy, OVERLOADED);
-            self.inbox.push(Delivery::Response(
-                ticket,
-                Err(refusal),
-                DatumVersion::UNKNOWN,
-            ));
+            self.inbox.push(Delivery::Response(ticket, Err(refusal), DatumVersion::UNKNOWN));
         }
     }
 }

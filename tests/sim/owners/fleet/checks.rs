@@ -107,10 +107,8 @@ impl ClusterWorld {
         {
             return;
         }
-        let (shown, wanted) = (
-            list.healthy(call.app),
-            provider.is_wanted().then_some(provider.revision),
-        );
+        let (shown, wanted) =
+            (list.healthy(call.app), provider.is_wanted().then_some(provider.revision));
         let is_right = if now.since(checks.disturbed_at) > GRACE_TIME {
             shown == wanted
         } else if wanted.is_none() && self.has_failed_over() {
@@ -139,26 +137,18 @@ impl ClusterWorld {
             && provider.is_wanted()
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
         {
-            self.report(format!(
-                "a living lease is called unknown: {provider:?} in {call:?}"
-            ));
+            self.report(format!("a living lease is called unknown: {provider:?} in {call:?}"));
         }
     }
 
     /// Whether a node hangs, or was lost or has returned since a Nacos 1.x client last registered. Its heartbeats do not
     /// repeat the instance, so a home that is new or may have missed a change can only ask for it.
     fn may_home_lack_instance(&self, app: usize) -> bool {
-        let joins = self
-            .processes
-            .iter()
-            .flatten()
-            .map(|it| it.ready_since.unwrap_or(self.now.monotonic));
+        let joins =
+            self.processes.iter().flatten().map(|it| it.ready_since.unwrap_or(self.now.monotonic));
         let changed_at = joins.fold(self.exited_at, Instant::max);
-        let is_one_frozen = self
-            .processes
-            .iter()
-            .flatten()
-            .any(|it| it.frozen.contains(&self.now.monotonic));
+        let is_one_frozen =
+            self.processes.iter().flatten().any(|it| it.frozen.contains(&self.now.monotonic));
         let is_outdated =
             self.crashes > 0 && self.fleet.apps[app].http.written_at < changed_at + SETTLE_TIME;
         SDKS[app] == Sdk::Java1 && (is_outdated || is_one_frozen)
@@ -179,9 +169,7 @@ impl ClusterWorld {
         // Only clocks order two requests on different sides of a partition. Within their skew, both orders
         // look the same to all nodes.
         let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
-        let is_ordered = provider
-            .split_at
-            .is_none_or(|at| call.sent_at.since(at) > skew);
+        let is_ordered = provider.split_at.is_none_or(|at| call.sent_at.since(at) > skew);
         if is_end && is_healthy && is_ordered {
             provider.ended_at.get_or_insert(self.now.monotonic);
         }
@@ -190,10 +178,7 @@ impl ClusterWorld {
     fn check_ended(&mut self, list: &InstanceList) {
         for &app in list.instances.keys() {
             let provider = &self.fleet.apps[app].provider;
-            if provider
-                .ended_at
-                .is_some_and(|at| self.now.monotonic.since(at) > 2 * SETTLE_TIME)
-            {
+            if provider.ended_at.is_some_and(|at| self.now.monotonic.since(at) > 2 * SETTLE_TIME) {
                 self.report(format!(
                     "a deregistered {:?} instance is listed: {provider:?} in {list:?}",
                     SDKS[app]
@@ -205,8 +190,7 @@ impl ClusterWorld {
     /// Whether the last fault of a drill was the end of a process, and all nodes know of it.
     fn has_failed_over(&self) -> bool {
         let is_ready = |it: &SimProcess| {
-            it.ready_since
-                .is_some_and(|at| self.now.monotonic.since(at) > SETTLE_TIME)
+            it.ready_since.is_some_and(|at| self.now.monotonic.since(at) > SETTLE_TIME)
         };
         self.scenario.is_drill
             && self.exited_at > Instant::default()
@@ -244,44 +228,29 @@ impl ClusterWorld {
     pub(super) fn check_config_step(&mut self, app: usize, content: u64) {
         let held = self.fleet.apps[app].grpc.config.0;
         if content < held && !self.fleet.settings.has_lost_log {
-            self.report(format!(
-                "a config listener goes back: a{app} from {held} to {content}"
-            ));
+            self.report(format!("a config listener goes back: a{app} from {held} to {content}"));
         }
     }
 
     /// The overridden instance never stops.
     pub(super) fn check_ending(&mut self, ending: &Ending) {
-        self.report(format!(
-            "the override of a living instance ends: {ending:?}"
-        ));
+        self.report(format!("the override of a living instance ends: {ending:?}"));
     }
 
     /// Checks that each removal in a core's history has a possible cause.
     pub(super) fn check_history(&mut self, node: usize, core: CoreId) {
-        let Some(history) = self
-            .process_mut(node)
-            .worker(core)
-            .engine
-            .data_mut()
-            .history()
-        else {
+        let Some(history) = self.process_mut(node).worker(core).engine.data_mut().history() else {
             return;
         };
         let blocks = Vec::from_iter(history.take_blocks());
         for entry in blocks.iter().flat_map(|it| entries_in(it.records())) {
-            let Some(app) = self
-                .fleet
-                .apps
-                .iter()
-                .position(|it| entry.address == it.provider.address())
+            let Some(app) =
+                self.fleet.apps.iter().position(|it| entry.address == it.provider.address())
             else {
                 continue;
             };
-            let (provider, is_removal) = (
-                &self.fleet.apps[app].provider,
-                entry.change == Change::Removed,
-            );
+            let (provider, is_removal) =
+                (&self.fleet.apps[app].provider, entry.change == Change::Removed);
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
             *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
@@ -297,9 +266,7 @@ impl ClusterWorld {
                 }
             };
             if is_removal && !is_possible {
-                self.report(format!(
-                    "the history has a wrong cause: {entry:?} for {provider:?}"
-                ));
+                self.report(format!("the history has a wrong cause: {entry:?} for {provider:?}"));
             }
         }
     }
@@ -309,10 +276,7 @@ impl ClusterWorld {
         let quiet_for = now.since(checks.disturbed_at);
         if checks.due_at <= now && quiet_for > RECOVERY_TIME {
             checks.due_at = now + CHECK_INTERVAL;
-            if let Err(what) = self
-                .check_calls()
-                .and_then(|()| self.check_caches(quiet_for))
-            {
+            if let Err(what) = self.check_calls().and_then(|()| self.check_caches(quiet_for)) {
                 self.report(what);
             }
         }
@@ -345,11 +309,7 @@ impl ClusterWorld {
                 && (limits::NACOS_FORWARD_TIMEOUT / 2..limits::NACOS_FORWARD_TIMEOUT)
                     .contains(&waited)
         };
-        if self.fleet.calls.values().any(is_slow) {
-            TICK
-        } else {
-            long
-        }
+        if self.fleet.calls.values().any(is_slow) { TICK } else { long }
     }
 
     fn check_calls(&self) -> Result<(), String> {
@@ -360,14 +320,11 @@ impl ClusterWorld {
             return Err(format!("a call gets no response: {call:?}"));
         }
         let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        let mut clients = workers
-            .flat_map(|it| &it.gateway)
-            .flat_map(|it| it.table.lease_clients());
+        let mut clients =
+            workers.flat_map(|it| &it.gateway).flat_map(|it| it.table.lease_clients());
         let mut seen = BTreeSet::new();
         let twice = clients.find(|&it| !seen.insert(it));
-        twice.map_or(Ok(()), |it| {
-            Err(format!("two nodes publish a lease: {it:?}"))
-        })
+        twice.map_or(Ok(()), |it| Err(format!("two nodes publish a lease: {it:?}")))
     }
 
     fn check_caches(&self, quiet_for: Duration) -> Result<(), String> {
@@ -410,11 +367,8 @@ impl ClusterWorld {
         lag: Duration,
     ) -> bool {
         let provider = &self.fleet.apps[app].provider;
-        let Some(age) = self
-            .now
-            .monotonic
-            .since(provider.changed_at)
-            .checked_sub(SETTLE_TIME + lag)
+        let Some(age) =
+            self.now.monotonic.since(provider.changed_at).checked_sub(SETTLE_TIME + lag)
         else {
             return true;
         };
@@ -429,12 +383,7 @@ impl ClusterWorld {
                 || SDKS[app] == Sdk::V1(90);
             return shown.is_some() || !provider.is_wanted() || may_be_missing;
         }
-        let is_removed = self
-            .fleet
-            .checks
-            .latest_in_history
-            .get(&app)
-            .map(|it| &it.1);
+        let is_removed = self.fleet.checks.latest_in_history.get(&app).map(|it| &it.1);
         match (provider.intent, SDKS[app]) {
             (Intent::Registered, _) => {
                 shown == Some(provider.revision)

@@ -17,11 +17,7 @@ const FAULTS: usize = 5;
 const FAULT_INTERVAL: Duration = Duration::from_secs(100);
 
 pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
-    let scenario = Scenario {
-        has_fleet: true,
-        is_drill: true,
-        ..Scenario::three_nodes()
-    };
+    let scenario = Scenario { has_fleet: true, is_drill: true, ..Scenario::three_nodes() };
     let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
     // Until a link is up in both directions, a node does not know whether its peer sends causes.
     for _ in 0..200 {

@@ -166,8 +166,7 @@ impl SimGateway {
     ) -> bool {
         let links = links.to_vec();
         self.table.set_time(now);
-        self.table
-            .on_lease_event(LeaseEvent::Probed { links, http_lag });
+        self.table.on_lease_event(LeaseEvent::Probed { links, http_lag });
         self.table.delays_renewals()
     }
 
@@ -178,10 +177,7 @@ impl SimGateway {
                 let id = self.table.open_grpc(peer, peer);
                 self.table.set_sdk(id, SDKS[app].reported(), peer)
             }
-            kind => self
-                .table
-                .open(kind, peer, peer)
-                .expect("there is no limit"),
+            kind => self.table.open(kind, peer, peer).expect("there is no limit"),
         };
         self.apps.insert(id, app);
         id
@@ -208,10 +204,7 @@ impl SimGateway {
                 .authorize(&caller(app), permission, service)
                 .expect("there are no keys")
         };
-        let (publish, subscribe) = (
-            || grant(Permission::Publish),
-            || grant(Permission::Subscribe),
-        );
+        let (publish, subscribe) = (|| grant(Permission::Publish), || grant(Permission::Subscribe));
         let filter = InstanceFilter {
             clusters: "".into(),
             only_healthy: false,
@@ -247,24 +240,16 @@ impl SimGateway {
         settings: &MetaState,
         committed: u64,
     ) -> Option<Delivery> {
-        let (app, store, listener) = (
-            *self.apps.get(&id)?,
-            settings.configs(),
-            ListenerId::Stream(id),
-        );
-        let listened = [ListenedConfig {
-            name: config_name(),
-            md5,
-        }];
+        let (app, store, listener) =
+            (*self.apps.get(&id)?, settings.configs(), ListenerId::Stream(id));
+        let listened = [ListenedConfig { name: config_name(), md5 }];
         let request = ListenRequest::new(&caller(app), &listened, &Guard::default(), store)
             .expect("it is valid");
         let content = config_of(settings);
         if self.listeners.needs_barrier(Some(listener), &request) && content.0 < committed {
             return Some(Delivery::Config(app, target, None));
         }
-        self.listeners
-            .listen(listener, &request, store)
-            .expect("there is room");
+        self.listeners.listen(listener, &request, store).expect("there is room");
         self.listeners.changes_for(&request).first()?;
         Some(Delivery::Config(app, target, Some(content)))
     }
@@ -293,11 +278,7 @@ impl ClusterWorld {
     }
 
     fn target_at(&self, node: usize, core: CoreId) -> Target {
-        Target {
-            node,
-            process: self.process(node).number,
-            core,
-        }
+        Target { node, process: self.process(node).number, core }
     }
 
     /// Opens a connection at a core that answers.
@@ -313,11 +294,7 @@ impl ClusterWorld {
     /// Makes a client fall behind with its pushes for a while.
     pub(super) fn block_pushes(&mut self, target: Target, id: ConnectId) {
         let until = self.now.monotonic + self.fleet.delay(1_000);
-        self.gateway(target.node, target.core)
-            .table
-            .host
-            .blocked
-            .get_or_insert((id, until));
+        self.gateway(target.node, target.core).table.host.blocked.get_or_insert((id, until));
     }
 
     pub(in crate::owners) fn tell_gateways(
@@ -342,18 +319,11 @@ impl ClusterWorld {
         }
         let target = self.target_at(node, core);
         let worker = self.processes[node].as_mut().expect("it runs").worker(core);
-        let (engine, gateway) = (
-            &mut worker.engine,
-            worker.gateway.as_mut().expect("it has one"),
-        );
+        let (engine, gateway) = (&mut worker.engine, worker.gateway.as_mut().expect("it has one"));
         match input {
-            GatewayInput::Call {
-                ticket,
-                app,
-                connection,
-                service,
-                request,
-            } => gateway.on_call(ticket, app, connection, &service, request),
+            GatewayInput::Call { ticket, app, connection, service, request } => {
+                gateway.on_call(ticket, app, connection, &service, request)
+            }
             GatewayInput::HealthCheck(id) => gateway.table.mark_active(id),
             GatewayInput::Close(id) => gateway.table.close(id, SocketEndedBy::Peer),
             GatewayInput::Listen(id, md5) => {
@@ -421,19 +391,12 @@ impl ClusterWorld {
             }
             CoreInput::MoveClients(window) => {
                 let now = self.now.monotonic;
-                let SimGateway {
-                    table,
-                    is_draining,
-                    moving,
-                    ..
-                } = self.gateway(node, core);
+                let SimGateway { table, is_draining, moving, .. } = self.gateway(node, core);
                 if !*is_draining {
                     table.ask_to_move();
                 }
                 let ids = Vec::from_iter(
-                    table
-                        .connection_ids()
-                        .filter(|&id| *is_draining || table.can_move(id)),
+                    table.connection_ids().filter(|&id| *is_draining || table.can_move(id)),
                 );
                 let times = (1..).map(|rank| now + *window * rank / ids.len().max(1) as u32);
                 *moving = times.zip(ids.iter().copied()).collect();
@@ -445,10 +408,7 @@ impl ClusterWorld {
     fn update_homes(&mut self, node: usize, core: CoreId) {
         let cores = self.process(node).me().weight;
         let worker = self.process_mut(node).worker(core);
-        let (me, gateway) = (
-            worker.engine.me(),
-            worker.gateway.as_mut().expect("it has one"),
-        );
+        let (me, gateway) = (worker.engine.me(), worker.gateway.as_mut().expect("it has one"));
         for session in &mut gateway.sessions {
             session.is_unreachable = gateway.unreachable.contains(&session.node);
         }
@@ -480,11 +440,8 @@ impl ClusterWorld {
     pub(in crate::owners) fn return_to_gateway(&mut self, node: usize, core: CoreId) {
         let (now, target) = (self.now.monotonic, self.target_at(node, core));
         let output = &mut self.process_mut(node).worker(core).engine.output;
-        let effects = Vec::from_iter(
-            output
-                .clients
-                .extract_if(.., |it| it.connect_id().is_gateway()),
-        );
+        let effects =
+            Vec::from_iter(output.clients.extract_if(.., |it| it.connect_id().is_gateway()));
         let endings = std::mem::take(&mut output.ended_overrides);
         for (number, result) in std::mem::take(&mut output.barriers) {
             self.gateway(node, core).table.on_barrier(number, result);
@@ -493,21 +450,11 @@ impl ClusterWorld {
         for effect in effects {
             let worker = self.process_mut(node).worker(core);
             let (session, mut version) = (worker.engine.session(), DatumVersion::UNKNOWN);
-            if let ClientEffect::Push {
-                connect_id,
-                request_id,
-            } = effect
-            {
-                version = session
-                    .push_content(connect_id, request_id)
-                    .map_or(version, |it| it.version);
+            if let ClientEffect::Push { connect_id, request_id } = effect {
+                version =
+                    session.push_content(connect_id, request_id).map_or(version, |it| it.version);
             }
-            worker
-                .gateway
-                .as_mut()
-                .expect("it has one")
-                .table
-                .on_effect(effect, session);
+            worker.gateway.as_mut().expect("it has one").table.on_effect(effect, session);
             self.perform_gateway_effects(node, core, version);
         }
         for (route, message) in self.gateway(node, core).table.take_lease_messages() {
@@ -517,22 +464,15 @@ impl ClusterWorld {
                     GatewayInput::Lease(LeaseEvent::Message(message)),
                 ),
                 LeaseRoute::Node(to) if self.send_lease(node, core, to, &message) => {}
-                LeaseRoute::Node(_) => self
-                    .gateway(node, core)
-                    .table
-                    .on_lease_event(LeaseEvent::Unsent(message)),
+                LeaseRoute::Node(_) => {
+                    self.gateway(node, core).table.on_lease_event(LeaseEvent::Unsent(message))
+                }
             }
         }
         self.perform_gateway_effects(node, core, DatumVersion::UNKNOWN);
         self.notify_listeners(target);
         self.check_history(node, core);
-        let SimGateway {
-            table,
-            moving,
-            wakes_at,
-            probes_at,
-            ..
-        } = self.gateway(node, core);
+        let SimGateway { table, moving, wakes_at, probes_at, .. } = self.gateway(node, core);
         let timeouts = [
             table.next_timeout(),
             Some(*probes_at),
@@ -540,24 +480,13 @@ impl ClusterWorld {
             moving.first().map(|it| it.0),
             (!table.is_idle()).then_some(now),
         ];
-        *wakes_at = timeouts
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or(NEVER)
-            .max(now);
+        *wakes_at = timeouts.into_iter().flatten().min().unwrap_or(NEVER).max(now);
     }
 
     fn notify_listeners(&mut self, target: Target) {
         let now = self.now.monotonic;
-        for listener in self
-            .gateway(target.node, target.core)
-            .listeners
-            .take_ready()
-        {
-            let SimGateway {
-                listeners, apps, ..
-            } = self.gateway(target.node, target.core);
+        for listener in self.gateway(target.node, target.core).listeners.take_ready() {
+            let SimGateway { listeners, apps, .. } = self.gateway(target.node, target.core);
             if let (ListenerId::Stream(id), Some(notification)) =
                 (listener, listeners.next_notification(listener, now))
             {
@@ -572,12 +501,7 @@ impl ClusterWorld {
     fn perform_gateway_effects(&mut self, node: usize, core: CoreId, version: DatumVersion) {
         let target = self.target_at(node, core);
         while let Some(effect) = self.gateway(node, core).table.next_effect() {
-            let SimGateway {
-                table,
-                apps,
-                listeners,
-                ..
-            } = self.gateway(node, core);
+            let SimGateway { table, apps, listeners, .. } = self.gateway(node, core);
             let delivery = match effect {
                 GatewayEffect::Respond(ticket, result) => {
                     let (moving, cut_off) = (table.refuse_if_moving(), table.refuse_if_cut_off());
@@ -587,16 +511,8 @@ impl ClusterWorld {
                     let is_renewal = matches!(result, Ok(Reply::Lease(LeaseReply::Renewed { .. })));
                     // As the HTTP handlers do.
                     let is_repeated = if is_nacos { is_heartbeat } else { is_renewal };
-                    let result = if is_repeated {
-                        moving.and(result)
-                    } else {
-                        result
-                    };
-                    let result = if is_renewal {
-                        cut_off.and(result)
-                    } else {
-                        result
-                    };
+                    let result = if is_repeated { moving.and(result) } else { result };
+                    let result = if is_renewal { cut_off.and(result) } else { result };
                     self.mix_up_calls(ticket);
                     Some(Delivery::Response(ticket, result, version))
                 }
@@ -615,8 +531,7 @@ impl ClusterWorld {
                 }
                 GatewayEffect::Ended(id) => {
                     listeners.close(ListenerId::Stream(id));
-                    apps.remove(&id)
-                        .map(|app| Delivery::Closed(app, target, id))
+                    apps.remove(&id).map(|app| Delivery::Closed(app, target, id))
                 }
                 GatewayEffect::Probe(_) | GatewayEffect::StoredRefused(..) => None,
             };
@@ -634,10 +549,7 @@ impl ClusterWorld {
         let mut alike = calls
             .values_mut()
             .filter(|it| (it.app, it.connection, it.kind) == (own.app, own.connection, own.kind));
-        if let Some(latest) = alike
-            .next_back()
-            .filter(|it| it.kind == CallKind::Subscribe)
-        {
+        if let Some(latest) = alike.next_back().filter(|it| it.kind == CallKind::Subscribe) {
             let latest = std::mem::replace(latest, own);
             calls.insert(ticket, latest);
         }

@@ -65,11 +65,7 @@ impl ClusterWorld {
             failure.form == FailureForm::ErrorResponse
                 || self.omitted == Some(OmittedRule::MissingListIsTyped)
         });
-        let GrpcState {
-            go: state,
-            is_subscribed,
-            ..
-        } = &mut self.fleet.apps[app].grpc;
+        let GrpcState { go: state, is_subscribed, .. } = &mut self.fleet.apps[app].grpc;
         state.is_waiting = false;
         state.failed_tries += 1;
         match SDKS[app] {
@@ -87,16 +83,12 @@ impl ClusterWorld {
 
     pub(super) fn on_refreshed(&mut self, app: usize, list: InstanceList) {
         let consumer = &self.fleet.apps[app].consumer;
-        let cached = consumer.cache[list.service]
-            .as_ref()
-            .filter(|it| it.ref_time > 0);
+        let cached = consumer.cache[list.service].as_ref().filter(|it| it.ref_time > 0);
         if let Some(cached) = cached
             && list.encoded_time < cached.encoded_time
             && list.ref_time > cached.ref_time
         {
-            self.report(format!(
-                "a refresh replaces {cached:?} with the older {list:?}"
-            ));
+            self.report(format!("a refresh replaces {cached:?} with the older {list:?}"));
         }
         self.store_list(app, list);
     }

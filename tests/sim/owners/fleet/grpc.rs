@@ -57,10 +57,7 @@ pub(super) struct GrpcState {
 
 impl GrpcState {
     pub(super) fn new(random: &mut Random) -> Self {
-        Self {
-            server: random.index(420),
-            ..Self::default()
-        }
+        Self { server: random.index(420), ..Self::default() }
     }
 
     pub(super) fn is_repeat(&self, list: &InstanceList) -> bool {
@@ -100,12 +97,7 @@ impl ClusterWorld {
         if redoes {
             // An application repeats its first calls itself.
             let is_slow = one.sdk == Sdk::Python && state.has_registered;
-            state.redoes_at = now
-                + if is_slow {
-                    python::REDO_INTERVAL
-                } else {
-                    TIMEOUT
-                };
+            state.redoes_at = now + if is_slow { python::REDO_INTERVAL } else { TIMEOUT };
         }
         let is_subscribed = state.is_subscribed;
         if is_new || redoes && state.confirmed != provider.revision {
@@ -119,11 +111,7 @@ impl ClusterWorld {
         for service in (0..SERVICES).filter(|&it| redoes && !is_subscribed[it]) {
             let is_stored =
                 SDKS[app].orders_lists() || self.fleet.apps[app].consumer.cache[service].is_none();
-            let kind = if is_stored {
-                CallKind::Subscribe
-            } else {
-                CallKind::Resubscribe
-            };
+            let kind = if is_stored { CallKind::Subscribe } else { CallKind::Resubscribe };
             self.call_grpc(app, kind, service, Request::Subscribe);
         }
     }
@@ -161,10 +149,8 @@ impl ClusterWorld {
             return;
         }
         (state.server, state.failed_connects) = (state.server + 1, state.failed_connects + 1);
-        let (node, pause) = (
-            state.server % nodes,
-            RECONNECT_PAUSE * (state.failed_connects / nodes as u32 + 1),
-        );
+        let (node, pause) =
+            (state.server % nodes, RECONNECT_PAUSE * (state.failed_connects / nodes as u32 + 1));
         let target = match self.dial_node(node) {
             Ok(target) if self.reach(target) == Reach::Answers => target,
             failed => {
@@ -173,10 +159,7 @@ impl ClusterWorld {
                 return;
             }
         };
-        let (id, jitter) = (
-            self.open_for(app, target, ClientKind::Grpc),
-            self.fleet.delay(5_500),
-        );
+        let (id, jitter) = (self.open_for(app, target, ClientKind::Grpc), self.fleet.delay(5_500));
         self.log(|| format!("a{app} connects to {target:?}"));
         let (cluster, one) = (self.process(node).cluster, &mut self.fleet.apps[app]);
         if one.grpc.cluster.replace(cluster) != Some(cluster) {
@@ -261,26 +244,17 @@ impl ClusterWorld {
             CallKind::Write(revision) if is_ok && revision == one.provider.revision => {
                 (one.grpc.confirmed, one.provider.is_written) = (revision, true);
                 one.grpc.has_registered = true;
-                self.call_grpc(
-                    call.app,
-                    CallKind::Verify(revision),
-                    call.service,
-                    Request::Query,
-                );
+                self.call_grpc(call.app, CallKind::Verify(revision), call.service, Request::Query);
             }
-            CallKind::Refresh => list
-                .into_iter()
-                .for_each(|it| self.on_refreshed(call.app, it)),
+            CallKind::Refresh => list.into_iter().for_each(|it| self.on_refreshed(call.app, it)),
             CallKind::Resubscribe if one.sdk.is_go() => {
                 self.on_go_resubscribed(call.app, refusal);
-                list.into_iter()
-                    .for_each(|it| self.store_list(call.app, it));
+                list.into_iter().for_each(|it| self.store_list(call.app, it));
             }
             CallKind::Subscribe if is_ok && one.sdk.orders_lists() => {
                 one.grpc.is_subscribed[call.service] =
                     call.sent_at > one.grpc.refused_at[call.service];
-                list.into_iter()
-                    .for_each(|it| self.store_list(call.app, it));
+                list.into_iter().for_each(|it| self.store_list(call.app, it));
             }
             CallKind::Subscribe | CallKind::Resubscribe => {
                 let refused_at = &mut one.grpc.refused_at[call.service];
@@ -289,9 +263,7 @@ impl ClusterWorld {
                 }
                 one.grpc.is_subscribed[call.service] = call.sent_at > *refused_at;
                 let stored = list.filter(|_| is_ok && call.kind == CallKind::Subscribe);
-                one.grpc
-                    .storing
-                    .extend(stored.map(|list| (now + delay, list)));
+                one.grpc.storing.extend(stored.map(|list| (now + delay, list)));
             }
             _ => {}
         }
@@ -307,9 +279,6 @@ impl ClusterWorld {
             self.check_config_step(app, content.0);
             self.fleet.apps[app].grpc.config = content;
         }
-        self.send_to(
-            target,
-            GatewayInput::Listen(id, self.fleet.apps[app].grpc.config.1.clone()),
-        );
+        self.send_to(target, GatewayInput::Listen(id, self.fleet.apps[app].grpc.config.1.clone()));
     }
 }

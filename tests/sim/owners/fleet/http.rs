@@ -56,10 +56,8 @@ impl ClusterWorld {
         if state.attempted != provider.revision && state.threads[WRITER].awaited.is_none() {
             (state.attempted, state.must_write) =
                 (provider.revision, provider.intent != Intent::Silent);
-            state.threads[WRITER] = Thread {
-                blocked_for: state.threads[WRITER].blocked_for,
-                ..Thread::default()
-            };
+            state.threads[WRITER] =
+                Thread { blocked_for: state.threads[WRITER].blocked_for, ..Thread::default() };
         }
         let has_work =
             provider.is_wanted() || state.must_write || state.threads[WRITER].awaited.is_some();
@@ -133,12 +131,7 @@ impl ClusterWorld {
             return;
         }
         let is_java = one.sdk == Sdk::Java1 && index == WRITER;
-        thread.due_at = thread.due_at
-            + if is_java {
-                HEARTBEAT_INTERVAL
-            } else {
-                RETRY_PAUSE
-            };
+        thread.due_at = thread.due_at + if is_java { HEARTBEAT_INTERVAL } else { RETRY_PAUSE };
         if is_java && one.provider.intent == Intent::Deregistered {
             one.provider.change(self.now.monotonic, Intent::Silent);
         }
@@ -147,10 +140,8 @@ impl ClusterWorld {
     fn send_lease_request(&mut self, app: usize, target: Target) {
         let one = &self.fleet.apps[app];
         let (provider, writes) = (&one.provider, one.http.must_write);
-        let (service, instance) = (
-            self.fleet.services[provider.service].clone(),
-            provider.instance(),
-        );
+        let (service, instance) =
+            (self.fleet.services[provider.service].clone(), provider.instance());
         let request = match (one.sdk, provider.is_wanted()) {
             (Sdk::V1(ttl), true) => LeaseRequest::put_provider(
                 service,
@@ -163,40 +154,19 @@ impl ClusterWorld {
             (_, true) => LeaseRequest::renew_instance(service, &instance, false),
             (_, false) => LeaseRequest::end_instance(service, &instance),
         };
-        let kind = if writes {
-            CallKind::Write(provider.revision)
-        } else {
-            CallKind::Heartbeat
-        };
-        let ticket = self.call(
-            app,
-            kind,
-            provider.service,
-            (target, None),
-            Request::Lease(request),
-        );
+        let kind = if writes { CallKind::Write(provider.revision) } else { CallKind::Heartbeat };
+        let ticket =
+            self.call(app, kind, provider.service, (target, None), Request::Lease(request));
         self.fleet.apps[app].http.threads[WRITER].awaited = Some((ticket, target));
     }
 
     fn send_list_request(&mut self, app: usize, target: Target) {
         let ticket = if SDKS[app] == Sdk::Java1 {
-            self.call(
-                app,
-                CallKind::Poll,
-                app % SERVICES,
-                (target, None),
-                Request::Poll(UDP_PORT),
-            )
+            self.call(app, CallKind::Poll, app % SERVICES, (target, None), Request::Poll(UDP_PORT))
         } else {
             let id = self.open_for(app, target, ClientKind::Watch);
             self.fleet.apps[app].http.watch = Some((target, id));
-            self.call(
-                app,
-                CallKind::Watch,
-                app % SERVICES,
-                (target, Some(id)),
-                Request::Watch,
-            )
+            self.call(app, CallKind::Watch, app % SERVICES, (target, Some(id)), Request::Watch)
         };
         self.fleet.apps[app].http.threads[READER].awaited = Some((ticket, target));
     }
@@ -210,11 +180,8 @@ impl ClusterWorld {
     ) {
         let (now, app) = (self.now.monotonic, call.app);
         let one = &mut self.fleet.apps[app];
-        let Some(index) = one
-            .http
-            .threads
-            .iter()
-            .position(|it| it.awaited == Some((ticket, call.target)))
+        let Some(index) =
+            one.http.threads.iter().position(|it| it.awaited == Some((ticket, call.target)))
         else {
             return;
         };
@@ -235,11 +202,7 @@ impl ClusterWorld {
             _ => HEARTBEAT_INTERVAL,
         };
         let blocked_for = one.http.threads[index].blocked_for * u32::from(pause.is_zero());
-        one.http.threads[index] = Thread {
-            due_at: now + pause,
-            blocked_for,
-            ..Thread::default()
-        };
+        one.http.threads[index] = Thread { due_at: now + pause, blocked_for, ..Thread::default() };
         if call.kind == CallKind::Write(one.provider.revision) {
             (one.http.must_write, one.provider.is_written) = (false, true);
             one.http.written_at = call.sent_at;

@@ -33,19 +33,13 @@ impl Consumer {
     /// Forgets the versions that it has seen.
     pub(super) fn forget(&mut self) {
         self.newest = Default::default();
-        self.cache
-            .iter_mut()
-            .flatten()
-            .for_each(|it| it.ref_time = 0);
+        self.cache.iter_mut().flatten().for_each(|it| it.ref_time = 0);
     }
 }
 
 fn number_after(text: &str, prefix: &str) -> Option<u64> {
     let (_, rest) = text.split_once(prefix)?;
-    rest.split(|it: char| !it.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
+    rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
 }
 
 impl InstanceList {
@@ -59,13 +53,7 @@ impl InstanceList {
         };
         let instances = text.split(start).skip(1).map(|entry| {
             let app = number_after(entry, ".").expect("an address") as usize;
-            (
-                app,
-                (
-                    number_after(entry, weight).unwrap_or(1) as u32,
-                    !entry.contains(unhealthy),
-                ),
-            )
+            (app, (number_after(entry, weight).unwrap_or(1) as u32, !entry.contains(unhealthy)))
         });
         Self {
             service: number_after(text, "fleet-").expect("a service") as usize,
@@ -79,10 +67,9 @@ impl InstanceList {
     pub(super) fn of_response(result: &CallResult, version: DatumVersion) -> Option<Self> {
         match result {
             Ok(Reply::List(json)) => Some(Self::parse(json, version)),
-            Ok(Reply::Redated(json, ref_time)) => Some(Self {
-                ref_time: *ref_time,
-                ..Self::parse(json, version)
-            }),
+            Ok(Reply::Redated(json, ref_time)) => {
+                Some(Self { ref_time: *ref_time, ..Self::parse(json, version) })
+            }
             _ => None,
         }
     }
@@ -111,10 +98,7 @@ impl ClusterWorld {
         // A cluster that has lost every copy of a service does not empty the client's list, by design.
         cached.take_if(|it| it.ref_time <= UNKNOWN_REF_TIME);
         if !app.sdk.orders_lists()
-            || cached
-                .as_ref()
-                .filter(is_known)
-                .is_none_or(|it| it.ref_time < list.ref_time)
+            || cached.as_ref().filter(is_known).is_none_or(|it| it.ref_time < list.ref_time)
         {
             *cached = Some(list);
         }

@@ -61,21 +61,12 @@ impl ProbedServices {
     }
 
     fn check(&self, owner: &Data, service: &DataInfoId) -> Result<(), String> {
-        let listed = || {
-            owner
-                .datum(service)
-                .into_iter()
-                .flat_map(|it| it.publishers().iter())
-        };
+        let listed = || owner.datum(service).into_iter().flat_map(|it| it.publishers().iter());
         if listed().count() != self.texts.len() {
-            return Err(format!(
-                "an owner lacks a persistent instance of {service:?}"
-            ));
+            return Err(format!("an owner lacks a persistent instance of {service:?}"));
         }
         if self.is_health_known && !listed().map(|it| &it.boxes).eq(&self.texts) {
-            return Err(format!(
-                "a persistent instance of {service:?} has the wrong health"
-            ));
+            return Err(format!("a persistent instance of {service:?} has the wrong health"));
         }
         Ok(())
     }
@@ -130,11 +121,7 @@ impl ClusterWorld {
         let Some(table) = state.slots().filter(|_| probed.are_listed) else {
             return Ok(());
         };
-        for process in self
-            .processes
-            .iter()
-            .flatten()
-            .filter(|it| it.cluster == self.meta.cluster)
+        for process in self.processes.iter().flatten().filter(|it| it.cluster == self.meta.cluster)
         {
             for service in &probed.services {
                 let core = table.slot_of(service).core(process.me().weight);

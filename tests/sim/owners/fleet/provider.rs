@@ -80,9 +80,6 @@ impl Provider {
 
     pub(super) fn instance(&self) -> Instance {
         let instance = Instance::parse(&self.address()).expect("an address");
-        Instance {
-            weight: self.revision.into(),
-            ..instance
-        }
+        Instance { weight: self.revision.into(), ..instance }
     }
 }

@@ -81,11 +81,7 @@ impl ClusterWorld {
         *checks_at = None;
         let looks_healthy = (300..400).contains(&answers::without_stream(CallType::Check).code)
             || self.omitted == Some(OmittedRule::HealthCheckNeedsStream);
-        if looks_healthy
-            && self
-                .dial_node(node)
-                .is_ok_and(|it| self.reach(it) == Reach::Answers)
-        {
+        if looks_healthy && self.dial_node(node).is_ok_and(|it| self.reach(it) == Reach::Answers) {
             return false;
         }
         self.fleet.apps[app].grpc.python.node = None;

@@ -31,11 +31,7 @@ pub(super) struct SettingsWriter {
 }
 
 pub(super) fn config_name() -> ConfigName {
-    ConfigName {
-        data_id: "app".to_owned(),
-        group: "G".to_owned(),
-        tenant: String::new(),
-    }
+    ConfigName { data_id: "app".to_owned(), group: "G".to_owned(), tenant: String::new() }
 }
 
 /// The content of the config entry, and its MD5.
@@ -76,10 +72,8 @@ impl ClusterWorld {
         }
         let settings = &mut self.fleet.settings;
         if std::mem::replace(&mut settings.written_config, settings.config) != settings.config {
-            let publish = ConfigPublish {
-                content: settings.config.to_string(),
-                ..ConfigPublish::default()
-            };
+            let publish =
+                ConfigPublish { content: settings.config.to_string(), ..ConfigPublish::default() };
             let command = put_command(config_key(), publish, self.now.wall_ms);
             self.commit_setting(MetaCommand::Config(command.expect("a valid entry")));
         }
@@ -102,23 +96,14 @@ impl ClusterWorld {
 
     fn store_instance(&mut self, app: usize) {
         let provider = &mut self.fleet.apps[app].provider;
-        let instance = Instance {
-            ephemeral: false,
-            ..provider.instance()
-        };
-        let persistent = PersistentInstance {
-            service: service(provider.service),
-            instance,
-        };
+        let instance = Instance { ephemeral: false, ..provider.instance() };
+        let persistent = PersistentInstance { service: service(provider.service), instance };
         let change = match provider.is_wanted() {
             true => StoredChange::Register(persistent),
             false => StoredChange::Deregister(persistent),
         };
-        let write = StoredWrite {
-            author: Author::default(),
-            address: Author::ADDRESS.ip(),
-            change,
-        };
+        let write =
+            StoredWrite { author: Author::default(), address: Author::ADDRESS.ip(), change };
         let step = StoredWriter::default().step(&write, self.meta.state().settings());
         let step = step.expect("it is allowed");
         provider.is_written = !matches!(step, WriteStep::Prepare(_));
@@ -133,21 +118,12 @@ impl ClusterWorld {
         let address = provider.address().parse().expect("an address");
         let data_info_id = overrides::id(&self.fleet.services[provider.service], &address);
         self.commit_setting(match is_offline {
-            true => MetaCommand::Put {
-                data_info_id,
-                version,
-                value: OFFLINE.into(),
-            },
-            false => MetaCommand::Remove {
-                data_info_id,
-                version,
-            },
+            true => MetaCommand::Put { data_info_id, version, value: OFFLINE.into() },
+            false => MetaCommand::Remove { data_info_id, version },
         });
     }
 
     pub(super) fn commit_setting(&mut self, command: MetaCommand) {
-        self.meta
-            .log
-            .commit_admin_command(ClusterCommand::Admin(command));
+        self.meta.log.commit_admin_command(ClusterCommand::Admin(command));
     }
 }

@@ -98,9 +98,7 @@ pub(super) struct StatusMessage(pub(super) Option<String>);
 
 impl StatusMessage {
     fn decode(value: &[u8]) -> String {
-        percent_encoding::percent_decode(value)
-            .decode_utf8_lossy()
-            .into_owned()
+        percent_encoding::percent_decode(value).decode_utf8_lossy().into_owned()
     }
 }
 
@@ -130,9 +128,7 @@ impl ResponseHeaders {
             let padding = fragment.first().copied().filter(|_| frame.has(PADDED));
             let start = usize::from(frame.has(PADDED))
                 + PRIORITY_BYTES * usize::from(frame.has(HAS_PRIORITY));
-            let end = fragment
-                .len()
-                .saturating_sub(padding.map_or(0, usize::from));
+            let end = fragment.len().saturating_sub(padding.map_or(0, usize::from));
             fragment = fragment.get(start..end).ok_or("truncated HTTP/2 headers")?;
         }
         self.block.extend_from_slice(fragment);
@@ -142,8 +138,7 @@ impl ResponseHeaders {
             return Ok(None);
         }
         let mut message = None;
-        self.decoder
-            .decode(&self.block, |field| message = field.0.or(message.take()))?;
+        self.decoder.decode(&self.block, |field| message = field.0.or(message.take()))?;
         self.block.clear();
         Ok(self.ends_stream.then_some(StatusMessage(message)))
     }
@@ -181,9 +176,7 @@ mod tests {
         for path in [CALL_PATH, PUSH_PATH, CALL_PATH, CALL_PATH] {
             let (frame, len) = first_frame(rest).expect("valid").expect("complete");
             let mut values = Vec::new();
-            decoder
-                .decode(frame.payload, |it| values.push(it.0))
-                .expect("valid");
+            decoder.decode(frame.payload, |it| values.push(it.0)).expect("valid");
             assert_eq!(
                 values.join(" "),
                 format!("POST https {path} {host} application/grpc trailers gzip")

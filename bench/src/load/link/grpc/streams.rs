@@ -67,10 +67,7 @@ impl ClientStreams {
             next_id: 1,
             push_id: 0,
             initial_send_bytes: WINDOW_FIRST.into(),
-            windows: FlowWindows {
-                send_bytes: WINDOW_FIRST.into(),
-                received_bytes: 0,
-            },
+            windows: FlowWindows { send_bytes: WINDOW_FIRST.into(), received_bytes: 0 },
         }
     }
 
@@ -90,10 +87,7 @@ impl ClientStreams {
             self.request_headers.write_push_stream(stream.id, out);
             self.open.insert(stream.id, stream);
         }
-        let stream = self
-            .open
-            .get_mut(&self.push_id)
-            .ok_or_else(Failure::closed)?;
+        let stream = self.open.get_mut(&self.push_id).ok_or_else(Failure::closed)?;
         if stream.unsent.len() > MESSAGE_BYTES_MAX {
             return Err("the server does not read its push stream".into());
         }
@@ -108,10 +102,7 @@ impl ClientStreams {
         OpenStream {
             id,
             is_call: responder.is_some(),
-            windows: FlowWindows {
-                send_bytes: self.initial_send_bytes,
-                received_bytes: 0,
-            },
+            windows: FlowWindows { send_bytes: self.initial_send_bytes, received_bytes: 0 },
             responder,
             ..OpenStream::default()
         }
@@ -126,10 +117,8 @@ impl ClientStreams {
                 }
             }
             RESET => {
-                let reason = format!(
-                    "the server reset a stream with code {}",
-                    number_at(incoming, 0)?
-                );
+                let reason =
+                    format!("the server reset a stream with code {}", number_at(incoming, 0)?);
                 self.on_end(incoming, Some(reason), out)?;
             }
             SETTINGS if !incoming.has(ACK) => self.on_settings(incoming.payload, out),
@@ -147,7 +136,7 @@ impl ClientStreams {
                 let code = number_at(incoming, 4)?;
                 let detail = incoming.payload[8..].escape_ascii();
                 return Err(
-                    format!("the server ended the connection with code {code} {detail}").into(),
+                    format!("the server ended the connection with code {code} {detail}").into()
                 );
             }
             _ => {}
@@ -169,11 +158,7 @@ impl ClientStreams {
         let mut used = 0;
         while let Some((message, len)) = first_message(&data[used..]) {
             let is_compressed = data[used] != 0;
-            let message = if is_compressed {
-                decompress(message)?
-            } else {
-                message.to_vec()
-            };
+            let message = if is_compressed { decompress(message)? } else { message.to_vec() };
             used += len;
             if !stream.is_call {
                 self.pushed.push(message);
@@ -198,9 +183,7 @@ impl ClientStreams {
         let Some(stream) = self.open.remove(&last.stream) else {
             return Ok(());
         };
-        let reason = reason
-            .as_deref()
-            .unwrap_or("the server ended a gRPC stream");
+        let reason = reason.as_deref().unwrap_or("the server ended a gRPC stream");
         if !stream.is_call {
             return Err(reason.into());
         }
@@ -290,20 +273,12 @@ impl OpenStream {
     /// Sends as much as both windows allow.
     fn send(&mut self, connection: &mut FlowWindows, out: &mut Vec<u8>) {
         let mut left = self.unsent.len();
-        let allowed = self
-            .windows
-            .send_bytes
-            .min(connection.send_bytes)
-            .clamp(0, left as i64);
+        let allowed = self.windows.send_bytes.min(connection.send_bytes).clamp(0, left as i64);
         self.windows.send_bytes -= allowed;
         connection.send_bytes -= allowed;
         for part in self.unsent[..allowed as usize].chunks(FRAME_MAX) {
             left -= part.len();
-            let flags = if self.is_call && left == 0 {
-                END_STREAM
-            } else {
-                0
-            };
+            let flags = if self.is_call && left == 0 { END_STREAM } else { 0 };
             frame(DATA, flags, self.id, part, out);
         }
         if left == 0 {
@@ -321,9 +296,7 @@ fn number_at(frame: &Frame<'_>, offset: usize) -> Result<u32, Failure> {
 
 fn decompress(message: &[u8]) -> Result<Vec<u8>, Failure> {
     let mut content = Vec::new();
-    GzDecoder::new(message)
-        .take(MESSAGE_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut content)?;
+    GzDecoder::new(message).take(MESSAGE_BYTES_MAX as u64 + 1).read_to_end(&mut content)?;
     if content.len() > MESSAGE_BYTES_MAX {
         return Err(format!("compressed gRPC message exceeds {MESSAGE_BYTES_MAX} bytes").into());
     }
@@ -354,11 +327,7 @@ mod tests {
     #[test]
     fn a_long_request_waits_for_both_windows() {
         let (mut streams, mut out) = (streams(), Vec::new());
-        streams.start(
-            vec![0; WINDOW_FIRST as usize],
-            oneshot::channel().0,
-            &mut out,
-        );
+        streams.start(vec![0; WINDOW_FIRST as usize], oneshot::channel().0, &mut out);
         assert!(!streams.has_room());
 
         for (stream, expected) in [(0, vec![]), (1, vec![(1, END_STREAM, 5)])] {
@@ -391,20 +360,8 @@ mod tests {
         streams.start(vec![1], responder, &mut out);
         assert!(!streams.has_room());
         // With a priority, and in two fragments.
-        frame(
-            HEADERS,
-            END_STREAM | 0x20,
-            1,
-            b"\0\0\0\0\x0f\0\x0cgrpc-",
-            &mut input,
-        );
-        frame(
-            CONTINUATION,
-            END_HEADERS,
-            1,
-            b"message\x0atoo%20long",
-            &mut input,
-        );
+        frame(HEADERS, END_STREAM | 0x20, 1, b"\0\0\0\0\x0f\0\x0cgrpc-", &mut input);
+        frame(CONTINUATION, END_HEADERS, 1, b"message\x0atoo%20long", &mut input);
 
         streams.on_input(&input, &mut out).expect("valid");
 

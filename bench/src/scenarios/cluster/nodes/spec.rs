@@ -14,12 +14,7 @@ pub(in crate::scenarios) struct NodeSpec {
 impl NodeSpec {
     /// A node with one core and the default settings.
     pub(in crate::scenarios) fn new(roles: &'static str) -> Self {
-        Self {
-            roles,
-            cores: 1,
-            variables: Vec::new(),
-            is_proxied: false,
-        }
+        Self { roles, cores: 1, variables: Vec::new(), is_proxied: false }
     }
 
     /// A node that keeps its clients, however unevenly they are spread and however silent they are.
@@ -34,16 +29,12 @@ impl NodeSpec {
 
     /// Makes the other nodes dial this one through a proxy.
     pub(in crate::scenarios) fn proxied(self) -> Self {
-        Self {
-            is_proxied: true,
-            ..self
-        }
+        Self { is_proxied: true, ..self }
     }
 
     /// Opens the Nacos and DNS ports too, as a node does by default.
     pub(in crate::scenarios) fn with_all_ports(mut self) -> Self {
-        self.variables
-            .extend(OPTIONAL_PORTS.map(|name| (name, None)));
+        self.variables.extend(OPTIONAL_PORTS.map(|name| (name, None)));
         self
     }
 

@@ -27,10 +27,7 @@ struct Run {
 
 fn parse(text: &str) -> (u64, u64) {
     let (number, counter) = text.split_once(' ').expect("two parts");
-    (
-        number.parse().expect("a number"),
-        counter.parse().expect("a number"),
-    )
+    (number.parse().expect("a number"), counter.parse().expect("a number"))
 }
 
 impl Run {
@@ -76,8 +73,7 @@ impl Run {
                     self.world.pool.next_server(member);
                 }
                 let wire = self.world.disconnect(member);
-                self.late
-                    .extend(wire.into_iter().flat_map(|it| it.requests));
+                self.late.extend(wire.into_iter().flat_map(|it| it.requests));
             }
             6 | 7 => self.connect(member),
             8 => {
@@ -85,11 +81,7 @@ impl Run {
                 self.world.now.monotonic = self.world.now.monotonic + pause;
                 self.world.pool.expire_calls(self.world.now.monotonic);
             }
-            9 => drop(
-                self.late
-                    .pop()
-                    .and_then(|it| self.world.handle(&it, Answer::Accept)),
-            ),
+            9 => drop(self.late.pop().and_then(|it| self.world.handle(&it, Answer::Accept))),
             10..=12 => self.transmit(member),
             13 => _ = self.world.serve(member, Answer::Reject),
             14..=16 => _ = self.world.serve(member, Answer::Accept),
@@ -109,17 +101,10 @@ impl Run {
     fn change(&mut self) {
         let (style, index) = (self.below(3), self.below(self.desired.len() + 2));
         let delivery = if style == 0 { Oneway } else { Acknowledged };
-        let existing = self
-            .desired
-            .iter()
-            .nth(index)
-            .map(|(key, text)| (key.clone(), parse(text)));
+        let existing = self.desired.iter().nth(index).map(|(key, text)| (key.clone(), parse(text)));
         let (key, (number, counter)) = existing.unwrap_or_else(|| {
             self.last_number += 1;
-            (
-                publisher(self.below(6) as u64, self.last_number),
-                (self.last_number, 0),
-            )
+            (publisher(self.below(6) as u64, self.last_number), (self.last_number, 0))
         });
         let now = self.world.now.monotonic;
         if counter > 0 && self.below(3) == 0 {
@@ -157,18 +142,11 @@ impl Run {
         assert_eq!(counters.len(), listed.len(), "a publisher is listed twice");
         for key in self.desired.keys() {
             let members = self.world.pool.members.iter();
-            assert_eq!(
-                members.filter(|it| it.has_service(key.service())).count(),
-                1
-            );
+            assert_eq!(members.filter(|it| it.has_service(key.service())).count(), 1);
         }
         for (call, event) in self.world.pool.take_call_events() {
             let is_start = matches!(event, CallEvent::Started { .. });
-            assert_eq!(
-                self.open.insert(call),
-                is_start,
-                "{event:?} outside its call"
-            );
+            assert_eq!(self.open.insert(call), is_start, "{event:?} outside its call");
             match event {
                 CallEvent::Sent { .. } => {
                     if let Some(sends) = self.general_sends.get_mut(&call) {

@@ -18,10 +18,7 @@ fn hello(node: u64) -> Hello {
             incarnation: node * 100,
             roles: Roles::ALL,
             protocols: ProtocolRange::SUPPORTED,
-            advertised: Advertised {
-                links: format!("10.0.0.{node}:9614").into(),
-                clients: None,
-            },
+            advertised: Advertised { links: format!("10.0.0.{node}:9614").into(), clients: None },
         },
         target: DialTarget::Address("10.0.0.2:9614".into()),
         purpose: LinkPurpose::RAFT,
@@ -101,9 +98,7 @@ fn deliver(
         return;
     }
     change(bytes);
-    *outcome = side
-        .receive(WALL_MS, bytes, out)
-        .map(|progress| progress.peer);
+    *outcome = side.receive(WALL_MS, bytes, out).map(|progress| progress.peer);
 }
 
 /// Returns one side's refusal and the reason that the other side received.
@@ -140,10 +135,7 @@ fn a_link_to_a_node_that_supports_only_protocol_1_runs_at_1() {
     let mut older = hello(2);
     older.identity.protocols.highest = 1;
 
-    for pair in [
-        Pair::new(hello(1), older.clone()),
-        Pair::new(older, hello(1)),
-    ] {
+    for pair in [Pair::new(hello(1), older.clone()), Pair::new(older, hello(1))] {
         for side in pair.outcomes() {
             assert_eq!(side.expect("no refusal").expect("a peer").protocol, 1);
         }
@@ -160,9 +152,7 @@ fn bytes_may_arrive_one_by_one_and_trailing_bytes_are_left() {
         let mut peer = None;
         for byte in bytes {
             buffer.push(byte);
-            let progress = side
-                .receive(WALL_MS, &buffer, &mut out)
-                .expect("no refusal");
+            let progress = side.receive(WALL_MS, &buffer, &mut out).expect("no refusal");
             buffer.drain(..progress.used);
             peer = peer.or(progress.peer);
         }
@@ -177,9 +167,7 @@ fn bytes_may_arrive_one_by_one_and_trailing_bytes_are_left() {
     LinkFrame::bare(1, LinkFrameKind::Request).encode(&mut request);
     confirm.extend(&request);
     let mut out = Vec::new();
-    let seen_by = dialled
-        .receive(WALL_MS, &confirm, &mut out)
-        .expect("no refusal");
+    let seen_by = dialled.receive(WALL_MS, &confirm, &mut out).expect("no refusal");
 
     assert!(seen.is_some() && seen_by.peer.is_some() && out.is_empty());
     assert_eq!(confirm[seen_by.used..], request);
@@ -193,11 +181,7 @@ fn secrets_must_be_absent_on_both_sides_or_equal() {
     let differing = (hello(1), secret(b"correct-horse-batterY"));
     let differing = Pair::with_secrets(differing, (hello(2), secret(SECRET)));
 
-    assert!(
-        none.outcomes()
-            .iter()
-            .all(|side| matches!(side, Ok(Some(_))))
-    );
+    assert!(none.outcomes().iter().all(|side| matches!(side, Ok(Some(_)))));
     for pair in [theirs, ours, differing] {
         assert_eq!(reason(pair), LinkRefusalReason::Secret);
     }
@@ -221,62 +205,29 @@ fn each_invalid_peer_is_refused_with_its_reason() {
         change(&mut dialler);
         reason(Pair::new(dialler, hello(2)))
     };
-    let target = |node, incarnation| DialTarget::Node {
-        node: NodeId(node),
-        incarnation,
-    };
+    let target = |node, incarnation| DialTarget::Node { node: NodeId(node), incarnation };
 
-    let newer = ProtocolRange {
-        lowest: ProtocolRange::SUPPORTED.highest + 1,
-        highest: u8::MAX,
-    };
-    assert_eq!(
-        changed(|one| one.identity.cluster = "test".into()),
-        LinkRefusalReason::Cluster
-    );
-    assert_eq!(
-        changed(|one| one.identity.cluster_id = Some(78)),
-        LinkRefusalReason::Cluster
-    );
-    assert_eq!(
-        changed(|one| one.identity.generation = 2),
-        LinkRefusalReason::Cluster
-    );
-    assert_eq!(
-        changed(|one| one.identity.node = NodeId(2)),
-        LinkRefusalReason::DuplicateNodeId
-    );
-    assert_eq!(
-        changed(|one| one.wall_ms += 600_001),
-        LinkRefusalReason::Clock
-    );
-    assert_eq!(
-        changed(|one| one.wall_ms -= 600_001),
-        LinkRefusalReason::Clock
-    );
+    let newer = ProtocolRange { lowest: ProtocolRange::SUPPORTED.highest + 1, highest: u8::MAX };
+    assert_eq!(changed(|one| one.identity.cluster = "test".into()), LinkRefusalReason::Cluster);
+    assert_eq!(changed(|one| one.identity.cluster_id = Some(78)), LinkRefusalReason::Cluster);
+    assert_eq!(changed(|one| one.identity.generation = 2), LinkRefusalReason::Cluster);
+    assert_eq!(changed(|one| one.identity.node = NodeId(2)), LinkRefusalReason::DuplicateNodeId);
+    assert_eq!(changed(|one| one.wall_ms += 600_001), LinkRefusalReason::Clock);
+    assert_eq!(changed(|one| one.wall_ms -= 600_001), LinkRefusalReason::Clock);
     for (target, is_refused) in [
         (target(2, None), false),
         (target(2, Some(200)), false),
         (target(2, Some(199)), true),
         (target(3, None), true),
     ] {
-        let dialler = Hello {
-            target: target.clone(),
-            ..hello(1)
-        };
+        let dialler = Hello { target: target.clone(), ..hello(1) };
         let outcomes = Pair::new(dialler, hello(2)).outcomes();
         assert_eq!(outcomes[0].is_err(), is_refused, "{target}");
     }
     let mut dialler = hello(1);
     dialler.identity.protocols = newer;
-    assert_eq!(
-        reason(Pair::new(dialler, hello(2))),
-        LinkRefusalReason::Version
-    );
-    assert_eq!(
-        reason(Pair::new(hello(2), hello(2))),
-        LinkRefusalReason::SelfConnection
-    );
+    assert_eq!(reason(Pair::new(dialler, hello(2))), LinkRefusalReason::Version);
+    assert_eq!(reason(Pair::new(hello(2), hello(2))), LinkRefusalReason::SelfConnection);
 }
 
 #[test]
@@ -291,10 +242,7 @@ fn a_meta_node_of_an_earlier_generation_is_refused_and_learns_it_when_it_is_dial
     let [dialler, dialled] = Pair::new(hello(1), early.clone()).outcomes();
     let refusal = LinkRefusal::LaterGeneration { theirs: 3, ours: 2 };
     assert_eq!(dialled, Err(HandshakeError::Refused(refusal)));
-    assert_eq!(
-        dialler,
-        Err(HandshakeError::RefusedByPeer(LinkRefusalReason::Cluster))
-    );
+    assert_eq!(dialler, Err(HandshakeError::RefusedByPeer(LinkRefusalReason::Cluster)));
 
     early.identity.roles.meta = false;
     let outcomes = Pair::new(hello(1), early).outcomes();
@@ -314,10 +262,7 @@ fn a_node_without_a_cluster_id_is_accepted() {
 
 #[test]
 fn a_clock_skew_of_seconds_is_reported() {
-    let early = Hello {
-        wall_ms: WALL_MS - 1_001,
-        ..hello(1)
-    };
+    let early = Hello { wall_ms: WALL_MS - 1_001, ..hello(1) };
 
     let [_, dialled] = Pair::new(early, hello(2)).outcomes();
 
@@ -336,9 +281,7 @@ fn a_replayed_handshake_fails() {
 
     let mut dialled = Handshake::accept(hello(2), secret(SECRET), [3; 32]);
     let mut out = Vec::new();
-    dialled
-        .receive(WALL_MS, first, &mut out)
-        .expect("a hello is no proof");
+    dialled.receive(WALL_MS, first, &mut out).expect("a hello is no proof");
     let replayed = [&proof[..], confirm].concat();
     let replayed = dialled.receive(WALL_MS, &replayed, &mut out);
 
@@ -384,17 +327,11 @@ fn tampering_is_detected_despite_a_valid_checksum() {
         let mut number = 0;
         let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {
             if number == delivery {
-                let (seen, _) = decode(bytes, LINK_HELLO_BYTES_MAX)
-                    .expect("sound")
-                    .expect("whole");
+                let (seen, _) = decode(bytes, LINK_HELLO_BYTES_MAX).expect("sound").expect("whole");
                 let mut body = seen.body.to_vec();
                 *body.last_mut().expect("a body") ^= 1;
                 let mut forged = Vec::new();
-                LinkFrame {
-                    body: &body,
-                    ..seen
-                }
-                .encode(&mut forged);
+                LinkFrame { body: &body, ..seen }.encode(&mut forged);
                 *bytes = forged;
             }
             number += 1;
@@ -417,13 +354,8 @@ fn garbage_and_unexpected_frames_get_no_response() {
     for bytes in [magic, early, http, long] {
         let mut dialled = Handshake::accept(hello(2), secret(SECRET), [2; 32]);
         let mut out = Vec::new();
-        let failed = dialled
-            .receive(WALL_MS, &bytes, &mut out)
-            .expect_err("rubbish");
-        assert!(
-            matches!(failed, HandshakeError::Refused(LinkRefusal::Protocol(_))),
-            "{failed}"
-        );
+        let failed = dialled.receive(WALL_MS, &bytes, &mut out).expect_err("rubbish");
+        assert!(matches!(failed, HandshakeError::Refused(LinkRefusal::Protocol(_))), "{failed}");
         assert!(out.is_empty(), "{out:?}");
     }
 }
@@ -437,8 +369,6 @@ fn dialling_an_overlong_address_fails_the_handshake() {
 
     assert!(matches!(
         dialled,
-        Err(HandshakeError::Refused(LinkRefusal::Protocol(
-            LinkFrameError::TooLong { .. }
-        )))
+        Err(HandshakeError::Refused(LinkRefusal::Protocol(LinkFrameError::TooLong { .. })))
     ));
 }

@@ -38,10 +38,7 @@ impl CompactDecoder {
         frame: &[u8],
         mut on_message: impl FnMut(PeerMessage),
     ) -> Option<()> {
-        let mut reader = FrameReader {
-            context: &mut self.0,
-            input: ByteReader(frame),
-        };
+        let mut reader = FrameReader { context: &mut self.0, input: ByteReader(frame) };
         while let Some(tag) = reader.input.byte() {
             if tag == kind::RESET {
                 *reader.context = Context::default();
@@ -64,10 +61,8 @@ impl FrameReader<'_> {
             context.epoch = Epoch(input.number()?);
         }
         if tag & envelope::TABLE_VERSION != 0 {
-            context.table_version = TableVersion {
-                generation: input.number()?,
-                number: input.number()?,
-            };
+            context.table_version =
+                TableVersion { generation: input.number()?, number: input.number()? };
         }
         let incarnation = match tag & envelope::INCARNATION {
             0 => None,
@@ -176,11 +171,7 @@ impl FrameReader<'_> {
             }),
             _ => return None,
         };
-        Some(ReplicationEntry {
-            data_info_id,
-            version,
-            registration,
-        })
+        Some(ReplicationEntry { data_info_id, version, registration })
     }
 
     fn claim(&mut self) -> Option<ReplicatedClaim> {
@@ -193,10 +184,7 @@ impl FrameReader<'_> {
     }
 
     fn retained_entry(&mut self) -> Option<RetainedEntry> {
-        Some(RetainedEntry {
-            token: self.returned_token()?,
-            version: self.version()?,
-        })
+        Some(RetainedEntry { token: self.returned_token()?, version: self.version()? })
     }
 
     fn change(&mut self) -> Option<DatumChange> {

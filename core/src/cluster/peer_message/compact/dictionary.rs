@@ -87,9 +87,5 @@ pub(super) fn read_similar<'a: 'b, 'b>(
     }
     let [head, tail] = input.array()?;
     let between = input.take(len).filter(|_| len <= DELTA_BASE_BYTES_MAX)?;
-    base.apply(ByteDelta {
-        head,
-        tail,
-        between,
-    })
+    base.apply(ByteDelta { head, tail, between })
 }

@@ -44,11 +44,8 @@ impl CompactEncoder {
         let tag_at = out.len();
         out.push(0);
         let fields = self.write_envelope(message, out);
-        let mut writer = PayloadWriter {
-            context: &mut self.context,
-            scratch: &mut self.scratch,
-            out,
-        };
+        let mut writer =
+            PayloadWriter { context: &mut self.context, scratch: &mut self.scratch, out };
         let kind = writer.payload(&message.content);
         out[tag_at] = fields | kind;
         // The link may discard a long message, so nothing may depend on it.
@@ -87,11 +84,7 @@ impl PayloadWriter<'_> {
     /// Appends a payload, and returns its kind.
     fn payload(&mut self, payload: &PeerPayload) -> u8 {
         match payload {
-            PeerPayload::ToData(ToData::Put {
-                data_info_id,
-                token,
-                publisher,
-            }) => {
+            PeerPayload::ToData(ToData::Put { data_info_id, token, publisher }) => {
                 self.service(data_info_id);
                 write_token(*token, &mut self.context.request_generation, self.out);
                 self.publisher(publisher);
@@ -102,12 +95,7 @@ impl PayloadWriter<'_> {
                 None => self.bincode(payload),
             },
             PeerPayload::ToReplica(message) => self.replica_message(message),
-            PeerPayload::RetainedEntries {
-                attempt,
-                after,
-                to,
-                entries,
-            } => {
+            PeerPayload::RetainedEntries { attempt, after, to, entries } => {
                 self.range(*attempt, *after, *to);
                 self.list(entries, |writer, entry| {
                     let previous = &mut writer.context.response_generation;
@@ -136,30 +124,18 @@ impl PayloadWriter<'_> {
     /// Appends nothing if the message has no kind of its own.
     fn session_message(&mut self, message: &ToSession) -> Option<u8> {
         match message {
-            ToSession::Done {
-                token,
-                refused: None,
-            } => {
+            ToSession::Done { token, refused: None } => {
                 write_token(*token, &mut self.context.response_generation, self.out);
                 Some(kind::DONE)
             }
-            ToSession::Notice {
-                data_info_id,
-                from,
-                to,
-                changes,
-            } => {
+            ToSession::Notice { data_info_id, from, to, changes } => {
                 self.service(data_info_id);
                 self.version(*from);
                 self.version(*to);
                 self.list(changes, Self::change);
                 Some(kind::NOTICE)
             }
-            ToSession::Snapshot {
-                data_info_id,
-                version,
-                publishers,
-            } => {
+            ToSession::Snapshot { data_info_id, version, publishers } => {
                 self.service(data_info_id);
                 self.version(*version);
                 self.list(publishers, Self::publisher);
@@ -171,27 +147,14 @@ impl PayloadWriter<'_> {
 
     fn replica_message(&mut self, message: &ToReplica) -> u8 {
         match message {
-            ToReplica::Entries {
-                attempt,
-                after,
-                to,
-                entries,
-            } => {
+            ToReplica::Entries { attempt, after, to, entries } => {
                 self.range(*attempt, *after, *to);
                 self.list(entries, Self::entry);
                 kind::ENTRIES
             }
-            ToReplica::SnapshotPart {
-                attempt,
-                number,
-                entries,
-                through,
-            } => {
+            ToReplica::SnapshotPart { attempt, number, entries, through } => {
                 write_number(*attempt, self.out);
-                write_number(
-                    u64::from(*number) << 1 | u64::from(through.is_some()),
-                    self.out,
-                );
+                write_number(u64::from(*number) << 1 | u64::from(through.is_some()), self.out);
                 if let Some(position) = through {
                     write_number(position.0, self.out);
                 }
@@ -225,13 +188,10 @@ impl PayloadWriter<'_> {
             return self.publisher(publisher);
         }
         let tombstone = registration.tombstone;
-        self.out
-            .push(tombstone.map_or(shape::CLAIMS, |_| shape::TOMBSTONE));
+        self.out.push(tombstone.map_or(shape::CLAIMS, |_| shape::TOMBSTONE));
         write_id(&registration.register_id, self.out);
         if let Some(tombstone) = tombstone {
-            self.context
-                .publishers
-                .write_precedence(tombstone, self.out);
+            self.context.publishers.write_precedence(tombstone, self.out);
         }
         self.list(&registration.claims, |writer, claim| {
             let flags = u8::from(claim.is_superseded) | u8::from(claim.is_held) << 1;

@@ -54,10 +54,7 @@ impl ServiceContext {
             let parts = &mut self.scratch;
             parts.clear();
             write_bytes(unless(DEFAULT_GROUP, id.group()).as_bytes(), parts);
-            write_bytes(
-                unless(DEFAULT_INSTANCE_ID, id.instance_id()).as_bytes(),
-                parts,
-            );
+            write_bytes(unless(DEFAULT_INSTANCE_ID, id.instance_id()).as_bytes(), parts);
             parts.extend_from_slice(id.data_id().as_bytes());
             write_similar(parts, &mut self.base, out);
         });
@@ -96,10 +93,9 @@ impl PublisherContext {
         out.push(0);
         let mut flags = write_id_body(&publisher.register_id, out);
         flags |= self.write_connection(publisher, out);
-        for (flag, name, previous) in [
-            (ZONE, &publisher.zone, &mut self.zone),
-            (APP, &publisher.app, &mut self.app),
-        ] {
+        for (flag, name, previous) in
+            [(ZONE, &publisher.zone, &mut self.zone), (APP, &publisher.app, &mut self.app)]
+        {
             if name != previous {
                 flags |= flag;
                 previous.clone_from(name);
@@ -128,11 +124,7 @@ impl PublisherContext {
                 *name = self.names.read(input, |it| it.text().map(Name::from))?;
             }
         }
-        let count = if flags & COUNT == 0 {
-            1
-        } else {
-            input.number()?
-        };
+        let count = if flags & COUNT == 0 { 1 } else { input.number()? };
         let precedence = self.read_clocks(self.stamp, input)?;
         let registered_ms = input.difference(&mut self.registered_ms)?;
         let boxes = Boxes::new(count, read_similar(input, &mut self.boxes)?);
@@ -161,11 +153,7 @@ impl PublisherContext {
 
     fn write_clocks(&mut self, precedence: Precedence, out: &mut Vec<u8>) {
         write_number(precedence.version.cast_unsigned(), out);
-        write_difference(
-            precedence.timestamp.cast_unsigned(),
-            &mut self.timestamp,
-            out,
-        );
+        write_difference(precedence.timestamp.cast_unsigned(), &mut self.timestamp, out);
     }
 
     fn read_clocks(&mut self, stamp: u64, input: &mut ByteReader<'_>) -> Option<Precedence> {
@@ -188,8 +176,7 @@ impl PublisherContext {
                 out.extend_from_slice(&node.0.to_le_bytes());
                 out.extend_from_slice(&incarnation.to_le_bytes());
             };
-            self.sessions
-                .write(node.0 ^ incarnation, &(node, incarnation), out, write);
+            self.sessions.write(node.0 ^ incarnation, &(node, incarnation), out, write);
         }
         let previous = (self.holder.connect_id, self.stamp, self.address.port());
         if (connect_id, stamp, address.port()) != previous {
@@ -277,7 +264,5 @@ fn read_id_body(flags: u8, input: &mut ByteReader<'_>) -> Option<RegisterId> {
 
 fn hash_of(name: &str) -> u64 {
     let bytes = name.bytes().map(u64::from);
-    bytes.fold(0, |hash: u64, byte| {
-        hash.wrapping_mul(31).wrapping_add(byte)
-    })
+    bytes.fold(0, |hash: u64, byte| hash.wrapping_mul(31).wrapping_add(byte))
 }

@@ -116,11 +116,7 @@ impl Generator {
                 claims: self.list(claim),
             }),
         };
-        ReplicationEntry {
-            data_info_id: self.service(),
-            version: self.version(),
-            registration,
-        }
+        ReplicationEntry { data_info_id: self.service(), version: self.version(), registration }
     }
 
     fn visible_list(&mut self) -> VisibleList {
@@ -153,10 +149,7 @@ impl Generator {
                 version,
                 publishers: self.list(Self::publisher),
             },
-            _ => ToSession::Unchanged {
-                data_info_id,
-                version,
-            },
+            _ => ToSession::Unchanged { data_info_id, version },
         }
     }
 
@@ -185,15 +178,10 @@ impl Generator {
                 attempt,
                 after,
                 to,
-                entries: self.list(|it| RetainedEntry {
-                    token: Token(it.number()),
-                    version: it.version(),
-                }),
+                entries: self
+                    .list(|it| RetainedEntry { token: Token(it.number()), version: it.version() }),
             },
-            4 => PeerPayload::ReplicaAck {
-                attempt,
-                position: to,
-            },
+            4 => PeerPayload::ReplicaAck { attempt, position: to },
             5 => PeerPayload::Resync(Resync {
                 claims: self.list(|it| (it.service(), it.publisher())),
                 removed: self.list(|it| (it.service(), it.id(), it.precedence())),
@@ -208,10 +196,7 @@ impl Generator {
     fn message(&mut self) -> PeerMessage {
         PeerMessage {
             incarnation: Incarnation(self.number()),
-            table_version: TableVersion {
-                generation: self.number() as u32,
-                number: self.number(),
-            },
+            table_version: TableVersion { generation: self.number() as u32, number: self.number() },
             epoch: Epoch(self.number()),
             slot: Slot(self.number() as u16 % limits::SLOTS),
             content: self.payload(),
@@ -251,10 +236,7 @@ fn the_layout_never_changes() {
 
     let frame = encode_frame(&mut PeerEncoder::new(5), &messages);
 
-    assert_eq!(
-        (frame.len(), crc32fast::hash(&frame)),
-        (319_660, 1_565_193_966)
-    );
+    assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_660, 1_565_193_966));
 }
 
 #[test]

@@ -94,14 +94,7 @@ impl<'a> SlotPlacement<'a> {
         for (slot, assigned) in slots(&assigned) {
             assigned.iter().for_each(|&node| loads[node].add(slot));
         }
-        Self {
-            nodes,
-            ring,
-            assigned,
-            excluded,
-            loads,
-            repeats_max: None,
-        }
+        Self { nodes, ring, assigned, excluded, loads, repeats_max: None }
     }
 
     /// Assigns each slot to the given number of nodes. A vacancy goes to one of the slot's
@@ -180,11 +173,7 @@ impl<'a> SlotPlacement<'a> {
         }
         let mut nearest: Vec<_> = (0..self.assigned.len()).map(slot_at).collect();
         nearest.sort_by_cached_key(|&slot| self.ring.distance(slot, to));
-        for scope in [
-            BalanceScope::BothCores,
-            BalanceScope::NextCore,
-            BalanceScope::Nodes,
-        ] {
+        for scope in [BalanceScope::BothCores, BalanceScope::NextCore, BalanceScope::Nodes] {
             for &slot in &nearest {
                 if !self.loads[to].has_room() {
                     return;
@@ -249,8 +238,5 @@ fn slot_at(index: usize) -> Slot {
 }
 
 fn slots(assigned: &[Vec<usize>]) -> impl Iterator<Item = (Slot, &Vec<usize>)> {
-    assigned
-        .iter()
-        .enumerate()
-        .map(|(index, assigned)| (slot_at(index), assigned))
+    assigned.iter().enumerate().map(|(index, assigned)| (slot_at(index), assigned))
 }

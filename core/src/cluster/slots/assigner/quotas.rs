@@ -125,21 +125,12 @@ mod tests {
         let three = nodes(&[1, 1, 1]);
         assert_eq!(quotas(&three, &[0; 3], &[16; 3], 16), [6, 5, 5]);
         assert_eq!(quotas(&three, &[0, 0, 6], &[16; 3], 16), [5, 5, 6]);
-        assert_eq!(
-            quotas(&nodes(&[4, 2, 1]), &[0; 3], &[70; 3], 70),
-            [40, 20, 10]
-        );
+        assert_eq!(quotas(&nodes(&[4, 2, 1]), &[0; 3], &[70; 3], 70), [40, 20, 10]);
     }
 
     #[test]
     fn a_full_node_leaves_its_share_to_the_others() {
-        assert_eq!(
-            quotas(&nodes(&[8, 1, 1]), &[0; 3], &[10; 3], 20),
-            [10, 5, 5]
-        );
-        assert_eq!(
-            quotas(&nodes(&[8, 1, 1]), &[0; 3], &[2, 8, 10], 20),
-            [2, 8, 10]
-        );
+        assert_eq!(quotas(&nodes(&[8, 1, 1]), &[0; 3], &[10; 3], 20), [10, 5, 5]);
+        assert_eq!(quotas(&nodes(&[8, 1, 1]), &[0; 3], &[2, 8, 10], 20), [2, 8, 10]);
     }
 }

@@ -54,9 +54,7 @@ fn position(slot: Slot) -> u64 {
 fn points_of(node: &Candidate) -> Vec<u64> {
     let NodeId(id) = node.id;
     let points = 1..=POINTS * u64::from(node.weight);
-    let mut points: Vec<_> = points
-        .map(|point| mix(mix(id).wrapping_add(mix(point))))
-        .collect();
+    let mut points: Vec<_> = points.map(|point| mix(mix(id).wrapping_add(mix(point)))).collect();
     points.sort_unstable();
     points
 }
@@ -67,11 +65,7 @@ mod tests {
 
     #[test]
     fn the_points_of_the_ring_are_as_specified() {
-        let points = points_of(&Candidate {
-            id: NodeId(7),
-            weight: 2,
-            zone: 0,
-        });
+        let points = points_of(&Candidate { id: NodeId(7), weight: 2, zone: 0 });
 
         assert_eq!(points.len(), 128);
         assert_eq!(points[0], 0x189_866a_568f_ccfd);

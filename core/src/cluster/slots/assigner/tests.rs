@@ -14,11 +14,7 @@ fn node(id: u64, weight: u16) -> SlotTableNode {
     SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(id),
-        roles: Roles {
-            session: true,
-            data: true,
-            meta: false,
-        },
+        roles: Roles { session: true, data: true, meta: false },
         weight,
         state: NodeState::Working,
         has_previous_data: true,
@@ -26,11 +22,7 @@ fn node(id: u64, weight: u16) -> SlotTableNode {
 }
 
 fn nodes(weights: &[u16]) -> Vec<SlotTableNode> {
-    weights
-        .iter()
-        .zip(1..)
-        .map(|(&weight, id)| node(id, weight))
-        .collect()
+    weights.iter().zip(1..).map(|(&weight, id)| node(id, weight)).collect()
 }
 
 /// Returns the same assignment with these nodes up.
@@ -65,9 +57,7 @@ fn shares(target: &[TargetAssignment]) -> BTreeMap<NodeId, (usize, usize)> {
 /// node.
 fn moved(before: &SlotTable, after: &[TargetAssignment]) -> (usize, usize) {
     let pairs = || before.rows().map(|(_, row)| row).zip(after);
-    let owners = pairs()
-        .filter(|(row, target)| row.owner != target.owner)
-        .count();
+    let owners = pairs().filter(|(row, target)| row.owner != target.owner).count();
     let replicated = pairs().map(|(row, target)| {
         let has: BTreeSet<_> = row.holders().collect();
         let wants = target.replicas.iter().chain([&target.owner]);
@@ -79,20 +69,14 @@ fn moved(before: &SlotTable, after: &[TargetAssignment]) -> (usize, usize) {
 fn assert_on_distinct_nodes(target: &[TargetAssignment], replicas: usize) {
     for (slot, target) in target.iter().enumerate() {
         let holders: BTreeSet<_> = target.replicas.iter().chain([&target.owner]).collect();
-        assert_eq!(
-            (holders.len(), target.replicas.len() + 1),
-            (replicas, replicas),
-            "slot {slot}"
-        );
+        assert_eq!((holders.len(), target.replicas.len() + 1), (replicas, replicas), "slot {slot}");
     }
 }
 
 /// Returns pseudo-random node weights.
 fn weights(seed: u64) -> Vec<u16> {
     let nodes = 1 + mix(seed) % 9;
-    (0..nodes)
-        .map(|node| 1 + (mix(seed ^ mix(node + 1)) % 16) as u16)
-        .collect()
+    (0..nodes).map(|node| 1 + (mix(seed ^ mix(node + 1)) % 16) as u16).collect()
 }
 
 #[test]
@@ -107,10 +91,7 @@ fn each_node_owns_its_share_by_weight_to_within_one_slot() {
             for (&weight, id) in weights.iter().zip(1..) {
                 let fair = f64::from(u32::from(count) * u32::from(weight)) / f64::from(all);
                 let (owned, _) = parts.get(&NodeId(id)).copied().unwrap_or_default();
-                assert!(
-                    (owned as f64 - fair).abs() < 1.0,
-                    "{seed}: {owned} of {fair}"
-                );
+                assert!((owned as f64 - fair).abs() < 1.0, "{seed}: {owned} of {fair}");
             }
         }
     }
@@ -165,10 +146,7 @@ fn a_node_that_joins_moves_its_own_part_and_no_more() {
         let weights = weights(seed);
         let before = initial_table(&weights, SlotCount::new(1 << 10));
         let mut more = before.nodes().to_vec();
-        more.push(SlotTableNode {
-            state: NodeState::Join,
-            ..node(100, 1 + (seed % 5) as u16)
-        });
+        more.push(SlotTableNode { state: NodeState::Join, ..node(100, 1 + (seed % 5) as u16) });
         let before = with_nodes(&before, more);
 
         let target = assign_in_one_zone(&before, REPLICAS);
@@ -176,10 +154,7 @@ fn a_node_that_joins_moves_its_own_part_and_no_more() {
         let (owned, replicated) = shares(&target)[&NodeId(100)];
         let (owners_moved, transfers) = moved(&before, &target);
         let slack = weights.len();
-        assert!(
-            owners_moved <= owned + slack,
-            "{seed}: {owners_moved} for {owned}"
-        );
+        assert!(owners_moved <= owned + slack, "{seed}: {owners_moved} for {owned}");
         assert!(
             transfers <= owned + replicated + slack + replicated / 10,
             "{seed}: {transfers} for {owned} and {replicated} of {weights:?}"
@@ -196,10 +171,8 @@ fn a_node_that_leaves_moves_only_what_it_had() {
         let mut nodes = before.nodes().to_vec();
         nodes[0].state = NodeState::Leaving;
         let (owned, replicated) = {
-            let rows = before
-                .rows()
-                .map(|(_, row)| TargetAssignment::from_row(row))
-                .collect::<Vec<_>>();
+            let rows =
+                before.rows().map(|(_, row)| TargetAssignment::from_row(row)).collect::<Vec<_>>();
             shares(&rows).get(&NodeId(1)).copied().unwrap_or_default()
         };
         let before = with_nodes(&before, nodes);
@@ -210,10 +183,7 @@ fn a_node_that_leaves_moves_only_what_it_had() {
         assert_on_distinct_nodes(&target, REPLICAS.min(weights.len() - 1));
         let (owners_moved, transfers) = moved(&before, &target);
         let slack = weights.len();
-        assert!(
-            owners_moved <= owned + slack,
-            "{seed}: {owners_moved} for {owned}"
-        );
+        assert!(owners_moved <= owned + slack, "{seed}: {owners_moved} for {owned}");
         assert!(
             transfers <= owned + replicated + slack + (owned + replicated) / 5,
             "{seed}: {transfers} for {owned} and {replicated} of {weights:?}"
@@ -229,11 +199,7 @@ fn an_applied_target_is_stable() {
             for change in 0..4 {
                 let target = assign_in_one_zone(&table, REPLICAS);
                 table = SlotTable::from_targets(table.nodes().to_vec(), Vec::new(), &target);
-                assert_eq!(
-                    assign_in_one_zone(&table, REPLICAS),
-                    target,
-                    "{seed}, change {change}"
-                );
+                assert_eq!(assign_in_one_zone(&table, REPLICAS), target, "{seed}, change {change}");
 
                 let mut nodes = table.nodes().to_vec();
                 match change % 2 {
@@ -257,10 +223,7 @@ fn a_join_chooses_first_replicas_that_have_the_slot() {
     for ((slot, row), target) in before.rows().zip(&target) {
         let first = target.replicas[0];
         let had_it = row.holders().any(|holder| holder == first);
-        assert!(
-            had_it,
-            "{slot:?}: {first:?} has nothing, and owners wait for it"
-        );
+        assert!(had_it, "{slot:?}: {first:?} has nothing, and owners wait for it");
     }
 }
 
@@ -284,31 +247,23 @@ fn a_leaving_owner_is_succeeded_by_a_replica() {
 
     let target = assign_in_one_zone(&before, REPLICAS);
 
-    let rows = before
-        .rows()
-        .zip(&target)
-        .filter(|((_, row), _)| row.owner == NodeId(3));
+    let rows = before.rows().zip(&target).filter(|((_, row), _)| row.owner == NodeId(3));
     let replicated = rows.map(|((_, row), target)| row.has_replica_on(target.owner));
-    let (all, with_replica) = replicated.fold((0, 0), |(all, with), has| {
-        (all + 1, with + usize::from(has))
-    });
+    let (all, with_replica) =
+        replicated.fold((0, 0), |(all, with), has| (all + 1, with + usize::from(has)));
     assert!(with_replica * 10 > all * 9, "{with_replica} of {all}");
 }
 
 #[test]
 fn nothing_moves_without_an_eligible_node() {
     let before = initial_table(&[2, 2], SlotCount::new(8));
-    let leaving = before.nodes().iter().map(|node| SlotTableNode {
-        state: NodeState::Leaving,
-        ..node.clone()
-    });
+    let leaving = before
+        .nodes()
+        .iter()
+        .map(|node| SlotTableNode { state: NodeState::Leaving, ..node.clone() });
     let rows: Vec<_> = before.rows().map(|(_, row)| row.clone()).collect();
-    let table = SlotTable::new(
-        TableVersion::default(),
-        leaving.collect(),
-        Vec::new(),
-        rows.clone(),
-    );
+    let table =
+        SlotTable::new(TableVersion::default(), leaving.collect(), Vec::new(), rows.clone());
 
     let as_is: Vec<_> = rows.iter().map(TargetAssignment::from_row).collect();
     assert_eq!(assign_in_one_zone(&table, REPLICAS), as_is);

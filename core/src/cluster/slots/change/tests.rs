@@ -12,11 +12,7 @@ fn node(id: u64, incarnation: u64) -> SlotTableNode {
     SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(incarnation),
-        roles: Roles {
-            session: true,
-            data: true,
-            meta: false,
-        },
+        roles: Roles { session: true, data: true, meta: false },
         weight: 1,
         state: NodeState::Join,
         has_previous_data: true,
@@ -50,17 +46,11 @@ fn alone(generation: u32, count: SlotCount) -> SlotTable {
 }
 
 fn learn(id: u64) -> TableChange {
-    TableChange::Learn {
-        node: NodeId(id),
-        slots: vec![SLOT],
-    }
+    TableChange::Learn { node: NodeId(id), slots: vec![SLOT] }
 }
 
 fn follow(id: u64) -> TableChange {
-    TableChange::Follow {
-        node: NodeId(id),
-        slots: vec![SLOT],
-    }
+    TableChange::Follow { node: NodeId(id), slots: vec![SLOT] }
 }
 
 /// Returns the owner's report that the slot's learner is in sync.
@@ -104,16 +94,9 @@ fn replicated() -> SlotTable {
 fn the_first_data_node_owns_every_slot_and_joining_nodes_none() {
     let table = three();
 
-    assert!(
-        table
-            .rows()
-            .all(|(_, row)| *row == SlotRow::owned_by(NodeId(1)))
-    );
+    assert!(table.rows().all(|(_, row)| *row == SlotRow::owned_by(NodeId(1))));
     let states: Vec<_> = table.nodes().iter().map(|node| node.state).collect();
-    assert_eq!(
-        states,
-        [NodeState::Working, NodeState::Join, NodeState::Join]
-    );
+    assert_eq!(states, [NodeState::Working, NodeState::Join, NodeState::Join]);
     assert_eq!(table.sessions().len(), 3);
 }
 
@@ -136,10 +119,7 @@ fn the_first_replica_takes_over_cleanly_and_a_follower_becomes_learner() {
 fn a_new_generation_retains_owners_and_has_no_in_sync_replica() {
     let mut table = replicated();
     let last_of_the_lost = table.row(SLOT).epoch.next();
-    let since = TableVersion {
-        generation: 1,
-        number: 0,
-    };
+    let since = TableVersion { generation: 1, number: 0 };
 
     table.start_generation(since);
 
@@ -176,10 +156,7 @@ fn slots_without_a_replica_go_to_working_nodes() {
     }
     for id in [2, 3] {
         let state = NodeState::Working;
-        table.then(&TableChange::State {
-            node: NodeId(id),
-            state,
-        });
+        table.then(&TableChange::State { node: NodeId(id), state });
     }
 
     table.down(1, 10);
@@ -214,10 +191,7 @@ fn only_a_complete_owner_hands_over_and_only_to_its_first_replica() {
     assert_eq!(row.first_replica, Some(NodeId(1)));
     assert_eq!(row.epoch, epoch.next());
     assert!(row.is_clean_takeover && !row.is_complete);
-    assert!(
-        !table.then(&TableChange::Move(vec![SLOT])),
-        "not complete yet"
-    );
+    assert!(!table.then(&TableChange::Move(vec![SLOT])), "not complete yet");
     assert!(table.then(&complete(&table)));
     assert_eq!(table.row(SLOT).handoff_from, None);
     assert!(table.then(&TableChange::Move(vec![SLOT])));
@@ -243,10 +217,7 @@ fn no_report_promotes_a_restarted_or_readded_learner() {
     let mut table = three();
     table.then(&learn(2));
     let early = in_sync(&table);
-    let release = TableChange::Release {
-        node: NodeId(2),
-        slots: vec![SLOT],
-    };
+    let release = TableChange::Release { node: NodeId(2), slots: vec![SLOT] };
     table.then(&release);
     table.then(&learn(2));
     assert!(!table.then(&early), "added again");
@@ -347,10 +318,12 @@ fn unknown_slots_change_nothing() {
     let version = table.version();
 
     assert!(!table.then(&TableChange::Learn { node, slots }));
-    assert!(!table.then(&TableChange::Complete(vec![TakeoverReport {
-        slot: Slot(8),
-        epoch: Epoch::FIRST,
-    }])));
+    assert!(
+        !table.then(&TableChange::Complete(vec![TakeoverReport {
+            slot: Slot(8),
+            epoch: Epoch::FIRST,
+        }]))
+    );
     assert_eq!(table.version(), version);
 }
 
@@ -390,10 +363,7 @@ fn an_empty_owner_yields_to_a_returning_previous_replica() {
     }
     assert_eq!(table.row(SLOT).owner, NodeId(4));
     assert_eq!(table.row(SLOT).recovery_sources().count(), 3);
-    let forgetful = SlotTableNode {
-        has_previous_data: false,
-        ..node(1, 11)
-    };
+    let forgetful = SlotTableNode { has_previous_data: false, ..node(1, 11) };
 
     table.joined(forgetful);
     assert_eq!(table.row(SLOT).owner, NodeId(4));
@@ -439,24 +409,16 @@ fn a_live_follower_is_preferred_to_a_stale_previous_replica() {
 /// Applies a pseudo-random change, whether plausible or not.
 fn change_anything(table: &mut SlotTable, number: u64) -> bool {
     let id = NodeId(number / 16 % 5 + 1);
-    let slots = vec![
-        Slot((number / 128 % 8) as u16),
-        Slot((number / 1024 % 8) as u16),
-    ];
+    let slots = vec![Slot((number / 128 % 8) as u16), Slot((number / 1024 % 8) as u16)];
     let incarnation = table.node(id).map(|node| node.incarnation);
     let change = match number % 16 {
         0 => return table.joined(node(id.0, number)),
         1 | 2 => {
-            return table.joined(node(
-                id.0,
-                incarnation.map_or(number, |incarnation| incarnation.0),
-            ));
+            return table
+                .joined(node(id.0, incarnation.map_or(number, |incarnation| incarnation.0)));
         }
         3 => return table.down(id.0, incarnation.map_or(0, |incarnation| incarnation.0)),
-        4 => TableChange::State {
-            node: id,
-            state: NodeState::Working,
-        },
+        4 => TableChange::State { node: id, state: NodeState::Working },
         5 | 6 => TableChange::Follow { node: id, slots },
         7..=9 => TableChange::Learn { node: id, slots },
         10 => TableChange::Release { node: id, slots },
@@ -464,18 +426,12 @@ fn change_anything(table: &mut SlotTable, number: u64) -> bool {
         12 | 13 => TableChange::Complete(
             slots
                 .into_iter()
-                .map(|slot| TakeoverReport {
-                    slot,
-                    epoch: table.row(slot).epoch,
-                })
+                .map(|slot| TakeoverReport { slot, epoch: table.row(slot).epoch })
                 .collect(),
         ),
-        _ => TableChange::InSync(
-            slots
-                .into_iter()
-                .filter_map(|slot| report(table, slot))
-                .collect(),
-        ),
+        _ => {
+            TableChange::InSync(slots.into_iter().filter_map(|slot| report(table, slot)).collect())
+        }
     };
     table.then(&change)
 }
@@ -519,10 +475,7 @@ fn assert_invariants(table: &SlotTable, slot: Slot, then: &SlotRow, now: &SlotRo
     assert!(is_up(now.owner) || table.nodes().is_empty(), "{now:?}");
     let learners = now.followers.iter().filter(|it| it.is_learner).count();
     assert!(learners <= 1, "{now:?}");
-    assert!(
-        now.handoff_from
-            .is_none_or(|from| now.first_replica == Some(from))
-    );
+    assert!(now.handoff_from.is_none_or(|from| now.first_replica == Some(from)));
     assert!(now.epoch >= then.epoch);
     if now.owner != then.owner {
         assert!(now.epoch > then.epoch, "{then:?} {now:?}");
@@ -535,15 +488,9 @@ fn assert_invariants(table: &SlotTable, slot: Slot, then: &SlotRow, now: &SlotRo
 
 #[test]
 fn the_node_for_an_orphaned_slot_is_as_specified() {
-    let successors = Successors {
-        all: (1..=5).map(NodeId).collect(),
-        with_data: Vec::new(),
-    };
+    let successors = Successors { all: (1..=5).map(NodeId).collect(), with_data: Vec::new() };
 
     let nodes = (0..12).filter_map(|slot| successors.any_for(Slot(slot)));
 
-    assert_eq!(
-        nodes.collect::<Vec<_>>(),
-        [2, 2, 4, 1, 2, 1, 4, 2, 1, 3, 3, 2].map(NodeId)
-    );
+    assert_eq!(nodes.collect::<Vec<_>>(), [2, 2, 4, 1, 2, 1, 4, 2, 1, 3, 3, 2].map(NodeId));
 }

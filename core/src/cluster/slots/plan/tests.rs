@@ -18,11 +18,7 @@ fn node(id: u64, incarnation: u64) -> SlotTableNode {
     SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(incarnation),
-        roles: Roles {
-            session: true,
-            data: true,
-            meta: false,
-        },
+        roles: Roles { session: true, data: true, meta: false },
         weight: 1 + (id % 3) as u16,
         state: NodeState::Join,
         has_previous_data: true,
@@ -40,10 +36,7 @@ fn join(table: &mut SlotTable, node: SlotTableNode) {
 /// Returns the reports of all owners for this table.
 fn reports(table: &SlotTable) -> [TableChange; 2] {
     let incomplete = table.rows().filter(|(_, row)| !row.is_complete);
-    let complete = incomplete.map(|(slot, row)| TakeoverReport {
-        slot,
-        epoch: row.epoch,
-    });
+    let complete = incomplete.map(|(slot, row)| TakeoverReport { slot, epoch: row.epoch });
     let in_sync = table.rows().filter_map(|(slot, row)| {
         let learner = row.learner()?;
         Some(InSyncReport {
@@ -54,18 +47,14 @@ fn reports(table: &SlotTable) -> [TableChange; 2] {
             since: learner.since,
         })
     });
-    [
-        TableChange::Complete(complete.collect()),
-        TableChange::InSync(in_sync.collect()),
-    ]
+    [TableChange::Complete(complete.collect()), TableChange::InSync(in_sync.collect())]
 }
 
 /// Returns the highest number of slots being transferred to one node.
 fn most_transfers(table: &SlotTable) -> usize {
     let counts = table.nodes().iter().map(|node| {
         let rows = table.rows();
-        rows.filter(|(_, row)| transfer_targets(row).any(|it| it == node.id))
-            .count()
+        rows.filter(|(_, row)| transfer_targets(row).any(|it| it == node.id)).count()
     });
     counts.max().unwrap_or(0)
 }
@@ -80,10 +69,8 @@ fn run_plans_in(table: &mut SlotTable, zones: &NodeZones, refill: Refill) {
         let changes = next(table, zones, REPLICAS, refill);
         // A follower becomes a learner without a plan when the first replica is lost.
         let bound = limits::SLOT_TRANSFERS_MAX.max(most_transfers(table));
-        let before: Vec<BTreeSet<_>> = table
-            .rows()
-            .map(|(_, row)| row.holders().collect())
-            .collect();
+        let before: Vec<BTreeSet<_>> =
+            table.rows().map(|(_, row)| row.holders().collect()).collect();
         for change in &changes {
             assert!(apply(table, change), "planned and does not fit: {change:?}");
         }
@@ -103,9 +90,7 @@ fn run_plans_in(table: &mut SlotTable, zones: &NodeZones, refill: Refill) {
 
 fn assert_at_target(table: &SlotTable) {
     for ((slot, row), target) in
-        table
-            .rows()
-            .zip(assigner::assign(table, &NodeZones::default(), REPLICAS))
+        table.rows().zip(assigner::assign(table, &NodeZones::default(), REPLICAS))
     {
         let TargetAssignment { owner, replicas } = target;
         assert_eq!(row.owner, owner, "{slot:?}");
@@ -132,21 +117,14 @@ fn while_paused_only_slots_with_one_holder_are_replicated() {
 #[test]
 fn a_leaving_node_hands_everything_over_without_losing_replicas() {
     let mut table = cluster(4);
-    let leaves = TableChange::State {
-        node: NodeId(2),
-        state: NodeState::Leaving,
-    };
+    let leaves = TableChange::State { node: NodeId(2), state: NodeState::Leaving };
     assert!(apply(&mut table, &leaves));
 
     run_plans(&mut table, Refill::All);
 
     let has = |row: &SlotRow| row.holders().any(|node| node == NodeId(2));
     assert!(!table.rows().any(|(_, row)| has(row)));
-    assert!(
-        table
-            .rows()
-            .all(|(_, row)| row.holders().count() == REPLICAS)
-    );
+    assert!(table.rows().all(|(_, row)| row.holders().count() == REPLICAS));
 }
 
 #[test]
@@ -210,11 +188,7 @@ fn a_node_that_leaves_hands_everything_over_also_while_others_are_missing() {
         run_plans(&mut table, refill);
 
         assert_at_target(&table);
-        assert!(
-            table
-                .rows()
-                .all(|(_, row)| row.holders().all(|it| it != node))
-        );
+        assert!(table.rows().all(|(_, row)| row.holders().all(|it| it != node)));
     }
 }
 

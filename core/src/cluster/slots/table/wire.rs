@@ -42,28 +42,19 @@ struct WireRow {
 
 impl From<SlotTable> for WireTable {
     fn from(table: SlotTable) -> Self {
-        let SlotTable {
-            version,
-            nodes,
-            sessions,
-            count: _,
-            rows,
-        } = table;
+        let SlotTable { version, nodes, sessions, count: _, rows } = table;
         let rows = || rows.iter().flat_map(|part| &**part);
         let mut node_ids: Vec<_> = rows()
             .flat_map(|row| {
                 let previous_replicas = row.previous_replicas.iter().map(|previous| previous.node);
-                row.holders()
-                    .chain(row.handoff_from)
-                    .chain(previous_replicas)
+                row.holders().chain(row.handoff_from).chain(previous_replicas)
             })
             .collect();
         node_ids.sort_unstable();
         node_ids.dedup();
         let index = |node: NodeId| {
-            let index = node_ids
-                .binary_search(&node)
-                .expect("every node of a row is in the node list");
+            let index =
+                node_ids.binary_search(&node).expect("every node of a row is in the node list");
             u16::try_from(index).expect("node indices fit in u16")
         };
         let rows = rows().map(|row| WireRow {
@@ -84,13 +75,7 @@ impl From<SlotTable> for WireTable {
                 .map(|previous| (index(previous.node), previous.completeness))
                 .collect(),
         });
-        Self {
-            version,
-            rows: rows.collect(),
-            nodes,
-            sessions,
-            node_ids,
-        }
+        Self { version, rows: rows.collect(), nodes, sessions, node_ids }
     }
 }
 
@@ -108,24 +93,15 @@ impl WireRow {
     fn to_row(&self, node_ids: &[NodeId]) -> Result<SlotRow, InvalidSlotTable> {
         let node = |index: u16| {
             let node = node_ids.get(usize::from(index)).copied();
-            node.ok_or(InvalidSlotTable::UnknownNode {
-                index,
-                listed: node_ids.len(),
-            })
+            node.ok_or(InvalidSlotTable::UnknownNode { index, listed: node_ids.len() })
         };
         let followers = self.followers.iter().map(|&(index, since, is_learner)| {
-            Ok(SlotFollower {
-                node: node(index)?,
-                since,
-                is_learner,
-            })
+            Ok(SlotFollower { node: node(index)?, since, is_learner })
         });
-        let previous_replicas = self.previous_replicas.iter().map(|&(index, completeness)| {
-            Ok(PreviousReplica {
-                node: node(index)?,
-                completeness,
-            })
-        });
+        let previous_replicas = self
+            .previous_replicas
+            .iter()
+            .map(|&(index, completeness)| Ok(PreviousReplica { node: node(index)?, completeness }));
         Ok(SlotRow {
             owner: node(self.owner)?,
             epoch: self.epoch,
@@ -149,9 +125,7 @@ mod tests {
     use crate::cluster::slots::assigner::assign_initial;
 
     fn bytes(it: &impl Serialize) -> Vec<u8> {
-        bincode::DefaultOptions::new()
-            .serialize(it)
-            .expect("it encodes")
+        bincode::DefaultOptions::new().serialize(it).expect("it encodes")
     }
 
     fn read(bytes: &[u8]) -> Result<SlotTable, bincode::Error> {
@@ -187,18 +161,9 @@ mod tests {
     #[test]
     fn an_invalid_table_is_refused() {
         let parts = || WireTable::from(table());
-        let without_a_row = WireTable {
-            rows: parts().rows[1..].to_vec(),
-            ..parts()
-        };
-        let with_a_double = WireTable {
-            nodes: vec![node(1), node(2), node(1)],
-            ..parts()
-        };
-        let with_unknown_node = WireTable {
-            node_ids: parts().node_ids[1..].to_vec(),
-            ..parts()
-        };
+        let without_a_row = WireTable { rows: parts().rows[1..].to_vec(), ..parts() };
+        let with_a_double = WireTable { nodes: vec![node(1), node(2), node(1)], ..parts() };
+        let with_unknown_node = WireTable { node_ids: parts().node_ids[1..].to_vec(), ..parts() };
 
         for parts in [without_a_row, with_a_double, with_unknown_node] {
             assert!(read(&bytes(&parts)).is_err(), "{parts:?}");

@@ -90,11 +90,7 @@ struct BatchDecoder<'a> {
 /// Decodes a batch, and calls the callback with each record. A batch has at least one.
 pub fn read(bytes: &[u8], on_record: impl FnMut(Record<'_>)) -> Result<(), RecordError> {
     let mut error = RecordError::Malformed;
-    let records = BatchVisitor {
-        decoder: BatchDecoder::default(),
-        on_record,
-        error: &mut error,
-    };
+    let records = BatchVisitor { decoder: BatchDecoder::default(), on_record, error: &mut error };
     let limit = JOURNAL_RECORD_BYTES_MAX as u64;
     let read = options().with_limit(limit).deserialize_seed(records, bytes);
     read.map_err(|_| error)
@@ -133,11 +129,7 @@ impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for BatchVisitor<'_, 'a, F> {
             (self.on_record)(record);
             is_empty = false;
         }
-        if is_empty {
-            Err(A::Error::invalid_length(0, &self))
-        } else {
-            Ok(())
-        }
+        if is_empty { Err(A::Error::invalid_length(0, &self)) } else { Ok(()) }
     }
 }
 
@@ -145,34 +137,15 @@ impl<'a> BatchDecoder<'a> {
     /// Expands a delta to a whole record. Fails if it omits a field that no earlier record has set.
     fn resolve(&mut self, encoded: EncodedRecord<'a>) -> Result<Record<'_>, RecordError> {
         match encoded {
-            EncodedRecord::Put {
-                deltas,
-                service,
-                origin,
-                register_id,
-                box_count,
-                boxes,
-            } => {
+            EncodedRecord::Put { deltas, service, origin, register_id, box_count, boxes } => {
                 self.service = service.or(self.service);
                 self.origin = origin.or(self.origin);
                 self.put(deltas, register_id, box_count, boxes)
             }
-            EncodedRecord::ShortPut(ShortPut {
-                deltas,
-                box_count,
-                register_id,
-                boxes,
-            }) => self.put(
-                deltas.into(),
-                RegisterIdRef::Uuid(register_id),
-                box_count.into(),
-                boxes,
-            ),
-            EncodedRecord::Removed {
-                version,
-                service,
-                register_id,
-            } => Ok(Record::Removed {
+            EncodedRecord::ShortPut(ShortPut { deltas, box_count, register_id, boxes }) => {
+                self.put(deltas.into(), RegisterIdRef::Uuid(register_id), box_count.into(), boxes)
+            }
+            EncodedRecord::Removed { version, service, register_id } => Ok(Record::Removed {
                 version: self.version(version),
                 service: self.service(service)?,
                 register_id,
@@ -181,9 +154,9 @@ impl<'a> BatchDecoder<'a> {
                 version: self.version(version),
                 service: self.service(service)?,
             }),
-            EncodedRecord::VersionLimit { version } => Ok(Record::VersionLimit {
-                version: DatumVersion::new(version),
-            }),
+            EncodedRecord::VersionLimit { version } => {
+                Ok(Record::VersionLimit { version: DatumVersion::new(version) })
+            }
             EncodedRecord::Sealed => Ok(Record::Sealed),
         }
     }
@@ -201,10 +174,7 @@ impl<'a> BatchDecoder<'a> {
             return Err(RecordError::Boxes);
         }
         self.numbers = self.numbers.after(deltas);
-        let timestamp = self
-            .numbers
-            .registered_ms
-            .wrapping_add(self.numbers.timestamp);
+        let timestamp = self.numbers.registered_ms.wrapping_add(self.numbers.timestamp);
         Ok(Record::Put {
             version: DatumVersion::new(self.numbers.version),
             service,

@@ -99,9 +99,8 @@ impl SegmentHeader {
         }
         let header = bytes.first_chunk::<HEADER_BYTES>();
         let header = header.ok_or(HeaderError::Damaged)?;
-        let (content, crc) = header
-            .split_last_chunk::<4>()
-            .expect("a header is longer than its checksum");
+        let (content, crc) =
+            header.split_last_chunk::<4>().expect("a header is longer than its checksum");
         if crc32fast::hash(content) != u32::from_le_bytes(*crc) {
             return Err(HeaderError::Damaged);
         }
@@ -121,28 +120,20 @@ impl SegmentHeader {
     /// Checks that this is the expected segment.
     pub fn check(&self, expected: &ExpectedSegment) -> Result<(), HeaderError> {
         if let Some(cluster) = expected.cluster.filter(|&cluster| cluster != self.cluster) {
-            return Err(HeaderError::OtherCluster {
-                cluster: self.cluster,
-                expected: cluster,
-            });
+            return Err(HeaderError::OtherCluster { cluster: self.cluster, expected: cluster });
         }
         let is_in_place = (self.shard, self.segment) == (expected.shard, expected.segment)
             && expected.salt.is_none_or(|salt| salt == self.salt);
         if is_in_place {
             return Ok(());
         }
-        Err(HeaderError::Misplaced {
-            shard: self.shard,
-            segment: self.segment,
-        })
+        Err(HeaderError::Misplaced { shard: self.shard, segment: self.segment })
     }
 }
 
 /// The bytes of the field at offset `at`.
 fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    *bytes[at..]
-        .first_chunk()
-        .expect("every field lies within a header")
+    *bytes[at..].first_chunk().expect("every field lies within a header")
 }
 
 #[cfg(test)]
@@ -196,10 +187,7 @@ mod tests {
 
         let error = SegmentHeader::decode(&bytes).unwrap_err();
         assert_eq!(error, HeaderError::OtherFormat { format: 4 });
-        assert!(
-            error.to_string().contains("run the version that wrote it"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("run the version that wrote it"), "{error}");
     }
 
     #[test]
@@ -214,36 +202,15 @@ mod tests {
 
         assert_eq!(check(expected.clone()), Ok(()));
         assert_eq!(
-            check(ExpectedSegment {
-                cluster: Some(1),
-                ..expected.clone()
-            }),
-            Err(HeaderError::OtherCluster {
-                cluster: header().cluster,
-                expected: 1
-            })
+            check(ExpectedSegment { cluster: Some(1), ..expected.clone() }),
+            Err(HeaderError::OtherCluster { cluster: header().cluster, expected: 1 })
         );
         for misplaced in [
-            ExpectedSegment {
-                shard: 4,
-                ..expected.clone()
-            },
-            ExpectedSegment {
-                segment: 78,
-                ..expected.clone()
-            },
-            ExpectedSegment {
-                salt: Some(1),
-                ..expected
-            },
+            ExpectedSegment { shard: 4, ..expected.clone() },
+            ExpectedSegment { segment: 78, ..expected.clone() },
+            ExpectedSegment { salt: Some(1), ..expected },
         ] {
-            assert_eq!(
-                check(misplaced),
-                Err(HeaderError::Misplaced {
-                    shard: 3,
-                    segment: 77
-                })
-            );
+            assert_eq!(check(misplaced), Err(HeaderError::Misplaced { shard: 3, segment: 77 }));
         }
     }
 }

@@ -144,10 +144,7 @@ impl Scanner {
         match [lost, self.open_batch, unread].into_iter().flatten().min() {
             Some(offset) => match cause {
                 None | Some(DamageKind::UnexpectedEnd) => Tail::Torn { offset },
-                Some(cause) => Tail::Damaged {
-                    offset,
-                    kind: cause,
-                },
+                Some(cause) => Tail::Damaged { offset, kind: cause },
             },
             None if self.is_sealed => Tail::Sealed,
             None => Tail::Whole,
@@ -216,10 +213,7 @@ impl Scanner {
     /// fragment has its own checksum.
     fn enter_block(&mut self, block: &[u8]) {
         let block_number = self.offset / BLOCK_BYTES as u64;
-        match (
-            decode_block_head(block, self.salt, block_number),
-            self.sequence,
-        ) {
+        match (decode_block_head(block, self.salt, block_number), self.sequence) {
             (Ok(stored), None) => self.sequence = Some(stored),
             (Ok(stored), Some(sequence)) if stored == sequence => {}
             (Ok(_), Some(_)) => self.lose_sequence(0, DamageKind::BlockHead),
@@ -267,16 +261,10 @@ impl Scanner {
     fn on_batch(&mut self, from: u64, content: &[u8], on_item: &mut impl FnMut(Scanned<'_>)) {
         let read = record::read(content, |record| {
             self.is_sealed = record == Record::Sealed;
-            on_item(Scanned::Record {
-                offset: from,
-                record,
-            });
+            on_item(Scanned::Record { offset: from, record });
         });
         if let Err(error) = read {
-            self.damage = Some(Damage {
-                from,
-                kind: DamageKind::Record(error),
-            });
+            self.damage = Some(Damage { from, kind: DamageKind::Record(error) });
         }
     }
 
@@ -285,10 +273,7 @@ impl Scanner {
         let offset = self.offset + at as u64;
         self.content.clear();
         let from = self.open_batch.take().unwrap_or(offset);
-        self.damage.get_or_insert(Damage {
-            from,
-            kind: DamageKind::IncompleteBatch,
-        });
+        self.damage.get_or_insert(Damage { from, kind: DamageKind::IncompleteBatch });
     }
 
     /// Records damage after which the reader can continue.
@@ -310,23 +295,15 @@ impl Scanner {
 
     fn end_damage(&mut self, to: u64, on_item: &mut impl FnMut(Scanned<'_>)) {
         if let Some(Damage { from, kind: cause }) = self.damage.take() {
-            on_item(Scanned::Damage {
-                from,
-                to,
-                kind: cause,
-            });
+            on_item(Scanned::Damage { from, to, kind: cause });
         }
     }
 }
 
 /// Decodes the sequence number in a block head.
 fn decode_block_head(block: &[u8], salt: u64, number: u64) -> Result<u64, DamageKind> {
-    let (head, _) = block
-        .split_first_chunk::<HEAD_BYTES>()
-        .ok_or(DamageKind::UnexpectedEnd)?;
-    let (sequence, crc) = head
-        .split_first_chunk::<8>()
-        .ok_or(DamageKind::UnexpectedEnd)?;
+    let (head, _) = block.split_first_chunk::<HEAD_BYTES>().ok_or(DamageKind::UnexpectedEnd)?;
+    let (sequence, crc) = head.split_first_chunk::<8>().ok_or(DamageKind::UnexpectedEnd)?;
     if head_crc(salt, number, sequence).to_le_bytes() != *crc {
         return Err(DamageKind::BlockHead);
     }
@@ -340,18 +317,12 @@ fn decode_fragment(
     salt: u64,
     sequence: u64,
 ) -> Result<(FragmentKind, &[u8]), DamageKind> {
-    let (crc, checksummed) = rest
-        .split_first_chunk::<4>()
-        .ok_or(DamageKind::UnexpectedEnd)?;
+    let (crc, checksummed) = rest.split_first_chunk::<4>().ok_or(DamageKind::UnexpectedEnd)?;
     let &[low, high, kind] = checksummed.first_chunk().ok_or(DamageKind::UnexpectedEnd)?;
     let kind = FragmentKind::from_byte(kind).ok_or(DamageKind::Fragment)?;
     let len = 3 + usize::from(u16::from_le_bytes([low, high]));
     // A fragment can be cut off by the end of the file, but never extends past the end of a block.
-    let beyond = if is_last_block {
-        DamageKind::UnexpectedEnd
-    } else {
-        DamageKind::Fragment
-    };
+    let beyond = if is_last_block { DamageKind::UnexpectedEnd } else { DamageKind::Fragment };
     let checksummed = checksummed.get(..len).ok_or(beyond)?;
     if fragment_crc(salt, sequence, checksummed).to_le_bytes() != *crc {
         return Err(DamageKind::Fragment);

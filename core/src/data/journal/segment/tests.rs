@@ -26,12 +26,7 @@ fn header() -> SegmentHeader {
 }
 
 fn expected() -> ExpectedSegment {
-    ExpectedSegment {
-        cluster: Some(7),
-        shard: 1,
-        segment: 5,
-        salt: Some(header().salt),
-    }
+    ExpectedSegment { cluster: Some(7), shard: 1, segment: 5, salt: Some(header().salt) }
 }
 
 /// A segment and its records.
@@ -180,11 +175,7 @@ fn scan_as(
             Scanned::Damage { from, to, kind } => damages.push((at(from)..at(to), kind)),
         })?;
     }
-    Ok(ScanResult {
-        records,
-        damages,
-        tail: scanner.finish(),
-    })
+    Ok(ScanResult { records, damages, tail: scanner.finish() })
 }
 
 #[test]
@@ -234,9 +225,7 @@ fn every_truncation_is_a_torn_tail_or_ends_with_a_whole_record() {
         let whole = whole.count();
         assert_eq!(found.records, written.found()[..whole], "{len} bytes");
         assert_eq!(found.damages, [], "{len} bytes");
-        let end = written.records[..whole]
-            .last()
-            .map_or(0, |(range, _)| range.end);
+        let end = written.records[..whole].last().map_or(0, |(range, _)| range.end);
         match found.tail {
             Tail::Torn { offset } | Tail::Damaged { offset, .. } => {
                 assert!((end..=len).contains(&(offset as usize)))
@@ -282,24 +271,14 @@ fn a_damaged_head_costs_no_record() {
             panic!("byte {at}: {:?}", found.damages);
         };
         assert!(range.contains(&at));
-        assert_eq!(
-            *why,
-            if at < 56 {
-                DamageKind::Header
-            } else {
-                DamageKind::BlockHead
-            }
-        );
+        assert_eq!(*why, if at < 56 { DamageKind::Header } else { DamageKind::BlockHead });
     }
 }
 
 #[test]
 fn without_an_intact_header_or_a_manifest_nothing_is_guessed() {
     let mut written = WrittenSegment::random(&mut Random(4), 2);
-    let unknown = ExpectedSegment {
-        salt: None,
-        ..expected()
-    };
+    let unknown = ExpectedSegment { salt: None, ..expected() };
     assert_eq!(
         scan_as(unknown.clone(), &written.bytes, BLOCK_BYTES).map(|found| found.records),
         Ok(written.found())
@@ -307,24 +286,15 @@ fn without_an_intact_header_or_a_manifest_nothing_is_guessed() {
 
     written.bytes[40] ^= 1;
 
-    assert_eq!(
-        scan_as(unknown.clone(), &written.bytes, BLOCK_BYTES),
-        Err(HeaderError::Damaged)
-    );
-    assert_eq!(
-        scan_as(unknown, &[0; BLOCK_BYTES], BLOCK_BYTES),
-        Err(HeaderError::NotASegment)
-    );
+    assert_eq!(scan_as(unknown.clone(), &written.bytes, BLOCK_BYTES), Err(HeaderError::Damaged));
+    assert_eq!(scan_as(unknown, &[0; BLOCK_BYTES], BLOCK_BYTES), Err(HeaderError::NotASegment));
 }
 
 #[test]
 fn an_endless_record_takes_bounded_memory() {
     let longest = crate::limits::JOURNAL_RECORD_BYTES_MAX;
     let malformed = DamageKind::Record(crate::data::journal::record::RecordError::Malformed);
-    for (len, why) in [
-        (longest, malformed),
-        (longest + 1, DamageKind::IncompleteBatch),
-    ] {
+    for (len, why) in [(longest, malformed), (longest + 1, DamageKind::IncompleteBatch)] {
         let mut bytes = Vec::new();
         let mut writer = SegmentWriter::new(&header(), &mut bytes);
         writer.append_content(&vec![0xff; len], &mut bytes);
@@ -361,10 +331,7 @@ fn delta_encoding_never_crosses_a_block() {
     let all = written.contents.len();
     let encoded_bytes = written.bytes.len() - 3 * BLOCK_BYTES / crate::limits::JOURNAL_BATCH_BYTES;
     let whole = FRAGMENT_HEAD_BYTES + JournalEntry::put_len(&service, &first);
-    assert!(
-        encoded_bytes + 50 * all < whole * all,
-        "{encoded_bytes} for {all} of {whole}"
-    );
+    assert!(encoded_bytes + 50 * all < whole * all, "{encoded_bytes} for {all} of {whole}");
     assert_eq!(scan(&written.bytes).records, written.found());
     for block in 1..3 {
         let mut bytes = written.bytes.clone();
@@ -425,23 +392,14 @@ impl Mutated {
         for (range, content) in &written.records {
             let is_found = found.records.contains(&(range.start, *content));
             assert!(is_found || !self.spares(range), "lost: {range:?}");
-            let is_reported = found
-                .damages
-                .iter()
-                .any(|(damage, _)| damage.contains(&range.start))
+            let is_reported = found.damages.iter().any(|(damage, _)| damage.contains(&range.start))
                 || matches!(found.tail, Tail::Torn { offset } | Tail::Damaged { offset, .. } if offset as usize <= range.start)
                 || self.bytes.len() <= range.start;
-            assert!(
-                is_found != is_reported,
-                "found and damaged, or neither: {range:?}"
-            );
+            assert!(is_found != is_reported, "found and damaged, or neither: {range:?}");
         }
         let mut last = 0;
         for (damage, why) in &found.damages {
-            assert!(
-                last <= damage.start && damage.start < damage.end,
-                "{damage:?}, {why}"
-            );
+            assert!(last <= damage.start && damage.start < damage.end, "{damage:?}, {why}");
             last = damage.end;
         }
         let is_reported = !found.damages.is_empty() || found.tail != Tail::Whole;
@@ -463,9 +421,7 @@ fn corrupt_in_place(
         0 => {
             let ranges = [(); 3].map(|()| random.below(bytes.len()));
             let ranges = &ranges[..1 + random.below(3)];
-            ranges
-                .iter()
-                .for_each(|&at| bytes[at] ^= 1 << random.below(8));
+            ranges.iter().for_each(|&at| bytes[at] ^= 1 << random.below(8));
             ranges.iter().map(|&at| at..at + 1).collect()
         }
         1 => {
@@ -491,11 +447,7 @@ fn corrupt_in_place(
             vec![hit]
         }
         _ => {
-            let (one, other) = if one.start < other.start {
-                (one, other)
-            } else {
-                (other, one)
-            };
+            let (one, other) = if one.start < other.start { (one, other) } else { (other, one) };
             let both = one.start..other.end;
             let swapped = [other.clone(), one.end..other.start, one];
             let swapped = swapped.map(|range| &written.bytes[range]).concat();
@@ -595,10 +547,7 @@ fn forged_blocks_in_a_clients_data_are_never_taken_for_blocks() {
         let found = scan(&damaged);
 
         let sealed = fingerprint(&Record::Sealed);
-        assert!(
-            found.records.iter().all(|(_, content)| *content == sealed),
-            "byte {at}"
-        );
+        assert!(found.records.iter().all(|(_, content)| *content == sealed), "byte {at}");
     }
 }
 
@@ -616,10 +565,7 @@ fn forged_blocks_that_a_cut_moves_to_where_blocks_begin_have_the_wrong_salt() {
     // The writer's own block head and fragment head precede the client's forged second block.
     let to_the_block = FRAGMENT_HEAD_BYTES + HEAD_BYTES + FRAGMENT_HEAD_BYTES + 56;
 
-    assert!(
-        found_behind_a_cut(header().salt, to_the_block) > 1_000,
-        "the very place"
-    );
+    assert!(found_behind_a_cut(header().salt, to_the_block) > 1_000, "the very place");
     for cut in 0..2 * to_the_block {
         assert_eq!(found_behind_a_cut(1, cut), 0, "{cut} bytes");
     }

@@ -54,10 +54,7 @@ impl SegmentWriter {
     }
 
     /// The length of the segment in bytes, which is also the offset of the next byte.
-    #[expect(
-        clippy::len_without_is_empty,
-        reason = "a segment is never empty: it has a header"
-    )]
+    #[expect(clippy::len_without_is_empty, reason = "a segment is never empty: it has a header")]
     pub fn len(&self) -> u64 {
         self.len
     }

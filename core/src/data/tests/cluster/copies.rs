@@ -4,11 +4,7 @@ use super::*;
 use crate::query::{Query, QueryResult};
 
 fn add_follower(nodes: &mut TestDataNodes) {
-    let follower = SlotFollower {
-        node: C,
-        since: TableVersion::default(),
-        is_learner: false,
-    };
+    let follower = SlotFollower { node: C, since: TableVersion::default(), is_learner: false };
     nodes.commit(&[nodes.row.owner, C], |row| row.followers.push(follower));
 }
 

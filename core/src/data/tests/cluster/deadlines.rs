@@ -69,12 +69,7 @@ fn with_replayed(returned: usize) -> TestDataNodes {
         data_info_id: id("s"),
         version: DatumVersion::new(8),
         publishers: all()
-            .map(|it| {
-                Arc::new(Publisher {
-                    holder: Holder::RESTORED,
-                    ..it
-                })
-            })
+            .map(|it| Arc::new(Publisher { holder: Holder::RESTORED, ..it }))
             .collect(),
     };
     nodes.shards[0] = new_shard();
@@ -116,12 +111,7 @@ fn a_deadline_that_passes_during_a_move_waits_only_for_the_registrations_under_w
 
     nodes.put(B, B, "p", 1);
 
-    assert_shrinks_at(
-        &mut nodes,
-        deadline + limits::GRACE_AFTER_TAKEOVER_MIN,
-        2,
-        1,
-    );
+    assert_shrinks_at(&mut nodes, deadline + limits::GRACE_AFTER_TAKEOVER_MIN, 2, 1);
     assert_eq!(nodes.stored(B), ["p"]);
 }
 
@@ -161,11 +151,7 @@ fn a_new_owner_waits_until_the_same_limit_while_most_replayed_publishers_are_mis
 #[test]
 fn moves_do_not_extend_the_delay_of_a_mass_removal() {
     let mut nodes = TestDataNodes::new();
-    nodes.shards = nodes
-        .shards
-        .drain(..)
-        .map(|it| it.with_protection(HOLD))
-        .collect();
+    nodes.shards = nodes.shards.drain(..).map(|it| it.with_protection(HOLD)).collect();
     nodes.put(C, A, "p", 1);
     nodes.close(C, "p", 1);
     let deadline = nodes.now.monotonic + HOLD;

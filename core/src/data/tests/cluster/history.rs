@@ -17,22 +17,14 @@ fn with_history() -> TestDataNodes {
 
 fn take_page(nodes: &mut TestDataNodes, node: NodeId) -> HistoryPage {
     let mut page = HistoryPage::default();
-    for block in nodes
-        .data_mut(node)
-        .history()
-        .expect("it is on")
-        .take_blocks()
-    {
+    for block in nodes.data_mut(node).history().expect("it is on").take_blocks() {
         page.entries.extend(entries_in(block.records()));
     }
     page
 }
 
 fn changes(page: &HistoryPage) -> Vec<(Change, Cause)> {
-    page.entries
-        .iter()
-        .map(|it| (it.change, it.cause))
-        .collect()
+    page.entries.iter().map(|it| (it.change, it.cause)).collect()
 }
 
 #[test]
@@ -94,16 +86,9 @@ fn a_removal_from_an_older_session_node_is_not_called_a_deregistration() {
             token: Token(2),
         };
         nodes.send(C, A, PeerPayload::ToData(remove));
-        assert_eq!(
-            changes(&take_page(&mut nodes, A)),
-            [],
-            "no replica has them yet"
-        );
+        assert_eq!(changes(&take_page(&mut nodes, A)), [], "no replica has them yet");
         nodes.deliver();
 
-        assert_eq!(
-            changes(&take_page(&mut nodes, A))[1],
-            (Change::Removed, cause)
-        );
+        assert_eq!(changes(&take_page(&mut nodes, A))[1], (Change::Removed, cause));
     }
 }

@@ -54,18 +54,12 @@ fn a_service_from_another_slot_is_not_stored() {
     let mut nodes = TestDataNodes::new();
     let other = in_other_slot(&nodes);
     let publisher = published(C, "p", 1);
-    let resync = Resync {
-        claims: vec![(other.clone(), Arc::new(publisher.clone()))],
-        ..Resync::default()
-    };
+    let resync =
+        Resync { claims: vec![(other.clone(), Arc::new(publisher.clone()))], ..Resync::default() };
 
     nodes.send(C, A, put(other.clone(), publisher.clone()));
     nodes.send(C, A, PeerPayload::Resync(resync));
-    nodes.send(
-        A,
-        B,
-        snapshot(vec![step(other.clone(), "p", vec![publisher])]),
-    );
+    nodes.send(A, B, snapshot(vec![step(other.clone(), "p", vec![publisher])]));
     nodes.deliver();
 
     assert!(nodes.data(A).datum(&other).is_none());
@@ -84,14 +78,7 @@ fn a_new_owner_adopts_no_list_from_another_slot() {
         publishers: vec![Arc::new(published(C, "p", 1))],
     }];
 
-    nodes.send(
-        C,
-        B,
-        PeerPayload::Resync(Resync {
-            visible: lists,
-            ..Resync::default()
-        }),
-    );
+    nodes.send(C, B, PeerPayload::Resync(Resync { visible: lists, ..Resync::default() }));
     nodes.resync(B, Vec::new());
     nodes.resync(C, Vec::new());
     nodes.deliver();
@@ -129,10 +116,7 @@ fn a_publisher_filed_under_another_id_is_not_stored() {
 fn a_publisher_larger_than_a_journal_record_is_not_stored() {
     let mut nodes = TestDataNodes::new();
     let text = "x".repeat(limits::JOURNAL_RECORD_BYTES_MAX);
-    let publisher = Publisher {
-        boxes: [&*text].into_iter().collect(),
-        ..published(C, "p", 1)
-    };
+    let publisher = Publisher { boxes: [&*text].into_iter().collect(), ..published(C, "p", 1) };
 
     nodes.send(C, A, put(id("s"), publisher));
     nodes.deliver();
@@ -143,10 +127,7 @@ fn a_publisher_larger_than_a_journal_record_is_not_stored() {
 #[test]
 fn a_publisher_without_a_client_is_counted_until_it_is_replaced() {
     let mut nodes = TestDataNodes::new();
-    let publisher = Publisher {
-        holder: Holder::RESTORED,
-        ..published(C, "p", 1)
-    };
+    let publisher = Publisher { holder: Holder::RESTORED, ..published(C, "p", 1) };
 
     nodes.send(C, A, put(id("s"), publisher));
     nodes.deliver();
@@ -163,12 +144,8 @@ fn a_table_with_another_slot_count_is_ignored() {
     let mut nodes = TestDataNodes::new();
     let table = nodes.table();
     let (members, sessions) = (table.nodes().to_vec(), table.sessions().to_vec());
-    let larger = SlotTable::new(
-        table.version().next(),
-        members,
-        sessions,
-        vec![SlotRow::owned_by(B); 128],
-    );
+    let larger =
+        SlotTable::new(table.version().next(), members, sessions, vec![SlotRow::owned_by(B); 128]);
 
     nodes.handle(A, Event::Table(Arc::new(larger)));
     nodes.put(C, A, "p", 1);

@@ -26,25 +26,16 @@ fn list(version: u64, publishers: &[Publisher]) -> Vec<VisibleList> {
 }
 
 fn claiming(publisher: &Publisher) -> Resync {
-    Resync {
-        claims: vec![(id("s"), Arc::new(publisher.clone()))],
-        ..Resync::default()
-    }
+    Resync { claims: vec![(id("s"), Arc::new(publisher.clone()))], ..Resync::default() }
 }
 
 fn removing(removal: Precedence) -> Resync {
-    Resync {
-        removed: vec![(id("s"), RegisterId::new("p"), removal)],
-        ..Resync::default()
-    }
+    Resync { removed: vec![(id("s"), RegisterId::new("p"), removal)], ..Resync::default() }
 }
 
 /// The resync of a session that saw this publisher leave the list.
 fn witnessing(publisher: &Publisher) -> Resync {
-    Resync {
-        visible: list(NEWEST, &[]),
-        ..removing(departure_of(publisher.precedence))
-    }
+    Resync { visible: list(NEWEST, &[]), ..removing(departure_of(publisher.precedence)) }
 }
 
 /// The client versions that `B` lists.
@@ -118,10 +109,7 @@ fn a_departure_does_not_hide_a_client_that_has_returned_with_any_clocks() {
 #[test]
 fn a_departure_does_not_hide_an_identical_registration_after_an_unregistration() {
     let publisher = published(C, "p", 1);
-    let again = Resync {
-        removed: removing(publisher.precedence).removed,
-        ..claiming(&publisher)
-    };
+    let again = Resync { removed: removing(publisher.precedence).removed, ..claiming(&publisher) };
 
     assert_lists(without_data, [witnessing(&publisher), again], [&[1], &[1]]);
 }
@@ -136,19 +124,14 @@ fn a_session_that_resends_a_hidden_claim_learns_a_tombstone_to_exceed() {
     nodes.put(C, B, "p", 1);
     nodes.deliver();
 
-    let refusal = ToSession::Done {
-        token: Token(1),
-        refused: Some(Denial::Removed(half_open.precedence)),
-    };
+    let refusal =
+        ToSession::Done { token: Token(1), refused: Some(Denial::Removed(half_open.precedence)) };
     assert_eq!(nodes.to_sessions, [(B, C, refusal)]);
 }
 
 #[test]
 fn protection_does_not_bring_back_a_publisher_that_has_left_the_list() {
-    let subscribed = Resync {
-        visible: list(NEWEST, &[]),
-        ..Resync::default()
-    };
+    let subscribed = Resync { visible: list(NEWEST, &[]), ..Resync::default() };
 
     let resyncs = [subscribed, Resync::default()];
     assert_lists(with_outdated_data, resyncs, [&[], &[]]);
@@ -156,14 +139,8 @@ fn protection_does_not_bring_back_a_publisher_that_has_left_the_list() {
 
 #[test]
 fn a_version_in_an_older_list_supersedes_a_lower_one() {
-    let behind = Resync {
-        visible: list(NEWEST - 1, &[published(A, "p", 2)]),
-        ..Resync::default()
-    };
-    let half_open = Resync {
-        visible: list(NEWEST, &[]),
-        ..claiming(&published(C, "p", 1))
-    };
+    let behind = Resync { visible: list(NEWEST - 1, &[published(A, "p", 2)]), ..Resync::default() };
+    let half_open = Resync { visible: list(NEWEST, &[]), ..claiming(&published(C, "p", 1)) };
 
     assert_lists(without_data, [behind, half_open], [&[], &[]]);
 }
@@ -173,20 +150,14 @@ fn an_older_version_does_not_replace_a_recovered_one_that_subscribers_have_seen(
     let recovered = || {
         let mut nodes = TestDataNodes::new();
         *nodes.data_mut(B) = replayed(2);
-        nodes.row = SlotRow {
-            is_clean_takeover: false,
-            is_complete: false,
-            ..SlotRow::owned_by(B)
-        };
+        nodes.row =
+            SlotRow { is_clean_takeover: false, is_complete: false, ..SlotRow::owned_by(B) };
         nodes.incarnations.retain(|(node, _)| *node != A);
         nodes.join(B, INCARNATION);
         nodes
     };
     // The journal has a later change, which no session has received.
-    let behind = Resync {
-        visible: list(9, &[published(A, "p", 2)]),
-        ..Resync::default()
-    };
+    let behind = Resync { visible: list(9, &[published(A, "p", 2)]), ..Resync::default() };
 
     let resyncs = [behind, claiming(&published(C, "p", 1))];
     assert_lists(recovered, resyncs, [&[2], &[]]);
@@ -200,10 +171,7 @@ fn a_living_claim_survives_the_tombstone_of_a_connection_that_seems_newer() {
 
     // A list still shows the old connection after a move. Without subscribers there is none.
     for visible in [list(NEWEST, std::slice::from_ref(&closed)), Vec::new()] {
-        let closing = Resync {
-            visible,
-            ..removing(closed.precedence)
-        };
+        let closing = Resync { visible, ..removing(closed.precedence) };
         assert_lists(without_data, [closing, claiming(&living)], [&[1], &[1]]);
     }
 }
@@ -211,10 +179,8 @@ fn a_living_claim_survives_the_tombstone_of_a_connection_that_seems_newer() {
 #[test]
 fn a_departure_does_not_hide_a_claim_that_a_newer_list_shows() {
     let living = published(C, "p", 1);
-    let ahead = Resync {
-        visible: list(NEWEST + 1, std::slice::from_ref(&living)),
-        ..claiming(&living)
-    };
+    let ahead =
+        Resync { visible: list(NEWEST + 1, std::slice::from_ref(&living)), ..claiming(&living) };
 
     assert_lists(without_data, [witnessing(&living), ahead], [&[1], &[1]]);
 }

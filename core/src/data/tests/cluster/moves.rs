@@ -40,10 +40,7 @@ fn snapshots(nodes: &mut TestDataNodes) -> Vec<NodeId> {
     ALL.into_iter().for_each(|node| nodes.turn(node));
     while let Some((node, to, message)) = nodes.net.pop_front() {
         let content = &message.content;
-        let is_snapshot = matches!(
-            content,
-            PeerPayload::ToReplica(ToReplica::SnapshotPart { .. })
-        );
+        let is_snapshot = matches!(content, PeerPayload::ToReplica(ToReplica::SnapshotPart { .. }));
         receivers.extend((is_snapshot && message.slot == nodes.slot()).then_some(to));
         nodes.handle(to, Event::FromNode { node, message });
         nodes.turn(to);
@@ -202,11 +199,7 @@ fn a_list_is_renewed_if_its_previous_owner_may_have_missed_an_override() {
         }
         nodes.deliver();
 
-        assert_eq!(
-            version(&nodes, B) > before,
-            is_renewed,
-            "{age:?} {is_planned}"
-        );
+        assert_eq!(version(&nodes, B) > before, is_renewed, "{age:?} {is_planned}");
         assert_eq!(version(&nodes, C), version(&nodes, B));
     }
 }

@@ -26,10 +26,8 @@ fn restored(ending: Ending, version: u64, ids: &[&str]) -> Data {
     };
     let version = DatumVersion::new(8 * version);
     let mut data = Data::new(Seed(1), version, Journal::new(options, existing, version));
-    let publishers = ids.iter().map(|it| Publisher {
-        holder: Holder::RESTORED,
-        ..published(C, it, 1)
-    });
+    let publishers =
+        ids.iter().map(|it| Publisher { holder: Holder::RESTORED, ..published(C, it, 1) });
     let service = ReplayedService {
         data_info_id: id("s"),
         version,

@@ -3,10 +3,7 @@
 use super::*;
 use crate::cluster::replication::ToReplica;
 
-const FROM_B: NodeCore = NodeCore {
-    node: B,
-    core: CoreId(0),
-};
+const FROM_B: NodeCore = NodeCore { node: B, core: CoreId(0) };
 
 impl TestDataNodes {
     fn wait(&mut self, time: Duration) {
@@ -19,10 +16,8 @@ impl TestDataNodes {
         let mut snapshots = 0;
         while let Some((node, to, message)) = self.net.pop_front() {
             let content = &message.content;
-            let is_snapshot = matches!(
-                content,
-                PeerPayload::ToReplica(ToReplica::SnapshotPart { .. })
-            );
+            let is_snapshot =
+                matches!(content, PeerPayload::ToReplica(ToReplica::SnapshotPart { .. }));
             snapshots += usize::from(is_snapshot);
             self.handle(to, Event::FromNode { node, message });
             self.wait(Duration::from_millis(10));
@@ -111,10 +106,7 @@ fn a_request_for_an_unknown_service_is_answered_after_a_takeover() {
     nodes.deliver();
 
     let sent = &nodes.to_sessions;
-    assert!(
-        matches!(sent[..], [(B, C, ToSession::Snapshot { .. })]),
-        "{sent:?}"
-    );
+    assert!(matches!(sent[..], [(B, C, ToSession::Snapshot { .. })]), "{sent:?}");
 }
 
 #[test]

@@ -38,9 +38,7 @@ fn overload_extends_the_grace_period_of_a_lost_session_up_to_a_limit() {
         nodes.incarnations.retain(|(node, _)| *node != C);
         nodes.commit(&ALL, |_| {});
 
-        nodes
-            .data_mut(A)
-            .set_grace_extension(limits::LOAD_GRACE_EXTENSION);
+        nodes.data_mut(A).set_grace_extension(limits::LOAD_GRACE_EXTENSION);
         nodes.now.monotonic = nodes.now.monotonic + limits::LOAD_GRACE_EXTENSION;
         nodes.deliver();
         assert_eq!(nodes.stored(A), ["p"]);
@@ -162,10 +160,7 @@ fn a_divergence_between_owner_and_session_is_repaired() {
     nodes.send_digests(C, EVERY, std::slice::from_ref(&held));
     nodes.send_digests(C, EVERY, &[held.clone(), lost.clone()]);
     nodes.send_digests(C, EVERY, std::slice::from_ref(&held));
-    assert!(
-        nodes.resync_requests.is_empty(),
-        "once may be by what is under way"
-    );
+    assert!(nodes.resync_requests.is_empty(), "once may be by what is under way");
 
     nodes.send_digests(C, EVERY, &[held.clone(), lost.clone()]);
     nodes.send_digests(C, EVERY, &[held.clone(), lost.clone()]);

@@ -26,9 +26,7 @@ impl World {
         let key = key_of(&name(data_id, "")).expect("a valid name");
         let removal = ConfigCommand::Remove { key: key.clone() };
         let command = put(data_id, content, "").unwrap_or(removal);
-        self.state
-            .apply(MetaCommand::Config(command))
-            .expect("there is room");
+        self.state.apply(MetaCommand::Config(command)).expect("there is room");
         key
     }
 
@@ -93,10 +91,7 @@ impl World {
 }
 
 fn absent(data_id: &str, tenant: &str) -> ListenedConfig {
-    ListenedConfig {
-        name: name(data_id, tenant),
-        md5: String::new(),
-    }
+    ListenedConfig { name: name(data_id, tenant), md5: String::new() }
 }
 
 #[test]
@@ -155,10 +150,7 @@ fn an_acknowledged_notification_is_repeated_until_the_client_listens_with_the_ne
     listened[0].md5 = world.md5(&name("a", ""));
     world.listen(CLIENT, &listened).expect("allowed");
 
-    assert_eq!(
-        world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT_MAX),
-        0
-    );
+    assert_eq!(world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT_MAX), 0);
 }
 
 #[test]
@@ -171,9 +163,7 @@ fn repeats_end_with_a_read_of_the_new_content_or_at_their_limit() {
         world.change("a", "new");
         let sent = world.deliver().remove(0).1;
 
-        world
-            .table
-            .on_read(CLIENT, &name, &md5, world.state.configs());
+        world.table.on_read(CLIENT, &name, &md5, world.state.configs());
         world.table.on_acknowledged(CLIENT, sent.number);
 
         let counts = (0..20).map(|_| world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT_MAX));
@@ -271,9 +261,7 @@ impl Fleet {
             }
             11 => self.world.pass(Duration::from_secs(below(10) as u64)),
             12..16 if !self.notifications.is_empty() => {
-                let (id, sent) = self
-                    .notifications
-                    .swap_remove(below(self.notifications.len()));
+                let (id, sent) = self.notifications.swap_remove(below(self.notifications.len()));
                 match below(4) {
                     0 => {}
                     // The client acknowledges it, and forgets it.
@@ -318,9 +306,7 @@ fn every_listener_ends_with_the_last_change_whatever_is_lost() {
     for seed in 1..=500_u64 {
         let (mut fleet, mut random) = (Fleet::default(), seed);
         let mut below = |bound: usize| {
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (random >> 33) as usize % bound
         };
         (0..300).for_each(|_| fleet.step(&mut below));
@@ -331,19 +317,12 @@ fn every_listener_ends_with_the_last_change_whatever_is_lost() {
         }
 
         for ((id, key), known) in &fleet.known {
-            assert_eq!(
-                *known,
-                fleet.world.md5(&key.name()),
-                "seed {seed}: {id:?} {key:?}"
-            );
+            assert_eq!(*known, fleet.world.md5(&key.name()), "seed {seed}: {id:?} {key:?}");
         }
         let table = &mut fleet.world.table;
         assert_eq!(table.listen_count(), fleet.known.len(), "seed {seed}");
         (0..4).for_each(|number| table.close(ListenerId::Poll(number)));
-        assert!(
-            table.topics.is_empty() && table.listeners.is_empty(),
-            "seed {seed}"
-        );
+        assert!(table.topics.is_empty() && table.listeners.is_empty(), "seed {seed}");
     }
 }
 
@@ -364,8 +343,5 @@ fn a_node_that_may_be_behind_reports_no_change_until_it_has_caught_up() {
     assert_eq!(world.table.next_notification(CLIENT, world.now), None);
 
     world.table.set_behind(false);
-    assert_eq!(
-        world.deliver_names(),
-        [name("changed", ""), name("created", "")]
-    );
+    assert_eq!(world.deliver_names(), [name("changed", ""), name("created", "")]);
 }

@@ -4,12 +4,8 @@ use super::*;
 use crate::auth::{PasswordHash, password_id};
 
 fn hash(salt: &str, password: &str) -> PasswordHash {
-    PasswordHash::parse(&format!(
-        "$2b$10${}{}",
-        salt.repeat(22),
-        password.repeat(31)
-    ))
-    .expect("a hash")
+    PasswordHash::parse(&format!("$2b$10${}{}", salt.repeat(22), password.repeat(31)))
+        .expect("a hash")
 }
 
 /// A key whose hash has another salt, like an imported one.
@@ -28,18 +24,14 @@ fn created(password: &str) -> AccessKey {
 
 fn rotated(before: &AccessKey, password: &str) -> AccessKey {
     let mut key = before.clone();
-    key.rotate(Some(hash("s", password)), NOW_MS, NOW_MS)
-        .expect("room");
+    key.rotate(Some(hash("s", password)), NOW_MS, NOW_MS).expect("room");
     key.identify_password(&root(), Some(before), NOW_MS);
     key
 }
 
 fn early_token(password: &str) -> String {
     let id = password_id(&root(), &hash("s", password));
-    guard(&[])
-        .keys()
-        .issue_provisional_token("a", id, NOW_MS)
-        .expect("a root secret")
+    guard(&[]).keys().issue_provisional_token("a", id, NOW_MS).expect("a root secret")
 }
 
 /// What a request with this token may publish.
@@ -49,21 +41,13 @@ fn grant_of(guard: &Guard, token: &str) -> Option<Grant> {
         login: guard.provisional_login(token, NOW_MS).map(Arc::new),
         ..caller_of(checked.and_then(|it| it.principal))
     };
-    guard
-        .authorize(&caller, Permission::Publish, &service("shop"))
-        .ok()
+    guard.authorize(&caller, Permission::Publish, &service("shop")).ok()
 }
 
 /// Whether a registration made under `before` stays with this key, and whether its token works.
 fn outcome(before: &Guard, token: &str, key: AccessKey) -> [bool; 2] {
-    let (grant, after) = (
-        grant_of(before, token).expect("allowed"),
-        guard(&[("a", key)]),
-    );
-    [
-        after.still_allows(&grant),
-        grant_of(&after, token).is_some(),
-    ]
+    let (grant, after) = (grant_of(before, token).expect("allowed"), guard(&[("a", key)]));
+    [after.still_allows(&grant), grant_of(&after, token).is_some()]
 }
 
 #[test]
@@ -98,10 +82,7 @@ fn a_provisional_token_expires_and_cannot_be_altered() {
     let (open, token) = (guard(&[]), early_token("p"));
 
     assert!(AccessKeys::is_plausible(&token, NOW_MS));
-    assert_eq!(
-        open.provisional_login(&token, NOW_MS + limits::TOKEN_TTL_MS),
-        None
-    );
+    assert_eq!(open.provisional_login(&token, NOW_MS + limits::TOKEN_TTL_MS), None);
     for at in 0..token.len() {
         let mut altered = token.clone();
         altered.replace_range(at..=at, if &token[at..=at] == "4" { "8" } else { "4" });
@@ -118,10 +99,7 @@ fn a_link_gives_an_imported_key_its_early_logins() {
     assert!(key.link_login(NOW_MS, id, NOW_MS));
     assert!(!key.link_login(NOW_MS, id, NOW_MS));
 
-    assert_eq!(
-        outcome(&guard(&[]), &early_token("p"), key.clone()),
-        [true; 2]
-    );
+    assert_eq!(outcome(&guard(&[]), &early_token("p"), key.clone()), [true; 2]);
     assert_eq!(outcome(&guard(&[]), &early_token("q"), key), [false; 2]);
 }
 
@@ -139,24 +117,12 @@ fn a_restore_keeps_the_clients_of_a_key_unless_its_password_differs() {
         let restored = backup.clone().restored_over(&existing, NOW_MS);
 
         assert_eq!(restored.password_hash, backup.password_hash);
-        assert_eq!(
-            backup.clone().restored_over(&restored, NOW_MS + 1),
-            restored
-        );
+        assert_eq!(backup.clone().restored_over(&restored, NOW_MS + 1), restored);
         for (key, stays) in [(existing, stays), (backup, true)] {
             let before = guard(&[("a", key.clone())]);
-            let token = before
-                .keys()
-                .issue_token("a", key.born_ms, NOW_MS)
-                .expect("its secret");
-            let id = grant_of(&before, &token)
-                .expect("allowed")
-                .scope(&RegisterId::new("p"));
-            assert_eq!(
-                outcome(&before, &token, restored.clone()),
-                [stays; 2],
-                "{restored:?}"
-            );
+            let token = before.keys().issue_token("a", key.born_ms, NOW_MS).expect("its secret");
+            let id = grant_of(&before, &token).expect("allowed").scope(&RegisterId::new("p"));
+            assert_eq!(outcome(&before, &token, restored.clone()), [stays; 2], "{restored:?}");
             let after = guard(&[("a", restored.clone())]);
             assert_eq!(after.allows_publisher(&id, &service("shop")), stays);
         }

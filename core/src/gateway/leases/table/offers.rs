@@ -19,11 +19,7 @@ impl LeaseTable {
 
     /// Takes the next lease that is due to be passed to its partner node.
     pub(in crate::gateway::leases) fn take_offer(&mut self, now: Instant) -> Option<OutgoingOffer> {
-        let (_, key) = self
-            .store
-            .next_offer()
-            .filter(|(at, _)| *at <= now)?
-            .clone();
+        let (_, key) = self.store.next_offer().filter(|(at, _)| *at <= now)?.clone();
         self.start_offer(now, &key)
     }
 
@@ -42,11 +38,7 @@ impl LeaseTable {
                 stamp: lease.stamp,
                 silence: now.since(lease.renewed_at.max(stalled_at)),
             };
-            Some(OutgoingOffer {
-                partner: lease.placement.partner?,
-                offer,
-                response: None,
-            })
+            Some(OutgoingOffer { partner: lease.placement.partner?, offer, response: None })
         })?
     }
 

@@ -36,18 +36,13 @@ pub(super) struct TestCluster {
 }
 
 fn cores_of(node: NodeId) -> impl Iterator<Item = NodeCore> {
-    (0..CORES)
-        .map(CoreId)
-        .map(move |core| NodeCore { node, core })
+    (0..CORES).map(CoreId).map(move |core| NodeCore { node, core })
 }
 
 impl TestCluster {
     pub(super) fn new(nodes: u64) -> Self {
         let mut cluster = Self {
-            now: Now {
-                monotonic: Instant(1_000_000_000),
-                wall_ms: 1_800_000_000_000,
-            },
+            now: Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 },
             members: Vec::new(),
             machines: BTreeMap::new(),
             published: BTreeMap::new(),
@@ -116,11 +111,7 @@ impl TestCluster {
         let (ticket, caller) = (self.last_ticket, caller.clone());
         let (node, core) = (NodeId(node), CoreId(ticket as u16 % CORES));
         self.reply = None;
-        let event = LeaseEvent::Request {
-            ticket,
-            caller,
-            request,
-        };
+        let event = LeaseEvent::Request { ticket, caller, request };
         self.handle(NodeCore { node, core }, event);
         self.reply.take()
     }
@@ -148,14 +139,9 @@ impl TestCluster {
                 }
                 LeaseEffect::ToNode(node, message) => {
                     let message = LeaseMessage::decode(&message.encode()).expect("it decodes");
-                    self.handle(
-                        NodeCore { node, ..at },
-                        LeaseEvent::Message(Box::new(message)),
-                    );
+                    self.handle(NodeCore { node, ..at }, LeaseEvent::Message(Box::new(message)));
                 }
-                LeaseEffect::Publish {
-                    number, key, text, ..
-                } => {
+                LeaseEffect::Publish { number, key, text, .. } => {
                     self.publishes += 1;
                     self.connections.insert((at, key.client.clone()));
                     self.published.insert((key, at.node), text);
@@ -192,10 +178,7 @@ impl TestCluster {
             for at in Vec::from_iter(self.machines.keys().copied()) {
                 let machine = self.machines.get_mut(&at).expect("it runs");
                 let mut out = Vec::new();
-                if machine
-                    .next_timeout()
-                    .is_some_and(|it| it <= self.now.monotonic)
-                {
+                if machine.next_timeout().is_some_and(|it| it <= self.now.monotonic) {
                     machine.handle_timeout(self.now, &mut out);
                 }
                 self.perform(at, out);

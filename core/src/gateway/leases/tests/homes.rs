@@ -63,10 +63,7 @@ fn a_node_that_has_just_started_does_not_extend_an_older_lease() {
     cluster.kill(home);
     cluster.wait(1_000);
     let mut offers = Vec::new();
-    let (young, core) = (
-        Instant(1_000_000_000),
-        cluster.connections.first().expect("one").0,
-    );
+    let (young, core) = (Instant(1_000_000_000), cluster.connections.first().expect("one").0);
     let me = crate::model::names::NodeCore { node: home, ..core };
     cluster.start(home);
     let holder = cluster.machines.get_mut(&core).expect("it runs");
@@ -75,20 +72,14 @@ fn a_node_that_has_just_started_does_not_extend_an_older_lease() {
         panic!("no offer");
     };
 
-    let now = Now {
-        monotonic: young,
-        ..cluster.now
-    };
+    let now = Now { monotonic: young, ..cluster.now };
     let mut machine = Leases::new(now, Homes::new(me, cluster::CORES, Vec::new()));
     let homes = cluster.machines[&me].homes().clone();
     machine.handle(now, LeaseEvent::Homes(homes), &mut Vec::new());
     machine.handle(now, LeaseEvent::Message(offer), &mut Vec::new());
     machine.handle_timeout(now, &mut Vec::new());
 
-    assert_eq!(
-        machine.next_timeout(),
-        Some(young + Duration::from_secs(99))
-    );
+    assert_eq!(machine.next_timeout(), Some(young + Duration::from_secs(99)));
 }
 
 #[test]
@@ -278,10 +269,7 @@ fn a_lease_and_its_copy_end_with_their_permission() {
     for at in Vec::from_iter(cluster.machines.keys().copied()) {
         let mut out = Vec::new();
         let machine = cluster.machines.get_mut(&at).expect("it runs");
-        machine.retain(
-            |it, _| it.owner_tag() != caller(Some("gone")).owner_tag(),
-            &mut out,
-        );
+        machine.retain(|it, _| it.owner_tag() != caller(Some("gone")).owner_tag(), &mut out);
         cluster.perform(at, out);
     }
     assert_eq!(cluster.texts(), ["two"]);
@@ -298,10 +286,7 @@ fn copies_take_bounded_memory() {
     let ttl = Duration::from_secs(300);
     let mut homes = Vec::new();
     for number in 0..24 {
-        cluster.send(
-            1,
-            LeaseRequest::put_provider(shop(), &number.to_string(), &value, ttl),
-        );
+        cluster.send(1, LeaseRequest::put_provider(shop(), &number.to_string(), &value, ttl));
         homes = Vec::from_iter(cluster.published.keys().map(|(_, node)| *node));
     }
     cluster.wait(100);
@@ -338,10 +323,7 @@ fn a_home_that_returns_from_a_partition_publishes_before_the_other_node_withdraw
 
 #[test]
 fn an_unlisted_lease_is_back_within_two_renewals() {
-    let kinds = [
-        (register(ADDRESS), beat(ADDRESS, LIGHT)),
-        (put("one", 300), put("one", 300)),
-    ];
+    let kinds = [(register(ADDRESS), beat(ADDRESS, LIGHT)), (put("one", 300), put("one", 300))];
     for (registration, renewal) in kinds {
         let mut cluster = TestCluster::new(3);
         cluster.send(1, registration);
@@ -359,10 +341,8 @@ fn an_unlisted_lease_is_back_within_two_renewals() {
 
 #[test]
 fn a_home_that_has_rejoined_asks_for_an_instance_again_unless_that_would_change_it() {
-    let (disabled, weighted) = (
-        format!("{ADDRESS}?nacos.enabled=false"),
-        format!("{ADDRESS}?weight=2"),
-    );
+    let (disabled, weighted) =
+        (format!("{ADDRESS}?nacos.enabled=false"), format!("{ADDRESS}?weight=2"));
     for (text, is_full, reply) in [
         (&weighted, LIGHT, LeaseReply::Unknown),
         (&weighted, FULL, RENEWED),
@@ -370,10 +350,7 @@ fn a_home_that_has_rejoined_asks_for_an_instance_again_unless_that_would_change_
     ] {
         let mut cluster = TestCluster::new(3);
         cluster.send(1, register(text));
-        cluster
-            .members
-            .iter_mut()
-            .for_each(|it| it.incarnation.0 += 100);
+        cluster.members.iter_mut().for_each(|it| it.incarnation.0 += 100);
         cluster.announce_members();
 
         assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), reply, "{text}");

@@ -11,10 +11,7 @@ impl TestCluster {
             is_outbound: true,
             silent_for: Duration::ZERO,
         }));
-        self.broadcast(|_| LeaseEvent::Probed {
-            links: links.clone(),
-            http_lag,
-        });
+        self.broadcast(|_| LeaseEvent::Probed { links: links.clone(), http_lag });
     }
 
     /// Lets time pass while all links carry heartbeats.
@@ -26,10 +23,7 @@ impl TestCluster {
     }
 
     fn set_overloaded(&mut self, delays_heartbeats: bool) {
-        let signs = LoadSigns {
-            delays_heartbeats,
-            ..LoadSigns::default()
-        };
+        let signs = LoadSigns { delays_heartbeats, ..LoadSigns::default() };
         self.broadcast(|_| LeaseEvent::ClusterLoad(signs));
     }
 
@@ -38,9 +32,7 @@ impl TestCluster {
     }
 
     fn delays_renewals(&self) -> bool {
-        self.machines
-            .values()
-            .any(|it| it.delays_renewals(self.now.monotonic))
+        self.machines.values().any(|it| it.delays_renewals(self.now.monotonic))
     }
 }
 
@@ -115,10 +107,7 @@ fn in_overload_only_the_home_calls_an_instance_unknown() {
     let (mut cluster, other) = with_instance();
     cluster.set_overloaded(true);
     for node in 1..=3 {
-        assert_eq!(
-            cluster.send(node, beat("10.0.0.8:80", LIGHT)),
-            LeaseReply::Unknown
-        );
+        assert_eq!(cluster.send(node, beat("10.0.0.8:80", LIGHT)), LeaseReply::Unknown);
     }
 
     cluster.wait(3_000);

@@ -12,10 +12,8 @@ fn cluster_of_five() -> TestCluster {
 }
 
 fn set_voters(cluster: &mut TestCluster, voters: &[usize]) {
-    let status = LocalStatus {
-        voters: voters.iter().copied().map(id).collect(),
-        ..LocalStatus::default()
-    };
+    let status =
+        LocalStatus { voters: voters.iter().copied().map(id).collect(), ..LocalStatus::default() };
     for &node in voters {
         cluster.handle(node, Event::Status(status.clone()));
     }
@@ -87,10 +85,7 @@ fn a_dead_node_is_dropped_when_it_returns_or_a_new_one_has_its_name_or_address()
         cluster.run(3_000);
 
         assert_eq!(absent(&cluster, 1), [""; 0]);
-        assert_eq!(
-            crate::meta::membership::absent::load(cluster.state.settings()),
-            []
-        );
+        assert_eq!(crate::meta::membership::absent::load(cluster.state.settings()), []);
     }
 }
 

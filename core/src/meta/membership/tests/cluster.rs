@@ -68,10 +68,7 @@ pub(super) fn options(index: usize) -> MembershipOptions {
             incarnation: 100 + index as u64,
             name: format!("n{index}").into(),
             roles: Roles::ALL,
-            advertised: Advertised {
-                links: format!("10.0.0.{index}:9614").into(),
-                clients: None,
-            },
+            advertised: Advertised { links: format!("10.0.0.{index}:9614").into(), clients: None },
             zone: "zone".into(),
             weight: 1,
             version: "1".into(),
@@ -131,10 +128,8 @@ impl TestCluster {
         let nodes: Vec<_> = nodes.into_iter().collect();
         let meta_nodes = nodes.iter().filter(|node| node.me.roles.meta).count();
         let start = |node| TestNode::new(MembershipOptions { meta_nodes, ..node });
-        let founding = ClusterCommand::Bootstrap {
-            cluster: ClusterId(1),
-            slots: SlotCount::new(8),
-        };
+        let founding =
+            ClusterCommand::Bootstrap { cluster: ClusterId(1), slots: SlotCount::new(8) };
         let mut state = ClusterState::default();
         state.apply(founding.clone()).expect("the state is empty");
         Self {
@@ -248,21 +243,14 @@ impl TestCluster {
     fn leadership(&self, node: usize) -> Leadership {
         match self.leader.filter(|_| self.nodes[node].is_reachable()) {
             None => Leadership::NoLeader,
-            Some(leader) if leader == node => Leadership::Leader {
-                term: 1 + node as u64,
-            },
+            Some(leader) if leader == node => Leadership::Leader { term: 1 + node as u64 },
             Some(leader) => Leadership::Follower(id(leader)),
         }
     }
 
     fn follow_log(&mut self, node: usize) {
         let (leadership, last) = (self.leadership(node), self.log.len());
-        let TestNode {
-            faults,
-            raft,
-            links,
-            ..
-        } = &mut self.nodes[node];
+        let TestNode { faults, raft, links, .. } = &mut self.nodes[node];
         let raft = Some(raft).filter(|_| !faults.contains(&Fault::FrozenRaft));
         let mut events = Vec::new();
         for (source, progress) in [(Source::Raft, raft), (Source::Links, links.as_mut())] {
@@ -306,8 +294,7 @@ impl TestCluster {
         };
         let peers = (0..self.nodes.len()).filter(works);
         let both = peers.flat_map(|peer| [link(peer, true), link(peer, false)]);
-        both.filter(|link| link.is_outbound || self.is_member(node))
-            .collect()
+        both.filter(|link| link.is_outbound || self.is_member(node)).collect()
     }
 
     fn perform(&mut self, node: usize, action: Action) {
@@ -318,11 +305,7 @@ impl TestCluster {
             this.faults.insert(Fault::Dead);
         }
         match action {
-            Action::Propose {
-                source,
-                proposal,
-                command,
-            } => {
+            Action::Propose { source, proposal, command } => {
                 let mut outcome = Err(NotCommitted::NoLeader);
                 if self.leadership(node) != Leadership::NoLeader {
                     outcome = Ok(self.state.apply(command.clone()));
@@ -338,14 +321,7 @@ impl TestCluster {
             Action::StopFollowing => this.links = None,
             Action::RenewLease(leader) => {
                 let incarnation = this.machine.me().incarnation;
-                self.send(
-                    node,
-                    leader,
-                    Event::LeaseRenewed {
-                        node: me,
-                        incarnation,
-                    },
-                );
+                self.send(node, leader, Event::LeaseRenewed { node: me, incarnation });
             }
             Action::SendReport(leader, report) => {
                 self.send(node, leader, Event::Report(me, report))
@@ -361,10 +337,7 @@ impl TestCluster {
             }
             Action::ProbePorts(other) => {
                 let is_closed = self.nodes[other.0 as usize].faults.contains(&Fault::Dead);
-                let probed = Event::PortProbed {
-                    node: other,
-                    is_closed,
-                };
+                let probed = Event::PortProbed { node: other, is_closed };
                 self.handle(node, probed);
             }
             Action::SetUnreachable(nodes) => this.unreachable = nodes,

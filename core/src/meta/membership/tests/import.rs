@@ -24,11 +24,7 @@ fn a_new_cluster_waits_for_an_interrupted_import_which_then_resumes() {
 
         assert_healthy(&cluster);
         assert_eq!(
-            cluster
-                .state
-                .settings()
-                .values_in(DataInfoId::new("a", "", "").group())
-                .count(),
+            cluster.state.settings().values_in(DataInfoId::new("a", "", "").group()).count(),
             5
         );
         assert_eq!(cluster.nodes[2].backups, 0);

@@ -16,12 +16,8 @@ fn with_a_departed_last_owner() -> (TestCluster, Vec<TakeoverReport>) {
     cluster.run(500);
     let rows = cluster.state.slots().expect("a table").rows();
     let incomplete = rows.filter(|(_, row)| !row.is_complete);
-    let reports: Vec<_> = incomplete
-        .map(|(slot, row)| TakeoverReport {
-            slot,
-            epoch: row.epoch,
-        })
-        .collect();
+    let reports: Vec<_> =
+        incomplete.map(|(slot, row)| TakeoverReport { slot, epoch: row.epoch }).collect();
     assert!(!reports.is_empty() && !cluster.is_member(2));
     (cluster, reports)
 }
@@ -55,9 +51,6 @@ fn after_a_late_report_the_last_owner_joins_first_unless_it_stays_away() {
         cluster.run(4_000);
 
         assert!(cluster.is_member(1));
-        assert_eq!(
-            cluster.state.slots().expect("a table").row(slot).owner,
-            id(first)
-        );
+        assert_eq!(cluster.state.slots().expect("a table").row(slot).owner, id(first));
     }
 }

@@ -35,10 +35,7 @@ fn shedding_reaches_all_cores_and_moves_no_client() {
 
     assert_healthy(&cluster);
     for node in &cluster.nodes {
-        assert_eq!(
-            (node.load, node.machine.load_of(id(2))),
-            (SHEDDING, SHEDDING)
-        );
+        assert_eq!((node.load, node.machine.load_of(id(2))), (SHEDDING, SHEDDING));
         assert!(!node.machine.load_of(id(1)).is_any() && node.moves.is_empty());
     }
 }
@@ -111,18 +108,13 @@ fn the_core_and_the_links_of_a_slow_node_get_more_time() {
     assert_healthy(&cluster);
     run_with(&mut cluster, SLOW, 5_000);
 
-    assert_eq!(
-        [0, 1, 2].map(|it| cluster.is_member(it)),
-        [true, true, false]
-    );
+    assert_eq!([0, 1, 2].map(|it| cluster.is_member(it)), [true, true, false]);
 }
 
 #[test]
 fn a_slow_node_may_lag_while_it_applies_commands() {
     let mut cluster = cluster_with(SLOW);
-    cluster.nodes[2]
-        .faults
-        .extend([Fault::FrozenRaft, Fault::FrozenPolls]);
+    cluster.nodes[2].faults.extend([Fault::FrozenRaft, Fault::FrozenPolls]);
     let command = |number: u64| ClusterCommand::Admin(put(&number.to_string()));
     (0..20).for_each(|number| cluster.commit(command(number)));
 

@@ -7,10 +7,7 @@ fn restart_alone(cluster: &mut TestCluster, downtime: Duration) {
     let machine = &cluster.nodes[2].machine;
     let saved = ConsensusEvent::Snapshot(machine.last_index(), Box::new(machine.state().clone()));
     cluster.leader = None;
-    cluster.restart(MembershipOptions {
-        downtime,
-        ..options(2)
-    });
+    cluster.restart(MembershipOptions { downtime, ..options(2) });
     cluster.handle(2, Event::Consensus(Source::Raft, saved));
 }
 

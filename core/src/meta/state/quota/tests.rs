@@ -28,24 +28,14 @@ pub(in crate::meta::state) fn store(
 ) -> Result<(), MetaRefusal> {
     let version = state.provided(&data_info_id).map_or(1, |it| it.version + 1);
     let command = match value {
-        Some(value) => MetaCommand::Put {
-            data_info_id,
-            version,
-            value,
-        },
-        None => MetaCommand::Remove {
-            data_info_id,
-            version,
-        },
+        Some(value) => MetaCommand::Put { data_info_id, version, value },
+        None => MetaCommand::Remove { data_info_id, version },
     };
     state.apply(command).map(drop)
 }
 
 fn upgraded(mut state: MetaState) -> MetaState {
-    let cursor = HistoryCursor {
-        history: 1,
-        last_id: 0,
-    };
+    let cursor = HistoryCursor { history: 1, last_id: 0 };
     state.apply(MetaCommand::Upgrade(cursor)).unwrap();
     state
 }
@@ -74,20 +64,12 @@ fn each_kind_gets_its_whole_quota_by_count_and_by_bytes() {
         let (limit, next) = (quota.limit(), id(quota, usize::MAX));
 
         assert_eq!(fill(&mut many, quota, 1, |_, _, _| Ok(())), limit.count);
-        assert_eq!(
-            fill(&mut large, quota, (1 << 20) - 100, |_, _, _| Ok(())),
-            limit.bytes >> 20
-        );
+        assert_eq!(fill(&mut large, quota, (1 << 20) - 100, |_, _, _| Ok(())), limit.bytes >> 20);
 
-        let refusals = [
-            StorageFull::Count(quota, limit.count),
-            StorageFull::Bytes(quota, limit.bytes),
-        ];
+        let refusals =
+            [StorageFull::Count(quota, limit.count), StorageFull::Bytes(quota, limit.bytes)];
         for (state, full) in [&mut many, &mut large].into_iter().zip(refusals) {
-            assert_eq!(
-                state.check_room(&next, 1 << 20),
-                Err(MetaRefusal::Full(full))
-            );
+            assert_eq!(state.check_room(&next, 1 << 20), Err(MetaRefusal::Full(full)));
             assert_eq!(state.check_room(&id(quota, 0), 2), Ok(()));
             assert!(state.needs_upgrade());
         }
@@ -102,34 +84,13 @@ fn each_kind_gets_its_whole_quota_by_count_and_by_bytes() {
 fn a_full_quota_has_a_reserve_for_taking_instances_offline() {
     let mut state = upgraded(MetaState::default());
     for bytes in [1 << 20, 1 << 10, 0] {
-        fill(
-            &mut state,
-            Quota::Instances,
-            bytes,
-            MetaState::check_client_room,
-        );
+        fill(&mut state, Quota::Instances, bytes, MetaState::check_client_room);
     }
     let grow = |bytes: usize| state.check_client_room(&id(Quota::Instances, 0), (1 << 20) + bytes);
     assert!(grow(64).is_ok() && grow(65).is_err());
 
-    assert_eq!(
-        fill(
-            &mut state,
-            Quota::Overrides,
-            1,
-            MetaState::check_client_room
-        ),
-        18_000
-    );
-    assert_eq!(
-        fill(
-            &mut state,
-            Quota::Overrides,
-            1,
-            MetaState::check_offline_room
-        ),
-        19_000
-    );
+    assert_eq!(fill(&mut state, Quota::Overrides, 1, MetaState::check_client_room), 18_000);
+    assert_eq!(fill(&mut state, Quota::Overrides, 1, MetaState::check_offline_room), 19_000);
 }
 
 #[test]
@@ -138,20 +99,9 @@ fn clients_share_one_limit_until_the_upgrade_that_it_asks_for() {
         let (mut state, other) = (MetaState::default(), id(Quota::Overrides, 0));
         assert!(!state.is_near_shared_limits());
 
-        assert_eq!(
-            fill(
-                &mut state,
-                Quota::Instances,
-                bytes,
-                MetaState::check_client_room
-            ),
-            count
-        );
+        assert_eq!(fill(&mut state, Quota::Instances, bytes, MetaState::check_client_room), count);
 
-        assert_eq!(
-            state.check_client_room(&other, 1),
-            Err(StorageFull::Shared(Quota::Overrides))
-        );
+        assert_eq!(state.check_client_room(&other, 1), Err(StorageFull::Shared(Quota::Overrides)));
         assert_eq!(state.check_offline_room(&other, 1), Ok(()));
         assert!(state.is_near_shared_limits());
         let state = upgraded(state);

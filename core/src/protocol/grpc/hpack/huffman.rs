@@ -21,11 +21,7 @@ static CODES: [Code; 257] = sorted_codes();
 
 const fn code_of(symbol: usize) -> Code {
     let (len, bits) = ENCODE_TABLE[symbol];
-    Code {
-        bits: bits << (32 - len),
-        len,
-        symbol: symbol as u16,
-    }
+    Code { bits: bits << (32 - len), len, symbol: symbol as u16 }
 }
 
 const fn sorted_codes() -> [Code; 257] {

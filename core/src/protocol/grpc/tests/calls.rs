@@ -163,11 +163,7 @@ fn an_invalid_call_ends_with_its_status_and_affects_no_other() {
         assert_eq!(client.received(), trailers_only(id, status), "{data:?}");
     }
 
-    assert!(
-        client
-            .headers
-            .contains(&"grpc-accept-encoding: identity".into())
-    );
+    assert!(client.headers.contains(&"grpc-accept-encoding: identity".into()));
     assert_eq!(client.out.refusals.len(), cases.len());
     assert_eq!(client.server.next_timeout(), None);
     // A client that offers compression may still send a plain message.
@@ -178,13 +174,8 @@ fn an_invalid_call_ends_with_its_status_and_affects_no_other() {
 
 #[test]
 fn a_request_that_is_not_grpc_gets_an_http_error() {
-    let with_method = |method| {
-        block(&[
-            (":method", method),
-            (":scheme", "http"),
-            (":path", "/Request/request"),
-        ])
-    };
+    let with_method =
+        |method| block(&[(":method", method), (":scheme", "http"), (":path", "/Request/request")]);
     let with_type = |name| post(UNARY_PATH, &[("content-type", name)]);
     // One table entry of 159 bytes, and 200 references to it.
     let entry = [&[0x40, 1, b'a', 126][..], &[b'x'; 126], &[0x80 | 62; 200]].concat();
@@ -215,17 +206,9 @@ fn a_request_that_is_not_grpc_gets_an_http_error() {
 
 #[test]
 fn every_spelling_of_the_grpc_content_type_is_accepted() {
-    for name in [
-        "application/grpc+proto",
-        "application/grpc;a=b",
-        "Application/gRPC",
-    ] {
+    for name in ["application/grpc+proto", "application/grpc;a=b", "Application/gRPC"] {
         let mut client = FrameClient::new();
-        let fields = [
-            ("content-type", name),
-            ("te", "trailers"),
-            ("content-length", "12"),
-        ];
+        let fields = [("content-type", name), ("te", "trailers"), ("content-length", "12")];
 
         client.send(HEADERS, END_HEADERS, 3, &post(UNARY_PATH, &fields));
         client.send(DATA, END_STREAM, 3, &message(MESSAGE));
@@ -246,10 +229,7 @@ fn a_lower_table_limit_is_confirmed_once_at_the_start_of_the_next_block() {
 
     assert_eq!(first_byte_after(3, &[0, 1, 0, 1, 0, 0]), 0x88);
     // The lower value counts, although the frame raises it again.
-    assert_eq!(
-        first_byte_after(5, &[0, 1, 0, 0, 0, 9, 0, 1, 0, 0, 0x10, 0]),
-        0x20
-    );
+    assert_eq!(first_byte_after(5, &[0, 1, 0, 0, 0, 9, 0, 1, 0, 0, 0x10, 0]), 0x20);
     assert_eq!(first_byte_after(7, &[0, 1, 0, 0, 0, 0]), 0x88);
 }
 
@@ -317,9 +297,7 @@ fn goaway_names_the_last_call_that_may_have_been_processed_and_is_sent_once() {
     client.send(HEADERS, 0, 7, &post(UNARY_PATH, &[]));
     let mut out = Vec::new();
 
-    client
-        .server
-        .go_away(Http2ErrorCode::FlowControl, "why", &mut out);
+    client.server.go_away(Http2ErrorCode::FlowControl, "why", &mut out);
     client.server.go_away(Http2ErrorCode::NoError, "", &mut out);
 
     assert_eq!(out, b"\0\0\x0b\x07\0\0\0\0\0\0\0\0\x05\0\0\0\x03why");

@@ -47,13 +47,7 @@ fn a_list_is_compressed_once_in_slices_and_each_client_gets_its_own_start() {
     let shared = Bytes::from_iter((0..3 * GRPC_COMPRESS_SLICE_BYTES).map(|it| (it % 251) as u8));
     for (own, turns) in [("first", 3), ("the second", 0)] {
         let mut client = accepting("identity, deflate, gzip", &memory);
-        client.push(
-            GrpcMessage {
-                own: own.into(),
-                shared: shared.clone(),
-            },
-            7,
-        );
+        client.push(GrpcMessage { own: own.into(), shared: shared.clone() }, 7);
         assert_eq!(client.received().is_empty(), turns > 0);
         assert_eq!(client.server.awaits_compression(), turns > 0);
 
@@ -64,20 +58,14 @@ fn a_list_is_compressed_once_in_slices_and_each_client_gets_its_own_start() {
         assert!(decompress(&client.data) == [own.as_bytes(), &shared].concat());
         assert!(client.data.len() < shared.len() / 10);
         assert_eq!(client.sent_pushes(), [7]);
-        assert_eq!(
-            (client.server.queued_bytes(), memory.unsent_bytes()),
-            (0, 0)
-        );
+        assert_eq!((client.server.queued_bytes(), memory.unsent_bytes()), (0, 0));
     }
 }
 
 #[test]
 fn a_window_may_end_at_any_byte_of_a_compressed_push() {
     let memory = Rc::new(GrpcMemory::with_compressor());
-    let (mut client, push) = (
-        accepting("gzip", &memory),
-        answer(2 * GRPC_COMPRESS_BYTES_MIN),
-    );
+    let (mut client, push) = (accepting("gzip", &memory), answer(2 * GRPC_COMPRESS_BYTES_MIN));
     client.set_initial_window(0);
     client.push(push.clone(), 1);
     compress(&memory);
@@ -90,10 +78,7 @@ fn a_window_may_end_at_any_byte_of_a_compressed_push() {
 
 #[test]
 fn a_push_is_sent_as_it_is_if_it_is_short_or_unwanted_or_the_compressor_is_off_or_full() {
-    let (on, long) = (
-        || Rc::new(GrpcMemory::with_compressor()),
-        2 * GRPC_COMPRESS_BYTES_MIN,
-    );
+    let (on, long) = (|| Rc::new(GrpcMemory::with_compressor()), 2 * GRPC_COMPRESS_BYTES_MIN);
     let full = on();
     accepting("gzip", &full).push(answer(2 * GRPC_COMPRESS_AHEAD_BYTES_MAX), 1);
     for (encodings, memory, len) in [
@@ -105,10 +90,7 @@ fn a_push_is_sent_as_it_is_if_it_is_short_or_unwanted_or_the_compressor_is_off_o
         let (mut client, push) = (accepting(encodings, &memory), answer(len));
         client.push(push.clone(), 1);
         client.received();
-        assert!(
-            client.data == message(&[push.own, push.shared].concat()),
-            "{encodings} {len}"
-        );
+        assert!(client.data == message(&[push.own, push.shared].concat()), "{encodings} {len}");
     }
 }
 

@@ -40,9 +40,7 @@ fn cancelled_calls_count_against_the_concurrency_limit() {
     assert_eq!(client.out.messages.len(), most);
     let refused: Vec<_> = ids().skip(most).take(10).map(|id| Reset(id, 7)).collect();
     assert_eq!(client.received(), refused);
-    ids()
-        .take(most)
-        .for_each(|id| client.respond(id, answer(10)));
+    ids().take(most).for_each(|id| client.respond(id, answer(10)));
     assert_eq!(client.received(), []);
     client.request(1_001);
     assert_eq!(client.out.messages.len(), most + 1);
@@ -60,10 +58,7 @@ fn cancelling_a_call_with_a_queued_response_frees_it() {
     }
 
     assert_eq!(client.out.messages.len(), 300);
-    assert_eq!(
-        (client.server.queued_bytes(), client.memory.unsent_bytes()),
-        (0, 0)
-    );
+    assert_eq!((client.server.queued_bytes(), client.memory.unsent_bytes()), (0, 0));
 }
 
 #[test]
@@ -91,10 +86,7 @@ fn a_long_request_gets_more_time_only_while_it_arrives_fast_enough() {
         for part in message(&vec![0; 2 << 20]).chunks(PAYLOAD_BYTES_MAX) {
             client.now = client.now + Duration::from_secs(1) / frames_per_second;
             client.send(DATA, 0, 3, part);
-            assert_eq!(
-                client.server.handle_timeout(client.now, &mut client.out),
-                Ok(())
-            );
+            assert_eq!(client.server.handle_timeout(client.now, &mut client.out), Ok(()));
         }
 
         assert_eq!(client.out.messages.len(), usize::from(is_in_time));
@@ -110,10 +102,7 @@ fn a_stall_of_the_core_does_not_count_toward_a_timeout() {
 
     client.server.restart_timers(resumed);
 
-    assert_eq!(
-        client.server.next_timeout(),
-        Some(resumed + limits::FRAME_DEADLINE)
-    );
+    assert_eq!(client.server.next_timeout(), Some(resumed + limits::FRAME_DEADLINE));
 }
 
 #[test]
@@ -127,10 +116,7 @@ fn a_response_is_reset_when_its_window_has_stayed_closed_too_long() {
     client.send(WINDOW_UPDATE, 0, 3, &[0, 0, 0, 1]);
     client.received();
 
-    assert_eq!(
-        client.wait_for_timeout(),
-        Ok(pause + limits::WRITE_STALL_MAX)
-    );
+    assert_eq!(client.wait_for_timeout(), Ok(pause + limits::WRITE_STALL_MAX));
 
     assert_eq!(client.received(), [Reset(3, 8)]);
     assert_eq!(client.memory.unsent_bytes(), 0);
@@ -148,10 +134,7 @@ fn received_bytes_count_from_the_first_until_the_response() {
 
     assert_eq!(client.memory.received_bytes(), 100 + 10_000);
     assert_eq!(client.server.incomplete().map(|held| held.bytes), Some(100));
-    assert_eq!(
-        client.server.refuse_incomplete(START, &mut client.out),
-        Ok(())
-    );
+    assert_eq!(client.server.refuse_incomplete(START, &mut client.out), Ok(()));
     assert_eq!(client.received(), trailers_only(3, 8));
     client.respond(5, answer(10));
     assert_eq!(client.memory.received_bytes(), 0);
@@ -166,10 +149,7 @@ fn an_incomplete_header_block_is_counted_and_bounded() {
     assert_eq!(client.memory.received_bytes(), PAYLOAD_BYTES_MAX);
     let refused = client.server.refuse_incomplete(START, &mut client.out);
     assert_eq!(refused, Err(Http2Error::Memory));
-    assert_eq!(
-        client.try_send(CONTINUATION, 0, 3, &[0]),
-        Err(Http2Error::HeadersTooLarge)
-    );
+    assert_eq!(client.try_send(CONTINUATION, 0, 3, &[0]), Err(Http2Error::HeadersTooLarge));
 }
 
 #[test]
@@ -219,10 +199,7 @@ fn unread_stream_messages_are_bounded() {
 
     let pushes = std::iter::repeat_with(|| client.server.push(START, answer(10), None));
 
-    assert_eq!(
-        pushes.take_while(Result::is_ok).count(),
-        limits::GRPC_QUEUED_MESSAGES_MAX
-    );
+    assert_eq!(pushes.take_while(Result::is_ok).count(), limits::GRPC_QUEUED_MESSAGES_MAX);
 }
 
 #[test]
@@ -247,10 +224,7 @@ fn a_flood_of_any_frame_that_carries_no_request_ends_the_connection() {
 
         let mut results = ids().take(BURST + 2).map(|id| send(&mut client, id));
 
-        assert!(
-            results.by_ref().take(BURST - 1).all(|it| it.is_ok()),
-            "{number}"
-        );
+        assert!(results.by_ref().take(BURST - 1).all(|it| it.is_ok()), "{number}");
         assert!(results.any(|it| it == Err(Http2Error::Flood)), "{number}");
     }
 }

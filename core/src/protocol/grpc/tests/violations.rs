@@ -38,11 +38,7 @@ fn assert_stream_error(code: Http2ErrorCode, frames: &[ClientFrame<'_>]) -> Vec<
     // The client may have sent these before it saw the reset.
     client.send(DATA, 0, 3, b"more");
     client.send(HEADERS, WHOLE, 3, &block(&[("trailer", "x")]));
-    assert_eq!(
-        client.received(),
-        [Sent::Reset(3, code as u32)],
-        "{frames:?}"
-    );
+    assert_eq!(client.received(), [Sent::Reset(3, code as u32)], "{frames:?}");
     client.request(5);
     assert_eq!(client.out.messages.pop().as_deref(), Some("5: request"));
     client.out.messages
@@ -51,16 +47,10 @@ fn assert_stream_error(code: Http2ErrorCode, frames: &[ClientFrame<'_>]) -> Vec<
 #[test]
 fn a_connection_starts_with_the_preface_and_settings() {
     let start = || FrameClient::without_preface(&Rc::default());
-    assert_eq!(
-        start().try_send(SETTINGS, 0, 0, &[]),
-        Err(Http2Error::Preface)
-    );
+    assert_eq!(start().try_send(SETTINGS, 0, 0, &[]), Err(Http2Error::Preface));
     let mut client = start();
     client.try_send_bytes(frame::PREFACE).expect("valid");
-    assert_eq!(
-        client.try_send(SETTINGS, ACK, 0, &[]),
-        Err(Http2Error::Preface)
-    );
+    assert_eq!(client.try_send(SETTINGS, ACK, 0, &[]), Err(Http2Error::Preface));
     assert!(FrameClient::new().try_send_bytes(frame::PREFACE).is_err());
     assert_eq!(measure(b"PRI / HTTP/1.1"), Err(Http2Error::Preface));
     assert_eq!(measure(&[0, 0x40, 1]), Err(Http2Error::FrameSize));
@@ -112,10 +102,7 @@ fn an_invalid_value_ends_the_connection() {
         (Protocol, (SETTINGS, 0, 0, &[0, 5, 1, 0, 0, 0])),
         (Protocol, (WINDOW_UPDATE, 0, 0, &[0; 4])),
         (FlowControl, (WINDOW_UPDATE, 0, 0, WINDOW_MAX)),
-        (
-            FlowControl,
-            (SETTINGS, 0, 0, &[0, 4, 0x80, 0, 0, 0, 0, 4, 0, 0, 0, 1]),
-        ),
+        (FlowControl, (SETTINGS, 0, 0, &[0, 4, 0x80, 0, 0, 0, 0, 4, 0, 0, 0, 1])),
         (Protocol, (PRIORITY, 0, 3, &[0, 0, 0, 3, 0])),
     ];
     for (code, frame) in frames {
@@ -174,10 +161,7 @@ fn a_request_with_malformed_headers_is_reset() {
         with("transfer-encoding", "chunked"),
         with("te", "gzip"),
         with("content-length", "+1"),
-        post(
-            UNARY_PATH,
-            &[("content-length", "1"), ("content-length", "2")],
-        ),
+        post(UNARY_PATH, &[("content-length", "1"), ("content-length", "2")]),
         post(UNARY_PATH, &[("a", "x"), (":authority", "x")]),
         post(b"", &[]),
         post(b"Request/request", &[]),
@@ -196,10 +180,7 @@ fn a_request_whose_content_length_is_wrong_is_not_processed() {
     let data = &message(MESSAGE)[..];
     for length in ["11", "13"] {
         let headers = post(UNARY_PATH, &[("content-length", length)]);
-        let frames = [
-            (HEADERS, END_HEADERS, 3, &headers[..]),
-            (DATA, END_STREAM, 3, data),
-        ];
+        let frames = [(HEADERS, END_HEADERS, 3, &headers[..]), (DATA, END_STREAM, 3, data)];
         assert_eq!(assert_stream_error(Protocol, &frames), [""; 0]);
         assert_stream_error(Protocol, &[(HEADERS, WHOLE, 3, &headers)]);
     }
@@ -208,10 +189,7 @@ fn a_request_whose_content_length_is_wrong_is_not_processed() {
 #[test]
 fn an_invalid_frame_for_one_stream_resets_only_that_stream() {
     let (unary, data) = (&post(UNARY_PATH, &[])[..], &message(MESSAGE)[..]);
-    let (opened, ended) = (
-        (HEADERS, END_HEADERS, 3, unary),
-        (DATA, END_STREAM, 3, data),
-    );
+    let (opened, ended) = ((HEADERS, END_HEADERS, 3, unary), (DATA, END_STREAM, 3, data));
     let cases: [(Http2ErrorCode, &[ClientFrame<'_>]); 9] = [
         (Protocol, &[opened, (HEADERS, END_HEADERS, 3, &[])]),
         (Protocol, &[opened, (HEADERS, WHOLE, 3, &[0x83])]),
@@ -227,8 +205,5 @@ fn an_invalid_frame_for_one_stream_resets_only_that_stream() {
         assert_stream_error(code, frames);
     }
     let own_parent = [&[0, 0, 0, 3, 0], unary].concat();
-    assert_stream_error(
-        Protocol,
-        &[(HEADERS, END_HEADERS | HAS_PRIORITY, 3, &own_parent)],
-    );
+    assert_stream_error(Protocol, &[(HEADERS, END_HEADERS | HAS_PRIORITY, 3, &own_parent)]);
 }

@@ -16,11 +16,7 @@ use super::{ConfigName, ListenedConfig};
 const FIELD_SEPARATOR: char = '\u{2}';
 const LINE_SEPARATOR: char = '\u{1}';
 /// What Java's `URLEncoder` escapes.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'*');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_').remove(b'*');
 /// The first client version, as a number, that reads the response from the body: 2.0.4.
 const FIRST_VERSION_WITH_BODY: u64 = 204;
 
@@ -35,23 +31,14 @@ pub fn decode(parameter: &str) -> Option<Vec<ListenedConfig>> {
     let mut lines = text.split(LINE_SEPARATOR);
     let unterminated = lines.next_back().and_then(decode_line).map(Some);
     let listened = lines.map(decode_line).chain(unterminated);
-    listened
-        .take(limits::CONFIG_LISTENS_PER_CLIENT_MAX + 1)
-        .collect()
+    listened.take(limits::CONFIG_LISTENS_PER_CLIENT_MAX + 1).collect()
 }
 
 fn decode_line(line: &str) -> Option<ListenedConfig> {
     let mut fields = line.split(FIELD_SEPARATOR).map(str::to_owned);
     let (data_id, group, md5) = (fields.next()?, fields.next()?, fields.next()?);
-    let name = ConfigName {
-        data_id,
-        group,
-        tenant: fields.next().unwrap_or_default(),
-    };
-    fields
-        .next()
-        .is_none()
-        .then_some(ListenedConfig { name, md5 })
+    let name = ConfigName { data_id, group, tenant: fields.next().unwrap_or_default() };
+    fields.next().is_none().then_some(ListenedConfig { name, md5 })
 }
 
 /// Encodes the names of the changed entries.
@@ -98,11 +85,7 @@ mod tests {
     use super::*;
 
     fn name(data_id: &str, tenant: &str) -> ConfigName {
-        ConfigName {
-            data_id: data_id.to_owned(),
-            group: "G".to_owned(),
-            tenant: tenant.to_owned(),
-        }
+        ConfigName { data_id: data_id.to_owned(), group: "G".to_owned(), tenant: tenant.to_owned() }
     }
 
     #[test]
@@ -120,14 +103,7 @@ mod tests {
         ] {
             assert_eq!(decode(text), Some(expected.to_vec()), "{text:?}");
         }
-        for text in [
-            "",
-            " ",
-            "\x01",
-            "a\x02G\x01",
-            "a\x02b\x02c\x02d\x02e\x01",
-            "%ff",
-        ] {
+        for text in ["", " ", "\x01", "a\x02G\x01", "a\x02b\x02c\x02d\x02e\x01", "%ff"] {
             assert_eq!(decode(text), None, "{text:?}");
         }
     }

@@ -88,18 +88,8 @@ impl QueriedConfig<'_> {
             ..b' ' => 6,
             _ => 1,
         };
-        let texts = [
-            self.content,
-            self.md5,
-            self.content_type,
-            self.encrypted_data_key,
-        ];
-        FIXED_BYTES
-            + texts
-                .into_iter()
-                .flat_map(str::bytes)
-                .map(width)
-                .sum::<usize>()
+        let texts = [self.content, self.md5, self.content_type, self.encrypted_data_key];
+        FIXED_BYTES + texts.into_iter().flat_map(str::bytes).map(width).sum::<usize>()
     }
 
     /// Encodes a comma, the fields and the closing brace of the response, into a buffer of this capacity.

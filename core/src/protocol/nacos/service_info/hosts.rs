@@ -95,11 +95,7 @@ impl<'a> HostList<'a> {
         if filter.only_healthy && !is_protected {
             hosts.retain(|it| it.unhealthy.is_none());
         }
-        Self {
-            hosts,
-            filter,
-            is_protected,
-        }
+        Self { hosts, filter, is_protected }
     }
 
     /// Encodes the service, followed by the closing brace of the object whose last field it is.

@@ -60,12 +60,7 @@ fn candidates<'a>(
             let (is_enabled, is_healthy) = (parsed.is_enabled(), parsed.is_healthy());
             let newest = by_address.entry(address).or_insert((recency, None));
             if recency >= newest.0 {
-                let candidate = Candidate {
-                    text,
-                    cluster,
-                    is_enabled,
-                    is_healthy,
-                };
+                let candidate = Candidate { text, cluster, is_enabled, is_healthy };
                 *newest = (recency, Some(candidate));
             }
         }
@@ -91,11 +86,7 @@ pub(crate) fn encode<'a>(
     candidates.retain(|it| it.is_healthy || are_protected || !filter.only_healthy);
     let grouped = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
     let info = ServiceInfo {
-        name: if filter.is_grouped {
-            &grouped
-        } else {
-            service.data_id()
-        },
+        name: if filter.is_grouped { &grouped } else { service.data_id() },
         group_name: service.group(),
         clusters: &filter.clusters,
         cache_millis: CACHE_MS,
@@ -105,11 +96,7 @@ pub(crate) fn encode<'a>(
         all_ips: false,
         reach_protection_threshold: are_protected,
         valid: true,
-        hosts: Hosts {
-            candidates: &candidates,
-            service: &grouped,
-            are_protected,
-        },
+        hosts: Hosts { candidates: &candidates, service: &grouped, are_protected },
     };
     let mut json = serde_json::to_vec(&info).expect("strings and numbers always serialize to JSON");
     json.push(b'}');

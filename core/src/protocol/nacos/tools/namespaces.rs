@@ -37,10 +37,7 @@ impl NamespaceInfo {
                 "invalid namespace description: limit is {DESCRIPTION_CHARS_MAX} characters"
             ));
         }
-        Ok(Self {
-            name: name.to_owned(),
-            description: description.map(str::to_owned),
-        })
+        Ok(Self { name: name.to_owned(), description: description.map(str::to_owned) })
     }
 }
 
@@ -108,10 +105,7 @@ mod tests {
     #[test]
     fn ids_and_names_are_checked_as_in_nacos() {
         assert_eq!(new_id(" dev-1_a ", [0; 16]).as_deref(), Ok("dev-1_a"));
-        assert_eq!(
-            new_id("", [0xff; 16]).as_deref(),
-            Ok("ffffffff-ffff-4fff-bfff-ffffffffffff")
-        );
+        assert_eq!(new_id("", [0xff; 16]).as_deref(), Ok("ffffffff-ffff-4fff-bfff-ffffffffffff"));
         for id in ["a.b", "a b", "开发", &"a".repeat(129)] {
             assert!(new_id(id, [0; 16]).is_err(), "{id}");
         }

@@ -82,17 +82,8 @@ mod tests {
             members[2].port
         };
 
-        assert_eq!(
-            last_port([("a", Some(1)), ("b", Some(1)), ("c", None)]),
-            Some(1)
-        );
-        assert_eq!(
-            last_port([("a", Some(1)), ("b", Some(2)), ("c", None)]),
-            None
-        );
-        assert_eq!(
-            last_port([("a", Some(1)), ("b", Some(1)), ("a", None)]),
-            None
-        );
+        assert_eq!(last_port([("a", Some(1)), ("b", Some(1)), ("c", None)]), Some(1));
+        assert_eq!(last_port([("a", Some(1)), ("b", Some(2)), ("c", None)]), None);
+        assert_eq!(last_port([("a", Some(1)), ("b", Some(1)), ("a", None)]), None);
     }
 }

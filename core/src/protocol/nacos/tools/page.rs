@@ -15,18 +15,12 @@ pub struct NacosPage {
 
 impl NacosPage {
     /// The page that has every item.
-    pub const ALL: Self = Self {
-        number: 1,
-        size: usize::MAX,
-    };
+    pub const ALL: Self = Self { number: 1, size: usize::MAX };
 
     /// Parses `pageNo` and `pageSize`. As in Nacos, v3 refuses values below 1, while the earlier
     /// versions read such a number as the first page.
     pub fn from_form(form: &Form, api: ToolApi, default_size: usize) -> Result<Self, String> {
-        let (number, size) = (
-            form.number::<i64>("pageNo")?,
-            form.number::<i64>("pageSize")?,
-        );
+        let (number, size) = (form.number::<i64>("pageNo")?, form.number::<i64>("pageSize")?);
         let (number_min, size_min) = match api {
             ToolApi::V1 | ToolApi::V2 => (i64::MIN, 0),
             ToolApi::V3 => (1, 1),

@@ -96,10 +96,7 @@ impl ServiceView<'_> {
             });
             cluster.hosts.push(host);
         }
-        ServiceWithHosts {
-            fields: self.later_fields(api),
-            cluster_map,
-        }
+        ServiceWithHosts { fields: self.later_fields(api), cluster_map }
     }
 
     /// The response of `/ns/service`.
@@ -173,12 +170,7 @@ impl ServiceView<'_> {
     }
 
     fn checker(&self, cluster: &str) -> Value {
-        checker(
-            self.settings
-                .checks
-                .get(cluster)
-                .unwrap_or(&InstanceCheck::Tcp),
-        )
+        checker(self.settings.checks.get(cluster).unwrap_or(&InstanceCheck::Tcp))
     }
 }
 
@@ -256,16 +248,9 @@ mod tests {
         let instances = instances.map(|text| Instance::parse(text).expect("an instance"));
         let id = DataInfoId::new("shop", "", "G");
         let summary = |protect_threshold, instances| {
-            let settings = ServiceSettings {
-                protect_threshold,
-                ..ServiceSettings::default()
-            };
+            let settings = ServiceSettings { protect_threshold, ..ServiceSettings::default() };
             let id = &id;
-            let view = ServiceView {
-                id,
-                settings,
-                instances,
-            };
+            let view = ServiceView { id, settings, instances };
             view.summary()
         };
 

@@ -70,14 +70,11 @@ pub fn parse_change(entry: &str, value: &str) -> Result<Option<(NacosSwitch, boo
         return Ok(None);
     }
     let mut fixed = fixed().into_iter();
-    match fixed
-        .find(|(name, ..)| *name == entry)
-        .map(|it| it.2.to_string())
-    {
+    match fixed.find(|(name, ..)| *name == entry).map(|it| it.2.to_string()) {
         Some(always) if always == value => Ok(None),
-        Some(always) => Err(format!(
-            "switch {entry} cannot be changed in Rollcall: it is always {always}"
-        )),
+        Some(always) => {
+            Err(format!("switch {entry} cannot be changed in Rollcall: it is always {always}"))
+        }
         None => Err(format!("switch {entry:?} is not supported by Rollcall")),
     }
 }

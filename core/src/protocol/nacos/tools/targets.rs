@@ -46,10 +46,7 @@ impl<'a> TargetGroup<'a> {
             ip if ip.contains(':') => format!("[{ip}]:{port}"),
             host => format!("{host}:{port}"),
         };
-        Self {
-            targets: [target],
-            labels,
-        }
+        Self { targets: [target], labels }
     }
 }
 

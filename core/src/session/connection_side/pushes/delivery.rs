@@ -35,13 +35,9 @@ impl PushScheduler {
             return;
         };
         if let Some(sent_at) = push.sent_at {
-            stats
-                .push_socket_to_ack
-                .record(nanos(now.monotonic.since(sent_at)));
+            stats.push_socket_to_ack.record(nanos(now.monotonic.since(sent_at)));
         }
-        stats
-            .push_total
-            .record(nanos(now.monotonic.since(push.target.due_since)));
+        stats.push_total.record(nanos(now.monotonic.since(push.target.due_since)));
         if delivered {
             stats.pushes_acknowledged += 1;
             self.complete(&push.target, request_id, Some(now.wall_ms));
@@ -64,15 +60,12 @@ impl PushScheduler {
             return;
         };
         push.sent_at = Some(now);
-        stats
-            .push_body_to_socket
-            .record(nanos(now.since(push.target.due_since)));
+        stats.push_body_to_socket.record(nanos(now.since(push.target.due_since)));
         let connection = connections.get_mut(connection);
         if !connection.ack_check_due {
             connection.ack_check_due = true;
             let timer = PushTimer::Acknowledgements(connection.connect_id);
-            self.timers
-                .push(Reverse((now + limits::PUSH_TIMEOUT, timer)));
+            self.timers.push(Reverse((now + limits::PUSH_TIMEOUT, timer)));
         }
     }
 
@@ -110,10 +103,7 @@ impl PushScheduler {
     ) -> Option<InFlightPush> {
         let push = self.in_flight.find(connection, request_id)?;
         let group = &mut self.groups[push.target.group.position()];
-        Some(
-            self.in_flight
-                .remove(request_id, unacknowledged, &mut group.pushes),
-        )
+        Some(self.in_flight.remove(request_id, unacknowledged, &mut group.pushes))
     }
 
     /// Updates the group after a push was acknowledged or cancelled.
@@ -139,9 +129,7 @@ impl PushScheduler {
     pub(super) fn has_missed_version(&self, group: GroupIndex) -> bool {
         let group = &self.groups[group.position()];
         let delivered = group.subscribers.iter().filter_map(|it| it.delivered());
-        let newest = delivered
-            .chain(self.in_flight.first_version_of(&group.pushes))
-            .max();
+        let newest = delivered.chain(self.in_flight.first_version_of(&group.pushes)).max();
         newest.is_some_and(|it| it < self.topics[group.topic.position()].replaced)
     }
 

@@ -130,16 +130,7 @@ impl PushScheduler {
                 received_data::write_prefix(out, &prefix, register_ids);
             }
         }
-        let checksum = partial.finish_with_shared(
-            out,
-            Shared {
-                len: body.len(),
-                crc,
-            },
-        )?;
-        Ok(Some(PushSuffix {
-            body: Rc::clone(body),
-            checksum,
-        }))
+        let checksum = partial.finish_with_shared(out, Shared { len: body.len(), crc })?;
+        Ok(Some(PushSuffix { body: Rc::clone(body), checksum }))
     }
 }

@@ -72,9 +72,7 @@ impl SubscriberGroup {
     /// subscribers, `Some(false)` for the first push to a new one.
     pub(super) fn due_push(&self, newest: DatumVersion) -> Option<bool> {
         let is_behind = |subscriber: &SubscriberState| {
-            subscriber
-                .delivered()
-                .is_some_and(|version| version < newest)
+            subscriber.delivered().is_some_and(|version| version < newest)
         };
         if !self.change_in_flight && self.subscribers.iter().any(is_behind) {
             return Some(true);
@@ -84,18 +82,12 @@ impl SubscriberGroup {
 
     /// Whether a subscriber needs its first push.
     pub(super) fn has_new_subscriber(&self) -> bool {
-        self.subscribers
-            .iter()
-            .any(SubscriberState::needs_first_push)
+        self.subscribers.iter().any(SubscriberState::needs_first_push)
     }
 
     /// Assigns a push to all subscribers that need their first one.
     pub(super) fn add_new_subscribers_to(&mut self, request_id: u32) {
-        for subscriber in self
-            .subscribers
-            .iter_mut()
-            .filter(|it| it.needs_first_push())
-        {
+        for subscriber in self.subscribers.iter_mut().filter(|it| it.needs_first_push()) {
             subscriber.push_in_flight = Some(request_id);
         }
     }
@@ -107,10 +99,8 @@ impl SubscriberGroup {
             for subscriber in &mut self.subscribers {
                 subscriber.push_in_flight = Some(request_id);
             }
-        } else if let Some(fresh) = self
-            .subscribers
-            .iter_mut()
-            .find(|subscriber| subscriber.needs_first_push())
+        } else if let Some(fresh) =
+            self.subscribers.iter_mut().find(|subscriber| subscriber.needs_first_push())
         {
             // Each new subscriber gets its own first push, as in SOFARegistry.
             fresh.push_in_flight = Some(request_id);
@@ -130,9 +120,7 @@ impl SubscriberGroup {
         for subscriber in &mut self.subscribers {
             if subscriber.push_in_flight == Some(request_id) {
                 subscriber.push_in_flight = None;
-                delivered
-                    .into_iter()
-                    .for_each(|it| subscriber.record_delivered(it));
+                delivered.into_iter().for_each(|it| subscriber.record_delivered(it));
             }
         }
     }

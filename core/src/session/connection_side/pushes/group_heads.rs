@@ -23,10 +23,7 @@ pub(super) struct GroupHeads {
 
 impl GroupHeads {
     pub(super) fn new(seed: Seed) -> Self {
-        Self {
-            tables: vec![HashTable::new(); SHARDS],
-            hasher: seed.hasher(),
-        }
+        Self { tables: vec![HashTable::new(); SHARDS], hasher: seed.hasher() }
     }
 
     fn hash(&self, connection: ConnectionIndex, data_info_id: &DataInfoId) -> u32 {
@@ -41,9 +38,8 @@ impl GroupHeads {
         matches: impl Fn(GroupIndex) -> bool,
     ) -> Option<GroupIndex> {
         let hash = self.hash(connection, data_info_id);
-        let found = self.tables[table_of(hash)].find(spread(hash), |&(stored, group)| {
-            stored == hash && matches(group)
-        });
+        let found = self.tables[table_of(hash)]
+            .find(spread(hash), |&(stored, group)| stored == hash && matches(group));
         found.map(|(_, group)| *group)
     }
 

@@ -31,10 +31,7 @@ impl GroupKey {
     ) -> Self {
         Self {
             connection,
-            topic: TopicKey {
-                data_info_id: info.data_info_id.clone(),
-                projection,
-            },
+            topic: TopicKey { data_info_id: info.data_info_id.clone(), projection },
             scope,
             zone: Name::clone(&info.zone),
         }
@@ -81,9 +78,7 @@ impl PushScheduler {
             return JoinOutcome::Full;
         }
         let bytes = subscriber.memory_bytes(&group_key.zone);
-        let freed = previous.map_or(0, |(group, position)| {
-            self.subscriber_bytes(group, position)
-        });
+        let freed = previous.map_or(0, |(group, position)| self.subscriber_bytes(group, position));
         // The empty topic is not charged, so that blocking a client cannot cost it its
         // subscription.
         let needed = if group_key.topic.projection == Projection::Empty
@@ -159,8 +154,7 @@ impl PushScheduler {
         position: usize,
         actions: &mut Vec<PushAction>,
     ) {
-        self.share
-            .replace(self.subscriber_bytes(index, position), 0);
+        self.share.replace(self.subscriber_bytes(index, position), 0);
         let group = &mut self.groups[index.position()];
         let (connection, topic) = (group.connection, group.topic);
         let state = connections.get_mut(connection);
@@ -189,22 +183,20 @@ impl PushScheduler {
     /// The group and position of a registration, among the groups that exclude each other for its
     /// id.
     fn find(&self, group_key: &GroupKey, register_id: &RegisterId) -> Option<(GroupIndex, usize)> {
-        self.groups_of(group_key.connection, &group_key.topic.data_info_id)
-            .find_map(|index| {
-                let group = &self.groups[index.position()];
-                let projection = &self.topics[group.topic.position()].key.projection;
-                let position = group.position(register_id)?;
-                (!projection.is_independent_of(&group_key.topic.projection))
-                    .then_some((index, position))
-            })
+        self.groups_of(group_key.connection, &group_key.topic.data_info_id).find_map(|index| {
+            let group = &self.groups[index.position()];
+            let projection = &self.topics[group.topic.position()].key.projection;
+            let position = group.position(register_id)?;
+            (!projection.is_independent_of(&group_key.topic.projection))
+                .then_some((index, position))
+        })
     }
 
     fn is_full(&self, group_key: &GroupKey, is_new: bool) -> bool {
         let (mut groups, mut subscribers, mut exists) = (0, 0, false);
         for group in self.groups_of(group_key.connection, &group_key.topic.data_info_id) {
-            let projection = &self.topics[self.groups[group.position()].topic.position()]
-                .key
-                .projection;
+            let projection =
+                &self.topics[self.groups[group.position()].topic.position()].key.projection;
             if projection.is_independent_of(&group_key.topic.projection) {
                 continue;
             }
@@ -276,8 +268,7 @@ impl PushScheduler {
         let index = GroupIndex::of(self.groups.insert(SubscriberGroup::new(group_key, topic)));
         let data_info_id = &group_key.topic.data_info_id;
         let sibling = self.first_of(group_key.connection, data_info_id);
-        self.by_service
-            .replace(group_key.connection, data_info_id, sibling, Some(index));
+        self.by_service.replace(group_key.connection, data_info_id, sibling, Some(index));
         let listed = &mut connections.get_mut(group_key.connection).groups;
         let position = self.topics[topic.position()].add(index);
         let group = &mut self.groups[index.position()];
@@ -292,14 +283,11 @@ impl PushScheduler {
     /// connection's list.
     pub(super) fn remove_group(&mut self, index: GroupIndex, actions: &mut Vec<PushAction>) {
         let topic = self.groups[index.position()].topic;
-        self.topics[topic.position()]
-            .ready
-            .remove(&mut self.groups, index);
+        self.topics[topic.position()].ready.remove(&mut self.groups, index);
         self.unlink_sibling(index);
         let group = self.groups.remove(index.position());
         let key = &self.topics[topic.position()].key;
-        self.totals
-            .subtract(&key.projection, group.subscribers.len());
+        self.totals.subtract(&key.projection, group.subscribers.len());
         let removed = group.subscribers.iter();
         let sizes = removed.map(|it| it.memory_bytes(&group.zone));
         self.share.replace(sizes.sum(), 0);
@@ -326,9 +314,7 @@ impl PushScheduler {
         let data_info_id = &self.topics[group.topic.position()].key.data_info_id;
         let first = self.first_of(connection, data_info_id);
         let Some(mut before) = first.filter(|first| *first != index) else {
-            return self
-                .by_service
-                .replace(connection, data_info_id, Some(index), next);
+            return self.by_service.replace(connection, data_info_id, Some(index), next);
         };
         while let Some(sibling) = self.groups[before.position()].sibling
             && sibling != index

@@ -33,8 +33,7 @@ impl PushScheduler {
         let at = now + retry_backoff(group.failures.into());
         group.failures = group.failures.saturating_add(1);
         group.retry_at = at;
-        self.timers
-            .push(Reverse((at, PushTimer::Retry(push.group))));
+        self.timers.push(Reverse((at, PushTimer::Retry(push.group))));
     }
 
     pub(super) fn fire_timers(
@@ -137,11 +136,7 @@ mod tests {
     use crate::support::tables::Seed;
 
     const PUSHES: usize = 100_000;
-    const CONNECT_ID: ConnectId = ConnectId {
-        core: CoreId(0),
-        slot: 0,
-        generation: 1,
-    };
+    const CONNECT_ID: ConnectId = ConnectId { core: CoreId(0), slot: 0, generation: 1 };
 
     /// One connection with `PUSHES` unacknowledged pushes of different services, sent evenly over
     /// half the timeout.
@@ -167,26 +162,16 @@ mod tests {
             let subscriber = SubscriberState::new(RegisterId::new("s"), 1, 1, 1, Name::from("app"));
             let key = group.topic.clone();
             pushes.join(&mut connections, group, subscriber, &mut actions);
-            pushes.on_body(
-                Instant(0),
-                &key,
-                DatumVersion::new(1),
-                Bytes::from_static(b"H"),
-            );
+            pushes.on_body(Instant(0), &key, DatumVersion::new(1), Bytes::from_static(b"H"));
         }
         actions.clear();
         while pushes.pending_visits() > 0 {
-            let now = Now {
-                monotonic: Instant(0),
-                wall_ms: 0,
-            };
+            let now = Now { monotonic: Instant(0), wall_ms: 0 };
             pushes.handle_timeout(now, &mut connections, &mut stats, &mut actions);
         }
         let apart = limits::PUSH_TIMEOUT / 2 / PUSHES as u32;
         for (number, action) in actions.into_iter().enumerate() {
-            let PushAction::Push { request_id, .. } = action else {
-                panic!("{action:?}")
-            };
+            let PushAction::Push { request_id, .. } = action else { panic!("{action:?}") };
             let sent = Instant(0) + apart * number as u32;
             pushes.on_sent(sent, &mut connections, connection, request_id, &mut stats);
         }

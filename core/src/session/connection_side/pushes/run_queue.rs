@@ -39,8 +39,6 @@ impl PushScheduler {
     pub(in crate::session) fn pending_visits(&self) -> usize {
         let next = |topic: &TopicIndex| self.topics[topic.position()].link.next();
         let topics = std::iter::successors(self.run_queue.first(), next);
-        topics
-            .map(|topic| self.topics[topic.position()].pending_visits())
-            .sum()
+        topics.map(|topic| self.topics[topic.position()].pending_visits()).sum()
     }
 }

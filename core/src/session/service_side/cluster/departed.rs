@@ -40,10 +40,7 @@ pub(super) struct DepartureRecorder<'a> {
 
 impl DepartedPublishers {
     pub(super) fn new(seed: Seed) -> Self {
-        Self {
-            seen: Tombstones::new(seed),
-            superseded: Tombstones::new(seed),
-        }
+        Self { seen: Tombstones::new(seed), superseded: Tombstones::new(seed) }
     }
 
     /// The removals of the publishers that left this list and have not returned.

@@ -47,9 +47,7 @@ impl DigestCursor {
                 last,
                 slots: Vec::new(),
             });
-            digests
-                .slots
-                .extend(sums.get(&slot).map(|&digest| (slot, digest)));
+            digests.slots.extend(sums.get(&slot).map(|&digest| (slot, digest)));
         }
         messages.into_values().collect()
     }

@@ -176,10 +176,7 @@ impl DegradedList {
                 omitted.insert(claim.register_id.clone());
             }
         }
-        MergedList {
-            publishers,
-            omitted,
-        }
+        MergedList { publishers, omitted }
     }
 
     /// The publishers of the last known list that no local client has removed.
@@ -206,11 +203,7 @@ impl DegradedList {
         let Some(&(holder, removal)) = self.removed.get(&listed.register_id) else {
             return false;
         };
-        let Precedence {
-            version,
-            timestamp,
-            stamp,
-        } = listed.precedence;
+        let Precedence { version, timestamp, stamp } = listed.precedence;
         let came_here = self.registered.contains(&listed.register_id)
             || removal == Precedence::UNCLAIMED
             || timestamp <= removal.timestamp && stamp <= removal.stamp;
@@ -269,9 +262,7 @@ fn has_room(
     }
     let scale = ListScale::new(service);
     let replaced = publishers.find(&claim.register_id);
-    let growth = scale
-        .size(claim)
-        .saturating_sub(replaced.map_or(0, |it| scale.size(it)));
+    let growth = scale.size(claim).saturating_sub(replaced.map_or(0, |it| scale.size(it)));
     let listed = || publishers.iter().map(Arc::as_ref);
     meter.has_room(service, listed, growth, bytes_max) || growth == 0
 }

@@ -51,10 +51,7 @@ impl DegradedSlots {
     pub(in crate::session) fn update(&mut self, identity: &SessionIdentity) -> SlotChanges {
         let degraded = self.select(identity);
         let previous = std::mem::replace(&mut self.degraded, degraded);
-        SlotChanges {
-            degraded: &self.degraded - &previous,
-            healed: &previous - &self.degraded,
-        }
+        SlotChanges { degraded: &self.degraded - &previous, healed: &previous - &self.degraded }
     }
 
     fn select(&self, identity: &SessionIdentity) -> BTreeSet<Slot> {
@@ -73,12 +70,7 @@ impl DegradedSlots {
     /// Whether the owner is unreachable, or may be waiting for a node that is.
     fn is_blocked(&self, table: &SlotTable, row: &SlotRow) -> bool {
         let learner = row.learner().map(|it| it.node);
-        let awaited = [
-            Some(row.owner),
-            row.first_replica,
-            learner,
-            row.handoff_from,
-        ];
+        let awaited = [Some(row.owner), row.first_replica, learner, row.handoff_from];
         let sessions = table.sessions().iter().map(|it| it.node);
         let sessions = sessions.filter(|_| row.awaits_sessions());
         let mut awaited = awaited.into_iter().flatten().chain(sessions);

@@ -21,11 +21,7 @@ pub(super) struct BodyCache {
 
 impl BodyCache {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self {
-            order: VecDeque::new(),
-            bytes: 0,
-            bytes_max,
-        }
+        Self { order: VecDeque::new(), bytes: 0, bytes_max }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -43,8 +39,7 @@ impl BodyCache {
     ) {
         self.bytes += body.len();
         // Bounded by `evict` at the end of the turn.
-        self.order
-            .push_back((service.clone(), projection.clone(), body.version));
+        self.order.push_back((service.clone(), projection.clone(), body.version));
         match bodies.get_mut(projection) {
             Some(previous) => {
                 self.bytes -= previous.len();

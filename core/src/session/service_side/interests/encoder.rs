@@ -63,10 +63,9 @@ impl<'a> ListEncoder<'a> {
         stats: &mut Stats,
     ) -> Result<Vec<u8>, Unfinished> {
         let zones = match projection {
-            Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => view
-                .publishers
-                .zone(zone)
-                .map_or(&[][..], std::slice::from_ref),
+            Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => {
+                view.publishers.zone(zone).map_or(&[][..], std::slice::from_ref)
+            }
             Projection::Empty | Projection::Config => &[],
             _ => view.publishers.zones(),
         };
@@ -81,9 +80,7 @@ impl<'a> ListEncoder<'a> {
             let publisher = &entry.published.publisher;
             (zones.len() == view.publishers.zones().len()
                 || zones.iter().any(|it| *it.name() == publisher.zone))
-                && self
-                    .visibility
-                    .is_visible(&publisher.register_id, encoding == Encoding::Nacos)
+                && self.visibility.is_visible(&publisher.register_id, encoding == Encoding::Nacos)
         };
         entries.get_or_insert_default().encode(
             &view.publishers,
@@ -103,10 +100,7 @@ impl<'a> ListEncoder<'a> {
                     let zones =
                         forms.chunk_by(|one, other| one.publisher.zone == other.publisher.zone);
                     let zones = zones.map(|zone| {
-                        (
-                            &*zone[0].publisher.zone,
-                            zone.iter().map(|it| &it.publisher.boxes),
-                        )
+                        (&*zone[0].publisher.zone, zone.iter().map(|it| &it.publisher.boxes))
                     });
                     return Ok(received_data::encode_body(zones));
                 }
@@ -146,11 +140,7 @@ impl<'a> ListEncoder<'a> {
                 })
             });
             let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
-            return Ok(json::assemble(
-                self.service,
-                version,
-                parts.iter().map(|it| &***it),
-            ));
+            return Ok(json::assemble(self.service, version, parts.iter().map(|it| &***it)));
         };
         let hosts = forms.iter().map(|it| {
             slice.derive(&it.hosts, &it.publisher, |it| {
@@ -159,15 +149,8 @@ impl<'a> ListEncoder<'a> {
             })
         });
         let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
-        let list = HostList::select(
-            hosts.into_iter().flatten(),
-            filter,
-            self.protect_threshold(),
-        );
-        Ok(list.encode(
-            self.service,
-            time_scale::current(self.meta).ref_time(version),
-        ))
+        let list = HostList::select(hosts.into_iter().flatten(), filter, self.protect_threshold());
+        Ok(list.encode(self.service, time_scale::current(self.meta).ref_time(version)))
     }
 
     /// The publishers with their overrides applied.
@@ -197,21 +180,14 @@ impl<'a> ListEncoder<'a> {
     fn fits(&self, forms: &[&Form], encoding: Encoding, slice: &Slice) -> Result<bool, Unfinished> {
         let scale = ListScale::new(self.service);
         let room = scale.room(self.bytes_max);
-        if forms
-            .iter()
-            .map(|it| scale.estimate(&it.publisher))
-            .sum::<usize>()
-            <= room
-        {
+        if forms.iter().map(|it| scale.estimate(&it.publisher)).sum::<usize>() <= room {
             return Ok(true);
         }
         let measure = |it: &Publisher| scale.encoded(encoding, it);
         let sizes = forms.iter().map(|it| match encoding {
             Encoding::Bolt => Ok(measure(&it.publisher)),
             Encoding::Json => slice.derive(&it.json_size, &it.publisher, measure).copied(),
-            Encoding::Nacos => slice
-                .derive(&it.hosts_size, &it.publisher, measure)
-                .copied(),
+            Encoding::Nacos => slice.derive(&it.hosts_size, &it.publisher, measure).copied(),
         });
         Ok(sizes.sum::<Result<usize, _>>()? <= room)
     }
@@ -230,37 +206,23 @@ fn edited_forms<'e>(
     slice: &Slice,
 ) -> Result<Option<Vec<&'e Form>>, Unfinished> {
     let (mut forms, mut growth) = (Vec::new(), 0);
-    for Entry {
-        published,
-        overridden,
-        ..
-    } in entries
-    {
+    for Entry { published, overridden, .. } in entries {
         let Some(overridden) = overridden else {
             forms.push(&**published);
             continue;
         };
-        let (cell, publisher) = (
-            &overridden.forms[usize::from(includes_metadata)],
-            &published.publisher,
-        );
+        let (cell, publisher) =
+            (&overridden.forms[usize::from(includes_metadata)], &published.publisher);
         let apply = |_: &Publisher| {
             overrides
-                .apply(
-                    std::slice::from_ref(publisher),
-                    includes_metadata,
-                    growth_max,
-                )?
+                .apply(std::slice::from_ref(publisher), includes_metadata, growth_max)?
                 .pop()
                 .map(Form::new)
         };
         let Some(form) = slice.derive(cell, publisher, apply)? else {
             return Ok(None);
         };
-        growth += form
-            .publisher
-            .pushed_bytes()
-            .saturating_sub(publisher.pushed_bytes());
+        growth += form.publisher.pushed_bytes().saturating_sub(publisher.pushed_bytes());
         if growth > growth_max {
             return Ok(None);
         }
@@ -275,19 +237,14 @@ fn available_forms<'e>(
     threshold: f64,
     slice: &Slice,
 ) -> Result<Vec<&'e Form>, Unfinished> {
-    let health = forms
-        .iter()
-        .map(|it| slice.derive(&it.health, &it.publisher, Health::of).copied());
+    let health =
+        forms.iter().map(|it| slice.derive(&it.health, &it.publisher, Health::of).copied());
     let is_protected =
         threshold > 0.0 && health.sum::<Result<Health, _>>()?.is_protected(threshold);
     let edit = |it: &Publisher| Some(Box::new(Form::new(Arc::new(available(it, is_protected)?))));
     let mut remaining = Vec::with_capacity(forms.len());
     for &form in forms {
-        match slice.derive(
-            &form.available[usize::from(is_protected)],
-            &form.publisher,
-            edit,
-        )? {
+        match slice.derive(&form.available[usize::from(is_protected)], &form.publisher, edit)? {
             None => remaining.push(form),
             Some(edited) if edited.publisher.boxes.is_empty() => {}
             Some(edited) => remaining.push(edited),

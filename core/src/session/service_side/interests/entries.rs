@@ -99,13 +99,9 @@ impl ListEntries {
     ) -> Result<Vec<u8>, Unfinished> {
         self.follow(publishers);
         // The slices grow, so that the encoding overtakes any rate of changes.
-        let slice = Slice {
-            bytes_left: Cell::new(limits::LIST_SLICE_BYTES / 16 * (16 + self.turns)),
-        };
-        let checked = self
-            .entries
-            .iter_mut()
-            .try_for_each(|it| it.follow(overrides, &slice));
+        let slice =
+            Slice { bytes_left: Cell::new(limits::LIST_SLICE_BYTES / 16 * (16 + self.turns)) };
+        let checked = self.entries.iter_mut().try_for_each(|it| it.follow(overrides, &slice));
         let encoded = checked.and_then(|()| encode(&self.entries, &slice));
         self.turns = if encoded.is_ok() { 0 } else { self.turns + 1 };
         self.bytes = self.entries.iter().map(Entry::bytes).sum();
@@ -120,23 +116,18 @@ impl ListEntries {
             let is_gone =
                 |it: &Entry| !is_same(it) && order(&it.published.publisher) <= order(publisher);
             while previous.next_if(is_gone).is_some() {}
-            self.entries
-                .push(previous.next_if(is_same).unwrap_or_else(|| Entry {
-                    published: Box::new(Form::new(Arc::clone(publisher))),
-                    addresses: OnceCell::new(),
-                    overridden: None,
-                }));
+            self.entries.push(previous.next_if(is_same).unwrap_or_else(|| Entry {
+                published: Box::new(Form::new(Arc::clone(publisher))),
+                addresses: OnceCell::new(),
+                overridden: None,
+            }));
         }
     }
 }
 
 /// The order of [`Publishers::iter`].
 fn order(publisher: &Publisher) -> (&str, u64, &RegisterId) {
-    (
-        &publisher.zone,
-        publisher.register_id.sort_prefix(),
-        &publisher.register_id,
-    )
+    (&publisher.zone, publisher.register_id.sort_prefix(), &publisher.register_id)
 }
 
 impl Entry {
@@ -152,17 +143,11 @@ impl Entry {
         let publisher = &self.published.publisher;
         let addresses = slice.derive(&self.addresses, publisher, |it| {
             let texts = it.boxes.texts().flatten();
-            texts
-                .filter_map(|it| InstanceAddress::of_text(&it.to_string_lossy()))
-                .collect()
+            texts.filter_map(|it| InstanceAddress::of_text(&it.to_string_lossy())).collect()
         })?;
         let current = || addresses.iter().filter_map(|it| overrides.shared(it));
-        self.overridden.take_if(|it| {
-            !it.overrides
-                .iter()
-                .map(Arc::as_ptr)
-                .eq(current().map(Arc::as_ptr))
-        });
+        self.overridden
+            .take_if(|it| !it.overrides.iter().map(Arc::as_ptr).eq(current().map(Arc::as_ptr)));
         if self.overridden.is_none() && current().next().is_some() {
             self.overridden = Some(Box::new(Overridden {
                 overrides: current().cloned().collect(),
@@ -175,9 +160,7 @@ impl Entry {
     fn bytes(&self) -> usize {
         let addresses = self.addresses.get().map_or(0, |it| size_of_val(&**it));
         let forms = self.overridden.iter().flat_map(|it| &it.forms);
-        let edited = forms
-            .filter_map(|it| it.get()?.as_ref())
-            .map(Form::bytes_of_copy);
+        let edited = forms.filter_map(|it| it.get()?.as_ref()).map(Form::bytes_of_copy);
         size_of::<Self>() + addresses + self.published.bytes() + edited.sum::<usize>()
     }
 }
@@ -196,17 +179,9 @@ impl Form {
     }
 
     fn bytes(&self) -> usize {
-        let hosts = self
-            .hosts
-            .get()
-            .into_iter()
-            .flatten()
-            .map(HostEntry::memory_bytes);
-        let available = self
-            .available
-            .iter()
-            .filter_map(|it| it.get()?.as_deref())
-            .map(Self::bytes_of_copy);
+        let hosts = self.hosts.get().into_iter().flatten().map(HostEntry::memory_bytes);
+        let available =
+            self.available.iter().filter_map(|it| it.get()?.as_deref()).map(Self::bytes_of_copy);
         size_of::<Self>()
             + self.json.get().map_or(0, |it| it.len())
             + hosts.chain(available).sum::<usize>()

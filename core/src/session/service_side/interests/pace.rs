@@ -30,11 +30,7 @@ pub(in crate::session) struct WaitingRead {
 impl Pace {
     /// The first version of a list is no change, so the next one need not wait.
     pub(super) fn new(released: DatumVersion) -> Self {
-        Self {
-            released,
-            until: Instant::default(),
-            reads: Vec::new(),
-        }
+        Self { released, until: Instant::default(), reads: Vec::new() }
     }
 
     /// Records a read, unless the released version is enough. Returns whether it did.
@@ -51,9 +47,7 @@ impl Pace {
 
     /// Whether a read can take the version `newest`, but not the encoded one.
     pub(super) fn is_wanted(&self, encoded: DatumVersion, newest: DatumVersion) -> bool {
-        self.reads
-            .iter()
-            .any(|it| encoded < it.floor && it.floor <= newest)
+        self.reads.iter().any(|it| encoded < it.floor && it.floor <= newest)
     }
 
     pub(super) fn take_reads(

@@ -52,20 +52,14 @@ impl Hold {
         checks.insert((self.until, service.clone()));
         if let Some(have) = self.request {
             let data_info_id = service.clone();
-            actions.push(InterestAction::ToOwner(ToData::Interest {
-                data_info_id,
-                have,
-            }));
+            actions.push(InterestAction::ToOwner(ToData::Interest { data_info_id, have }));
         }
     }
 }
 
 impl RefTimes {
     pub(super) fn new() -> Self {
-        Self {
-            encoded: DatumVersion::UNKNOWN,
-            asks_at: None,
-        }
+        Self { encoded: DatumVersion::UNKNOWN, asks_at: None }
     }
 
     /// Whether a list was encoded for Nacos clients.
@@ -98,9 +92,7 @@ impl RefTimes {
             self.asks_at = None;
             return None;
         }
-        let asks_at = self
-            .asks_at
-            .get_or_insert(now + limits::VERSION_STEP_INTERVAL);
+        let asks_at = self.asks_at.get_or_insert(now + limits::VERSION_STEP_INTERVAL);
         // A version without a time is followed by one that has.
         let later = DatumVersion::first_at(time + 1).max(DatumVersion::UNKNOWN.later_by_ms(1));
         let request = (*asks_at <= now).then_some(later);

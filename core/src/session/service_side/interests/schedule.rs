@@ -107,11 +107,7 @@ impl Interests {
             self.changed.push_back(id);
         }
         while let Some(id) = pop_due(&mut self.held, now) {
-            if self
-                .watched
-                .get(&id)
-                .is_some_and(|it| it.ref_times.is_holding())
-            {
+            if self.watched.get(&id).is_some_and(|it| it.ref_times.is_holding()) {
                 self.mark_changed(id);
             }
         }
@@ -168,9 +164,7 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(id) else {
             return;
         };
-        let hold = watched
-            .hold_nacos_lists(now, rules.meta)
-            .filter(|_| !is_degraded(id));
+        let hold = watched.hold_nacos_lists(now, rules.meta).filter(|_| !is_degraded(id));
         if let Some(hold) = hold {
             hold.schedule(id, &mut self.held, actions);
         }
@@ -219,18 +213,12 @@ mod tests {
     #[test]
     fn a_read_is_not_paced_if_its_list_becomes_long_while_it_waits() {
         let (options, meta) = (SessionOptions::default(), MetaState::default());
-        let rules = ListRules {
-            options: &options,
-            meta: &meta,
-            overrides: None,
-        };
+        let rules = ListRules { options: &options, meta: &meta, overrides: None };
         let (id, core, start) = (DataInfoId::new("s", "", "G"), CoreId(0), Instant::default());
         let version = |number: u64| (0..number).fold(DatumVersion::UNKNOWN, |it, _| it.successor());
         let is_sent = |interests: &mut Interests, number, bytes| {
-            let (list, mut actions) = (
-                vec![Arc::new(Publisher::sample(&[&"x".repeat(bytes)]))],
-                Vec::new(),
-            );
+            let (list, mut actions) =
+                (vec![Arc::new(Publisher::sample(&[&"x".repeat(bytes)]))], Vec::new());
             interests.on_snapshot(id.clone(), version(number), list, &mut actions);
             interests.send_due_bodies(
                 start + Duration::from_millis(10 * number),
@@ -239,30 +227,20 @@ mod tests {
                 &mut Stats::default(),
                 &mut actions,
             );
-            matches!(
-                actions[..],
-                [InterestAction::ToSocket(_, ToSocket::Body { .. })]
-            )
+            matches!(actions[..], [InterestAction::ToSocket(_, ToSocket::Body { .. })])
         };
         for is_first_read in [false, true] {
             let mut interests = Interests::new(Seed(1), &options);
             interests.watch(start, core, id.clone(), Projection::Json, &mut Vec::new());
             assert!(is_first_read || is_sent(&mut interests, 1, 1));
 
-            let read = ListRead {
-                projection: Projection::Json,
-                is_long_poll: false,
-                fallback: None,
-            };
+            let read =
+                ListRead { projection: Projection::Json, is_long_poll: false, fallback: None };
             interests.on_read(
                 start,
                 &id,
                 &read,
-                WaitingRead {
-                    core,
-                    number: 1,
-                    floor: version(3),
-                },
+                WaitingRead { core, number: 1, floor: version(3) },
             );
 
             assert!(!is_first_read || is_sent(&mut interests, 1, 1));

@@ -88,12 +88,8 @@ impl BodySender<'_> {
         for (projection, cores) in &watched.interested {
             let is_held = self.holds_nacos_lists && is_nacos(projection);
             if is_held || self.send_list(&mut lists, projection, cores).is_err() {
-                let waiting = cores
-                    .iter()
-                    .filter(|&&core| lists.is_waiting(projection, core));
-                watched
-                    .waiting
-                    .extend(waiting.map(|&core| (projection.clone(), core)));
+                let waiting = cores.iter().filter(|&&core| lists.is_waiting(projection, core));
+                watched.waiting.extend(waiting.map(|&core| (projection.clone(), core)));
             }
         }
         if self.outcome.has_sent {
@@ -154,9 +150,8 @@ impl BodySender<'_> {
                 }
             };
             self.outcome.has_sent = true;
-            for &core in cores
-                .iter()
-                .filter(|&&core| is_newer || lists.is_waiting(projection, core))
+            for &core in
+                cores.iter().filter(|&&core| is_newer || lists.is_waiting(projection, core))
             {
                 if let Some(missed) = self.congested.get_mut(&core) {
                     missed.insert((self.id.clone(), projection.clone()));
@@ -188,11 +183,8 @@ impl BodySender<'_> {
         is_requested: bool,
     ) -> (DatumVersion, DatumVersion) {
         // While the changes of a large list are being merged, a requesting core gets the body that the others have.
-        let version = if lists.is_merging && previous.is_expensive() {
-            previous.version
-        } else {
-            newest
-        };
+        let version =
+            if lists.is_merging && previous.is_expensive() { previous.version } else { newest };
         self.outcome.is_merging |= version < newest;
         // A degraded list shows a change before its client is answered.
         let is_paced = |pace: &&Pace| {
@@ -209,26 +201,18 @@ impl BodySender<'_> {
         let is_looked_up =
             is_requested && (*projection != Projection::Json || previous.bytes.is_none());
         let is_wanted = is_looked_up || pace.is_wanted(previous.version, version);
-        (
-            if is_wanted { version } else { previous.version },
-            pace.released,
-        )
+        (if is_wanted { version } else { previous.version }, pace.released)
     }
 
     fn update_pace(&mut self, body: &mut CachedBody, released: DatumVersion, is_change: bool) {
         let pacing = self.rules.options.pacing;
-        let pace = body
-            .pace
-            .get_or_insert_with(|| Box::new(Pace::new(released)));
+        let pace = body.pace.get_or_insert_with(|| Box::new(Pace::new(released)));
         for read in
             pace.take_reads(|it| it.floor <= body.version && !self.congested.contains_key(&it.core))
         {
-            let message = ToSocket::BarrierPassed {
-                number: read.number,
-                result: BarrierResult::ListReady,
-            };
-            self.actions
-                .push(InterestAction::ToSocket(read.core, message));
+            let message =
+                ToSocket::BarrierPassed { number: read.number, result: BarrierResult::ListReady };
+            self.actions.push(InterestAction::ToSocket(read.core, message));
         }
         pace.released = released;
         if is_change {
@@ -248,9 +232,8 @@ impl BodySender<'_> {
         version: DatumVersion,
     ) -> Result<(Bytes, usize), Unfinished> {
         let uncompressed = projection.uncompressed();
-        let cached = uncompressed
-            .as_ref()
-            .and_then(|(it, _)| lists.bodies.get(it)?.bytes_of(version));
+        let cached =
+            uncompressed.as_ref().and_then(|(it, _)| lists.bodies.get(it)?.bytes_of(version));
         let bytes = match cached {
             Some(bytes) => bytes,
             None => {
@@ -266,8 +249,7 @@ impl BodySender<'_> {
                 {
                     lists.entries.take_if(|it| it.is_finished());
                 }
-                self.cache
-                    .resize(before, lists.entries.as_ref().map_or(0, |it| it.bytes()));
+                self.cache.resize(before, lists.entries.as_ref().map_or(0, |it| it.bytes()));
                 let encoded = encoded.inspect_err(|_| self.resume_at(self.now))?;
                 self.stats.bodies_encoded += 1;
                 Bytes::from(encoded)

@@ -136,8 +136,7 @@ mod tests {
     fn zones_beyond_a_bound_are_forgotten_and_count_as_changed() {
         let mut view = DatumView::new(INITIAL, Vec::new());
         for number in 0..=2 * limits::ZONES_PER_DATUM_MAX {
-            view.zone_versions
-                .insert(Name::from(number.to_string().as_str()), INITIAL);
+            view.zone_versions.insert(Name::from(number.to_string().as_str()), INITIAL);
         }
 
         view.apply(CHANGED, &[]);

@@ -137,10 +137,7 @@ impl CachedBody {
 
     /// The body, if it has this version and was not evicted.
     pub(super) fn bytes_of(&self, version: DatumVersion) -> Option<Bytes> {
-        self.bytes
-            .as_ref()
-            .filter(|_| self.version == version)
-            .cloned()
+        self.bytes.as_ref().filter(|_| self.version == version).cloned()
     }
 
     /// Whether the body is cached, and large enough to delay encoding its successor.

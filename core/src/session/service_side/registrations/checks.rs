@@ -51,9 +51,7 @@ impl SessionRegistrations {
     fn resend_connected_instances(&mut self, actions: &mut Vec<RegistrationAction>) {
         let is_open = |it: ConnectId| it.is_grpc() && !self.graces.contains(it);
         let claims = self.services_from(None).flat_map(|service| {
-            let open = self
-                .active(service)
-                .filter(|it| is_open(it.holder.connect_id));
+            let open = self.active(service).filter(|it| is_open(it.holder.connect_id));
             open.map(|it| (service.clone(), it.register_id.clone()))
         });
         // Hash tables have no stable order.
@@ -77,9 +75,8 @@ impl SessionRegistrations {
             self.unlisted_leases += 1;
             return false;
         }
-        if let Some(change) = self
-            .resend_confirmed(service, id, actions)
-            .and_then(|it| self.changes.find(it))
+        if let Some(change) =
+            self.resend_confirmed(service, id, actions).and_then(|it| self.changes.find(it))
         {
             change.is_check = true;
         }
@@ -99,8 +96,7 @@ impl SessionRegistrations {
             .filter(|it| !it.is_refused() && !self.changes.contains(it.last_token))?;
         let (publisher, token) = (Arc::clone(&claims.publisher), self.changes.next_token());
         self.ledger.record_sent(service, id, token);
-        self.changes
-            .insert(token, service, id.clone(), ChangeKind::Put(None), None);
+        self.changes.insert(token, service, id.clone(), ChangeKind::Put(None), None);
         actions.push(RegistrationAction::ToOwner(ToData::Put {
             data_info_id: service.clone(),
             publisher,

@@ -81,9 +81,7 @@ impl Graces {
     }
 
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<ConnectId> {
-        let (_, connection) = self
-            .running
-            .pop_front_if(|(at, _)| *at + self.extension <= now)?;
+        let (_, connection) = self.running.pop_front_if(|(at, _)| *at + self.extension <= now)?;
         self.closed.remove(&connection);
         Some(connection)
     }

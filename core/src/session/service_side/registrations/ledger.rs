@@ -139,9 +139,7 @@ impl ClaimLedger {
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
     ) -> Option<&RegistrationClaims> {
-        self.services
-            .get(data_info_id)?
-            .get(&self.hasher, register_id)
+        self.services.get(data_info_id)?.get(&self.hasher, register_id)
     }
 
     /// The number of claims of a connection.
@@ -202,13 +200,7 @@ impl ClaimLedger {
         });
         for publisher in stored.iter().flatten() {
             // Touch each field, because the compiler chooses the layout.
-            let Publisher {
-                holder,
-                precedence,
-                boxes,
-                register_id,
-                ..
-            } = &***publisher;
+            let Publisher { holder, precedence, boxes, register_id, .. } = &***publisher;
             black_box((holder.connect_id.slot, precedence.version, boxes.count()));
             black_box((register_id.is_uuid(), Arc::strong_count(publisher)));
         }
@@ -276,11 +268,7 @@ impl ClaimLedger {
         }
         self.share.replace(before, registration.memory_bytes());
         let count_change = self.index_claim(connect_id, data_info_id, &publisher.register_id);
-        Ok(ClaimOutcome {
-            is_active: active,
-            count_change,
-            previous: None,
-        })
+        Ok(ClaimOutcome { is_active: active, count_change, previous: None })
     }
 
     /// Removes a connection's claim on an id. Returns `None` unless it was the active claim.
@@ -290,19 +278,15 @@ impl ClaimLedger {
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
     ) -> Option<WithdrawnClaim> {
-        let registration = self
-            .services
-            .get_mut(data_info_id)?
-            .find_mut(&self.hasher, register_id)?;
+        let registration =
+            self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
         let before = registration.memory_bytes();
         registration.forget_displaced(connect_id);
         if registration.publisher.holder.connect_id != connect_id {
             self.share.replace(before, registration.memory_bytes());
             return None;
         }
-        let Publisher {
-            holder, precedence, ..
-        } = *registration.publisher;
+        let Publisher { holder, precedence, .. } = *registration.publisher;
         let successor = registration.take_newest_displaced();
         if let Some(successor) = &successor {
             registration.publisher = Arc::clone(successor);
@@ -311,11 +295,7 @@ impl ClaimLedger {
         if successor.is_none() {
             self.drop_registration(data_info_id, register_id);
         }
-        Some(WithdrawnClaim {
-            holder,
-            precedence,
-            successor,
-        })
+        Some(WithdrawnClaim { holder, precedence, successor })
     }
 
     /// Records the token that the active claim was sent with.
@@ -405,11 +385,7 @@ impl ClaimLedger {
         if registration.publisher.precedence.version < removed.version {
             return None;
         }
-        let stamp = registration
-            .publisher
-            .precedence
-            .stamp
-            .max(removed.stamp.saturating_add(1));
+        let stamp = registration.publisher.precedence.stamp.max(removed.stamp.saturating_add(1));
         registration.publisher = Arc::new(registration.publisher.restamped(stamp));
         registration.last_token = token;
         Some(Arc::clone(&registration.publisher))
@@ -420,9 +396,7 @@ impl ClaimLedger {
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
     ) -> Option<&mut RegistrationClaims> {
-        self.services
-            .get_mut(data_info_id)?
-            .find_mut(&self.hasher, register_id)
+        self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)
     }
 
     /// Moves all claims to a new incarnation of this session.
@@ -499,10 +473,7 @@ impl ClaimLedger {
                 entry.insert(ServiceRegistrations::new(data_info_id))
             }
         };
-        service.insert(
-            &self.hasher,
-            RegistrationClaims::new(Arc::clone(publisher), token),
-        );
+        service.insert(&self.hasher, RegistrationClaims::new(Arc::clone(publisher), token));
         self.count += 1;
         self.share.replace(0, bytes);
         Ok(())
@@ -570,9 +541,7 @@ fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<
     if bytes <= replaced || share.has_room(bytes - replaced) {
         Ok(())
     } else {
-        Err(RefusalReason::TooManyBytes {
-            limit: share.limit(),
-        })
+        Err(RefusalReason::TooManyBytes { limit: share.limit() })
     }
 }
 
@@ -582,10 +551,6 @@ fn service_bytes(data_info_id: &DataInfoId) -> usize {
 
 impl ClaimOutcome {
     fn active(count_change: CountChange, previous: Option<(Arc<Publisher>, Token)>) -> Self {
-        Self {
-            is_active: true,
-            count_change,
-            previous,
-        }
+        Self { is_active: true, count_change, previous }
     }
 }

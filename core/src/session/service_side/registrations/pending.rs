@@ -24,21 +24,12 @@ impl PendingResponse {
         register_id: RegisterId,
         version: i64,
     ) -> Self {
-        Self {
-            origin,
-            register_id,
-            version,
-            count_change: CountChange::Unchanged,
-            intervals: 0,
-        }
+        Self { origin, register_id, version, count_change: CountChange::Unchanged, intervals: 0 }
     }
 
     pub(super) fn accepted(self) -> RegistrationAction {
         let outcome = Ok(self.count_change);
-        RegistrationAction::Respond {
-            pending: self,
-            outcome,
-        }
+        RegistrationAction::Respond { pending: self, outcome }
     }
 
     pub(super) fn refused(
@@ -50,10 +41,7 @@ impl PendingResponse {
         if denied.refusal == RefusalReason::Unconfirmed {
             denied.count_change = self.count_change;
         }
-        RegistrationAction::Respond {
-            pending: self,
-            outcome: Err(Box::new(denied)),
-        }
+        RegistrationAction::Respond { pending: self, outcome: Err(Box::new(denied)) }
     }
 }
 

@@ -95,8 +95,7 @@ impl SessionRegistrations {
         };
         let (id, retry) = (&change.data_info_id, self.changes.next_token());
         self.ledger.record_sent(id, &change.register_id, retry);
-        self.changes
-            .insert(retry, id, change.register_id, change.change, change.pending);
+        self.changes.insert(retry, id, change.register_id, change.change, change.pending);
         actions.extend(self.rebuild_message(retry).map(RegistrationAction::ToOwner));
         true
     }
@@ -169,11 +168,7 @@ impl SessionRegistrations {
         match &unconfirmed.change {
             ChangeKind::Put(_) => {
                 let active = active.filter(|active| active.last_token == token)?;
-                Some(ToData::Put {
-                    publisher: Arc::clone(&active.publisher),
-                    data_info_id,
-                    token,
-                })
+                Some(ToData::Put { publisher: Arc::clone(&active.publisher), data_info_id, token })
             }
             ChangeKind::Remove(removal) => {
                 let mut removal = removal.clone();
@@ -183,12 +178,7 @@ impl SessionRegistrations {
                 }
                 // The original successor may be gone, and a later registration must not be removed.
                 removal.successor = active.map(|active| Arc::clone(&active.publisher));
-                Some(ToData::Remove {
-                    data_info_id,
-                    register_id,
-                    removal,
-                    token,
-                })
+                Some(ToData::Remove { data_info_id, register_id, removal, token })
             }
         }
     }

@@ -31,10 +31,7 @@ impl SessionRegistrations {
                 self.remove_claim(connect_id, service, id, Cause::Revoked.into(), actions);
             }
             if !publishers.is_empty() {
-                messages.push(ToSocket::PublishersRevoked {
-                    connect_id,
-                    publishers,
-                });
+                messages.push(ToSocket::PublishersRevoked { connect_id, publishers });
             }
         }
         messages

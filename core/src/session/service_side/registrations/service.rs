@@ -43,10 +43,7 @@ pub(super) struct ServiceRegistrations {
 
 impl ServiceRegistrations {
     pub(super) fn new(data_info_id: DataInfoId) -> Self {
-        Self {
-            data_info_id,
-            registrations: HashTable::new(),
-        }
+        Self { data_info_id, registrations: HashTable::new() }
     }
 
     pub(super) fn data_info_id(&self) -> &DataInfoId {
@@ -67,8 +64,7 @@ impl ServiceRegistrations {
         register_id: &RegisterId,
     ) -> Option<&RegistrationClaims> {
         let hash = hasher.hash_one(register_id);
-        self.registrations
-            .find(hash, |registration| registration.has_id(register_id))
+        self.registrations.find(hash, |registration| registration.has_id(register_id))
     }
 
     pub(super) fn find_mut(
@@ -77,8 +73,7 @@ impl ServiceRegistrations {
         register_id: &RegisterId,
     ) -> Option<&mut RegistrationClaims> {
         let hash = hasher.hash_one(register_id);
-        self.registrations
-            .find_mut(hash, |registration| registration.has_id(register_id))
+        self.registrations.find_mut(hash, |registration| registration.has_id(register_id))
     }
 
     /// The most likely match for an id, found by hash alone so that the record is not read.
@@ -113,8 +108,7 @@ impl ServiceRegistrations {
     pub(super) fn insert(&mut self, hasher: &RandomState, registration: RegistrationClaims) {
         let hash_of = |it: &RegistrationClaims| hasher.hash_one(&it.publisher.register_id);
         let hash = hash_of(&registration);
-        self.registrations
-            .insert_unique(hash, registration, hash_of);
+        self.registrations.insert_unique(hash, registration, hash_of);
     }
 
     pub(super) fn remove(
@@ -141,11 +135,7 @@ impl ServiceRegistrations {
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<&Arc<Publisher>>)> {
         let size = self.registrations.num_buckets() as u64;
-        let start = if start >> 32 == size {
-            start & u64::from(u32::MAX)
-        } else {
-            0
-        };
+        let start = if start >> 32 == size { start & u64::from(u32::MAX) } else { 0 };
         (start..size).map(move |bucket| {
             let registration = self.registrations.get_bucket(bucket as usize);
             let publisher = registration.map(|registration| &registration.publisher);
@@ -160,19 +150,13 @@ impl ServiceRegistrations {
     }
 
     pub(super) fn publishers(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        self.registrations
-            .iter()
-            .map(|registration| &registration.publisher)
+        self.registrations.iter().map(|registration| &registration.publisher)
     }
 }
 
 impl RegistrationClaims {
     pub(super) fn new(publisher: Arc<Publisher>, token: Token) -> Self {
-        Self {
-            publisher,
-            displaced: ThinVec::new(),
-            last_token: token,
-        }
+        Self { publisher, displaced: ThinVec::new(), last_token: token }
     }
 
     /// Whether the owner rejected the active claim.
@@ -206,8 +190,7 @@ impl RegistrationClaims {
     }
 
     pub(super) fn is_claimed_by(&self, connect_id: ConnectId) -> bool {
-        self.claims()
-            .any(|publisher| publisher.holder.connect_id == connect_id)
+        self.claims().any(|publisher| publisher.holder.connect_id == connect_id)
     }
 
     pub(super) fn forget_displaced(&mut self, connect_id: ConnectId) {
@@ -216,8 +199,7 @@ impl RegistrationClaims {
 
     /// Stores an inactive claim, replacing any earlier one of its connection.
     pub(super) fn displace(&mut self, publisher: Arc<Publisher>) {
-        self.displaced
-            .retain(|other| other.holder != publisher.holder);
+        self.displaced.retain(|other| other.holder != publisher.holder);
         self.displaced.push(publisher);
     }
 

@@ -151,10 +151,7 @@ impl UnconfirmedChanges {
     /// The tokens of the changes to the selected services, in the order in which they were first
     /// sent.
     pub(super) fn tokens_of(&self, is_selected: impl Fn(&DataInfoId) -> bool) -> Vec<Token> {
-        let selected = self
-            .slots
-            .iter()
-            .filter(|(_, it)| is_selected(&it.data_info_id));
+        let selected = self.slots.iter().filter(|(_, it)| is_selected(&it.data_info_id));
         let mut tokens: Vec<_> = selected
             .map(|(position, it)| Token(u64::from(it.generation) << 32 | position as u64))
             .collect();
@@ -180,8 +177,7 @@ impl UnconfirmedChanges {
         for &token in &self.sent {
             if self.contains(token) {
                 // Bounded by the unconfirmed changes: each has one deadline.
-                self.deadlines
-                    .push_back((now + limits::RESEND_AFTER, token));
+                self.deadlines.push_back((now + limits::RESEND_AFTER, token));
             }
         }
         self.sent.clear();

@@ -35,19 +35,11 @@ impl SessionRegistrations {
             return;
         }
         let through = self.ledger.find(&service, &id).and_then(|registration| {
-            let own = registration
-                .claims()
-                .find(|it| it.holder.connect_id == connect_id);
+            let own = registration.claims().find(|it| it.holder.connect_id == connect_id);
             own.map(|it| it.precedence)
         });
         self.end_graces(&service, &id, through, actions);
-        let own = self.remove_claim(
-            connect_id,
-            service.clone(),
-            id.clone(),
-            cause.into(),
-            actions,
-        );
+        let own = self.remove_claim(connect_id, service.clone(), id.clone(), cause.into(), actions);
         if let Some(change) = own.and_then(|token| self.changes.find(token)) {
             change.pending = Some(pending);
         } else if self.ledger.find(&service, &id).is_some() {
@@ -84,17 +76,13 @@ impl SessionRegistrations {
         let older = claims.filter(|it| {
             through.is_none_or(|through| {
                 // The owner would have ended such a claim while this node was missing.
-                let latest = through
-                    .timestamp
-                    .saturating_add(limits::DEREGISTRATION_SKEW_MS);
+                let latest = through.timestamp.saturating_add(limits::DEREGISTRATION_SKEW_MS);
                 it.precedence <= through
                     || it.precedence.timestamp <= latest
                         && self.graces.was_lost(it.holder.connect_id)
             })
         });
-        let closed = older
-            .map(|it| it.holder.connect_id)
-            .filter(|&it| self.graces.contains(it));
+        let closed = older.map(|it| it.holder.connect_id).filter(|&it| self.graces.contains(it));
         let mut last = None;
         for connection in Vec::from_iter(closed) {
             self.ledger.unindex_claim(connection, service, id);

@@ -49,15 +49,9 @@ fn only_a_deregistration_hides_the_older_claim_of_another_node() {
 
 #[test]
 fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins() {
-    let (slot, generation) = (
-        ConnectId::FIRST_GATEWAY_SLOT,
-        ConnectId::GRPC_GENERATION_BIT,
-    );
-    let mut fixture = ClusterFixture::publishing_on(ConnectId {
-        core: CoreId(0),
-        slot,
-        generation,
-    });
+    let (slot, generation) = (ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT);
+    let mut fixture =
+        ClusterFixture::publishing_on(ConnectId { core: CoreId(0), slot, generation });
     fixture.confirm();
     fixture.sent.clear();
     let tombstone = Precedence::unversioned_at(NOW.wall_ms + 5_000);
@@ -66,10 +60,7 @@ fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins(
     fixture.session.set_incarnation(fixture.incarnation);
     fixture.follow();
     let is_put = |(_, it): &(_, _)| matches!(it, PeerPayload::ToData(ToData::Put { .. }));
-    assert!(
-        !fixture.sent.iter().any(is_put),
-        "the connection may yet turn out to be closed"
-    );
+    assert!(!fixture.sent.iter().any(is_put), "the connection may yet turn out to be closed");
     fixture.now.monotonic = fixture.now.monotonic + crate::limits::CATCH_UP_MAX;
     fixture.handle(Event::Writable(fixture.client));
     let ((token, claim), refused) = (fixture.put(), Some(Denial::Removed(tombstone)));

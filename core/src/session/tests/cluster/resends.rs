@@ -30,10 +30,7 @@ impl ClusterFixture {
             slot: self.slot(),
             content,
         });
-        Event::FromNode {
-            node: OWNER,
-            message,
-        }
+        Event::FromNode { node: OWNER, message }
     }
 
     /// Changes the publisher twice, answers only the last change, and returns the responses.
@@ -69,10 +66,7 @@ fn a_request_to_an_older_node_is_repeated_late() {
 
     let early = limits::OLDER_PEER_RESEND_AFTER - limits::RESEND_AFTER;
     assert!(fixture.resent_within(early).is_empty());
-    assert_eq!(
-        fixture.resent_within(4 * limits::RESEND_AFTER),
-        ["put", "interest"]
-    );
+    assert_eq!(fixture.resent_within(4 * limits::RESEND_AFTER), ["put", "interest"]);
 }
 
 #[test]
@@ -95,12 +89,7 @@ fn a_link_from_the_owner_restarts_only_its_own_slots_and_needs_no_resync() {
     let mut nodes = table.nodes().to_vec();
     nodes.iter_mut().for_each(|node| node.weight = 2);
     let (sessions, rows) = (table.sessions().to_vec(), vec![fixture.row.clone(); 2]);
-    fixture.handle(Event::Table(Arc::new(SlotTable::new(
-        fixture.epoch,
-        nodes,
-        sessions,
-        rows,
-    ))));
+    fixture.handle(Event::Table(Arc::new(SlotTable::new(fixture.epoch, nodes, sessions, rows))));
     let carrier = fixture.slot().core(2);
     fixture.sent.clear();
 
@@ -108,10 +97,7 @@ fn a_link_from_the_owner_restarts_only_its_own_slots_and_needs_no_resync() {
     fixture.handle(Event::LinkedFrom(NodeCore { node: OWNER, core }));
     assert!(fixture.stream_to(OWNER).is_empty());
 
-    fixture.handle(Event::LinkedFrom(NodeCore {
-        node: OWNER,
-        core: carrier,
-    }));
+    fixture.handle(Event::LinkedFrom(NodeCore { node: OWNER, core: carrier }));
     assert_eq!(fixture.stream_to(OWNER), ["digest", "put", "interest"]);
 }
 
@@ -133,9 +119,6 @@ fn the_refusal_of_a_merged_registration_restores_the_last_confirmed_one() {
 
     let responses = fixture.answer_merged(Some(Denial::NoRoom(OwnerLimit::Zones)));
 
-    assert!(matches!(
-        responses[..],
-        [ClientResponse::Refused(_), ClientResponse::Refused(_)]
-    ));
+    assert!(matches!(responses[..], [ClientResponse::Refused(_), ClientResponse::Refused(_)]));
     assert_eq!(fixture.resync_to_next().claims[0].1.precedence.version, 1);
 }

@@ -54,10 +54,7 @@ pub(super) struct TestCluster {
 }
 
 pub(super) fn replicated(owner: NodeId, replica: NodeId) -> SlotRow {
-    SlotRow {
-        first_replica: Some(replica),
-        ..SlotRow::owned_by(owner)
-    }
+    SlotRow { first_replica: Some(replica), ..SlotRow::owned_by(owner) }
 }
 
 fn member(id: NodeId, incarnation: u64) -> SlotTableNode {
@@ -86,27 +83,19 @@ impl TestCluster {
         list_bytes_max: usize,
         budget_of: impl Fn(NodeId) -> Arc<MemoryBudget>,
     ) -> Self {
-        let now = Now {
-            monotonic: Instant(1_000_000_000),
-            wall_ms: 1_800_000_000_000,
-        };
+        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
         let engine = |node| {
             let core = CoreId(0);
             let (me, cores, seed) = (NodeCore { node, core }, 1, Seed(1));
             let memory = budget_of(node);
-            let options = SessionOptions {
-                memory: Arc::clone(&memory),
-                ..SessionOptions::default()
-            };
+            let options =
+                SessionOptions { memory: Arc::clone(&memory), ..SessionOptions::default() };
             let session = Session::with_options(SessionIdentity::new(me, 7, cores), seed, options);
             let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
             let data = data.with_limits(list_bytes_max, memory);
             let options = EngineOptions { me, cores, seed };
             let mut engine = Engine::new(options, now, session, data, NoObserver);
-            engine.stored().load(ListingOptions {
-                zone: ZONE.into(),
-                ..ListingOptions::default()
-            });
+            engine.stored().load(ListingOptions { zone: ZONE.into(), ..ListingOptions::default() });
             (node, engine)
         };
         let mut cluster = Self {
@@ -131,20 +120,13 @@ impl TestCluster {
     }
 
     pub(super) fn open_grpc(&mut self, node: NodeId) -> Client {
-        self.open_with(
-            node,
-            ConnectId::FIRST_GATEWAY_SLOT,
-            ConnectId::GRPC_GENERATION_BIT,
-        )
+        self.open_with(node, ConnectId::FIRST_GATEWAY_SLOT, ConnectId::GRPC_GENERATION_BIT)
     }
 
     fn open_with(&mut self, node: NodeId, first_slot: u32, generation: u32) -> Client {
         self.connections += 1;
-        let connect_id = ConnectId {
-            core: CoreId(0),
-            slot: first_slot + self.connections,
-            generation,
-        };
+        let connect_id =
+            ConnectId { core: CoreId(0), slot: first_slot + self.connections, generation };
         let opened = Event::Opened {
             connect_id,
             stamp: self.connections.into(),
@@ -156,10 +138,7 @@ impl TestCluster {
     }
 
     pub(super) fn close(&mut self, (node, connect_id): Client, closed_by: ClosedBy) {
-        let closed = Event::Closed {
-            connect_id,
-            closed_by,
-        };
+        let closed = Event::Closed { connect_id, closed_by };
         self.send(node, closed);
     }
 
@@ -203,10 +182,8 @@ impl TestCluster {
     }
 
     pub(super) fn probe_from(&mut self, nodes: &[NodeId], result: ProbeResult) -> Vec<NodeId> {
-        let policy = ProbePolicy {
-            networks: ProbeNetworks::default(),
-            cluster: ClusterPorts::default(),
-        };
+        let policy =
+            ProbePolicy { networks: ProbeNetworks::default(), cluster: ClusterPorts::default() };
         let mut senders = BTreeSet::new();
         for &node in nodes {
             self.engine(node).stored().run_round(None);
@@ -258,9 +235,7 @@ impl TestCluster {
     }
 
     pub(super) fn owner_version(&self) -> DatumVersion {
-        let datum = self.engines[&self.row.owner]
-            .data()
-            .datum(&service(SERVICE));
+        let datum = self.engines[&self.row.owner].data().datum(&service(SERVICE));
         datum.expect("a datum").version()
     }
 
@@ -361,10 +336,8 @@ impl TestCluster {
     fn commit_table(&mut self) {
         self.table_version = self.table_version.next();
         let nodes: Vec<_> = self.members.values().cloned().collect();
-        let sessions = nodes.iter().map(|node| SessionNode {
-            node: node.id,
-            incarnation: node.incarnation,
-        });
+        let sessions =
+            nodes.iter().map(|node| SessionNode { node: node.id, incarnation: node.incarnation });
         let rows = vec![self.row.clone(); 2];
         let table = SlotTable::new(self.table_version, nodes.clone(), sessions.collect(), rows);
         let table = Arc::new(table);
@@ -388,8 +361,7 @@ impl TestCluster {
         let was_due = engine.handle_due();
         let output = std::mem::take(&mut engine.output);
         let has_worked = was_due || !output.peers.is_empty() || !output.clients.is_empty();
-        self.ending_nodes
-            .extend(output.ended_overrides.iter().map(|_| node));
+        self.ending_nodes.extend(output.ended_overrides.iter().map(|_| node));
         for (to, message) in output.peers {
             if self.cut.contains(&node) || self.cut.contains(&to) {
                 self.lost_requests +=
@@ -400,15 +372,12 @@ impl TestCluster {
         }
         for effect in output.clients {
             match effect {
-                ClientEffect::Response {
-                    connect_id,
-                    response,
-                    ..
-                } => self.responses.push(((node, connect_id), response)),
-                ClientEffect::Push {
-                    connect_id,
-                    request_id,
-                } => self.push((node, connect_id), request_id),
+                ClientEffect::Response { connect_id, response, .. } => {
+                    self.responses.push(((node, connect_id), response))
+                }
+                ClientEffect::Push { connect_id, request_id } => {
+                    self.push((node, connect_id), request_id)
+                }
                 ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
             }
         }
@@ -419,22 +388,12 @@ impl TestCluster {
     fn push(&mut self, client: Client, request_id: u32) {
         let (node, connect_id) = client;
         let (engine, mut bytes) = (self.engine(node), Vec::new());
-        let Some(written) = engine
-            .session()
-            .write_push(connect_id, request_id, &mut bytes)
-        else {
+        let Some(written) = engine.session().write_push(connect_id, request_id, &mut bytes) else {
             return;
         };
         bytes.extend_from_slice(&written.body);
-        engine.enqueue(Event::Sent {
-            connect_id,
-            request_id,
-        });
-        engine.enqueue(Event::Acknowledged {
-            connect_id,
-            request_id,
-            is_delivered: true,
-        });
+        engine.enqueue(Event::Sent { connect_id, request_id });
+        engine.enqueue(Event::Acknowledged { connect_id, request_id, is_delivered: true });
         let push = read(connect_id, &bytes);
         let version = DatumVersion::new(push.version.cast_unsigned());
         let mut list: Vec<_> = push.texts().into_iter().map(str::to_owned).collect();

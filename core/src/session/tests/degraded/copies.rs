@@ -23,19 +23,9 @@ fn published(has_follower: bool) -> (TestCluster, Client) {
 }
 
 fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
-    let kind = BarrierKind::Read(ListRead {
-        projection: Projection::Json,
-        is_long_poll: false,
-        fallback,
-    });
-    cluster.send(
-        node,
-        Event::Barrier(Barrier {
-            number: 1,
-            service: service("s"),
-            kind,
-        }),
-    );
+    let kind =
+        BarrierKind::Read(ListRead { projection: Projection::Json, is_long_poll: false, fallback });
+    cluster.send(node, Event::Barrier(Barrier { number: 1, service: service("s"), kind }));
 }
 
 #[test]

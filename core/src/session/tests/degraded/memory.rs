@@ -18,11 +18,7 @@ const FULL: RefusalReason = RefusalReason::TooManyBytes { limit: LIMIT };
 fn limited(small: NodeId) -> (TestCluster, MemoryCharge) {
     let budget = MemoryBudget::new(LIMIT);
     let cluster = TestCluster::with_limits(replicated(B, C), usize::MAX, |node| {
-        if node == small {
-            Arc::clone(&budget)
-        } else {
-            MemoryBudget::new(usize::MAX)
-        }
+        if node == small { Arc::clone(&budget) } else { MemoryBudget::new(usize::MAX) }
     });
     (cluster, budget.charge())
 }
@@ -43,12 +39,7 @@ fn publish(
 ) -> Option<RefusalReason> {
     let version = cluster.responses(client).len() as i64 + 100 * i64::from(client.1.slot);
     let text = "x".repeat(bytes);
-    cluster.register(
-        client,
-        id,
-        version,
-        Some([text.as_str()].into_iter().collect()),
-    );
+    cluster.register(client, id, version, Some([text.as_str()].into_iter().collect()));
     refusal(cluster, client)
 }
 
@@ -117,16 +108,10 @@ fn a_full_session_node_refuses_new_services_and_serves_those_it_watches() {
 
     assert_eq!(publish(&mut cluster, publisher, "large", LIMIT), None);
 
-    assert!(
-        held(&mut cluster, A) > 2 * LIMIT,
-        "the list and its encoding"
-    );
+    assert!(held(&mut cluster, A) > 2 * LIMIT, "the list and its encoding");
     let second = cluster.subscribe(A);
     assert_eq!(publish(&mut cluster, publisher, "more", 1), None);
-    assert_eq!(
-        (cluster.list(first).len(), cluster.list(second).len()),
-        (2, 2)
-    );
+    assert_eq!((cluster.list(first).len(), cluster.list(second).len()), (2, 2));
 }
 
 #[test]

@@ -27,14 +27,7 @@ fn watching() -> (TestCluster, Client, [Client; 3]) {
 
 #[test]
 fn subscribers_get_an_override_in_whichever_order_the_nodes_apply_it() {
-    for order in [
-        [A, B, C],
-        [A, C, B],
-        [B, A, C],
-        [B, C, A],
-        [C, A, B],
-        [C, B, A],
-    ] {
+    for order in [[A, B, C], [A, C, B], [B, A, C], [B, C, A], [C, A, B], [C, B, A]] {
         let (mut cluster, _, subscribers) = watching();
 
         for node in order {
@@ -113,21 +106,13 @@ fn an_override_outlasts_a_partition_that_hides_its_instance() {
         incarnation: 7,
         name: "a".into(),
         roles: Roles::ALL,
-        advertised: Advertised {
-            links: "10.0.0.1:9614".into(),
-            clients: None,
-        },
+        advertised: Advertised { links: "10.0.0.1:9614".into(), clients: None },
         zone: "zone".into(),
         weight: 1,
         version: "1".into(),
         has_previous_data: true,
     };
-    let absent = AbsentNode {
-        node,
-        since_ms: 0,
-        has_failed: true,
-        is_silent: false,
-    };
+    let absent = AbsentNode { node, since_ms: 0, has_failed: true, is_silent: false };
     let (mut cluster, ..) = watching();
     let publisher = cluster.open(A);
     cluster.publish(publisher, "c:1", 1);
@@ -178,8 +163,7 @@ fn after_any_mix_of_changes_delays_and_outages_every_subscriber_has_the_overridd
                     disabled[index] ^= true;
                     let edits = format!(r#"{{"enabled":{}}}"#, !disabled[index]);
                     let author = r#""operator""#;
-                    log.commands
-                        .push(put_override(address, version, author, &edits));
+                    log.commands.push(put_override(address, version, author, &edits));
                 }
                 3..7 => _ = log.advance(&mut cluster, node),
                 7 => {

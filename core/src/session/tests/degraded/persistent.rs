@@ -34,19 +34,12 @@ fn store(cluster: &mut TestCluster, nodes: &[NodeId], text: &str, version: i64) 
         version,
         value: stored(text).value(Some(&Author::default())),
     };
-    nodes
-        .iter()
-        .for_each(|&it| cluster.apply(it, command.clone()));
+    nodes.iter().for_each(|&it| cluster.apply(it, command.clone()));
 }
 
 fn remove(cluster: &mut TestCluster, nodes: &[NodeId], text: &str) {
-    let command = MetaCommand::Remove {
-        data_info_id: stored(text).id(0),
-        version: 1,
-    };
-    nodes
-        .iter()
-        .for_each(|&it| cluster.apply(it, command.clone()));
+    let command = MetaCommand::Remove { data_info_id: stored(text).id(0), version: 1 };
+    nodes.iter().for_each(|&it| cluster.apply(it, command.clone()));
 }
 
 fn with_instances(row: SlotRow) -> TestCluster {
@@ -91,12 +84,7 @@ fn an_owner_without_a_copy_takes_the_health_from_a_pushed_list() {
     cluster.fail_over(SlotRow::owned_by(B));
 
     assert_eq!(cluster.version(subscriber), cluster.owner_version());
-    assert!(
-        cluster
-            .history(subscriber)
-            .iter()
-            .all(|(_, list)| list == &[NAMED])
-    );
+    assert!(cluster.history(subscriber).iter().all(|(_, list)| list == &[NAMED]));
 }
 
 #[test]
@@ -120,12 +108,7 @@ fn a_registration_overrules_the_probes_only_if_it_changes_the_health() {
     store(&mut cluster, &ALL, &format!("{PROBED}&a=b"), 2);
     assert_eq!(cluster.list(subscriber), [NAMED]);
 
-    store(
-        &mut cluster,
-        &ALL,
-        &format!("{PROBED}&nacos.healthy=false"),
-        3,
-    );
+    store(&mut cluster, &ALL, &format!("{PROBED}&nacos.healthy=false"), 3);
     store(&mut cluster, &ALL, PROBED, 4);
     assert_eq!(cluster.list(subscriber), [PROBED, NAMED]);
 }
@@ -170,11 +153,6 @@ fn an_isolated_node_probes_only_for_its_own_clients() {
 
     cluster.heal(C);
     assert_eq!(cluster.list(local), [PROBED, NAMED]);
-    assert!(
-        cluster
-            .history(remote)
-            .iter()
-            .all(|(_, list)| list.len() == 2)
-    );
+    assert!(cluster.history(remote).iter().all(|(_, list)| list.len() == 2));
     assert_eq!(cluster.probe(Passed), [A]);
 }

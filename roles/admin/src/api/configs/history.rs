@@ -19,11 +19,7 @@ const DEFAULT_LIMIT: usize = 100;
 /// `GET /api/config/history?namespace=&group=&dataId=&named=&deleted=&below=&limit=`.
 pub(super) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["named", "deleted", "below", "limit"])?;
-    let limit = limit_in(
-        &call.params,
-        DEFAULT_LIMIT,
-        limits::CONFIG_VERSIONS_PAGE_MAX,
-    )?;
+    let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
     let search = VersionSearch::from_params(&call.params)?;
     search.check(&call.configs)?;
     let is_stale = search.below.is_none() && configs::may_be_stale(node).await;
@@ -32,18 +28,13 @@ pub(super) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         let rows = found.versions.iter().map(|version| {
             let mut row = describe(version);
             for (name, side) in [("before", &version.before), ("after", &version.after)] {
-                row[name] = side
-                    .as_ref()
-                    .map(|it| json!({ "md5": it.md5, "bytes": it.bytes }))
-                    .into();
+                row[name] =
+                    side.as_ref().map(|it| json!({ "md5": it.md5, "bytes": it.bytes })).into();
             }
             row
         });
         out.write_list("{\"versions\":[", rows).await?;
-        out.push(&format!(
-            "],\"next\":{},\"stale\":{is_stale}}}",
-            json!(found.next)
-        ));
+        out.push(&format!("],\"next\":{},\"stale\":{is_stale}}}", json!(found.next)));
         Ok(())
     })
     .await

@@ -138,10 +138,7 @@ pub(crate) struct DiscoveryWarnings {
 
 impl Default for DiscoveryWarnings {
     fn default() -> Self {
-        Self {
-            empty: LogLimiter::new(1, WARN_EVERY),
-            unparsable: LogLimiter::new(1, WARN_EVERY),
-        }
+        Self { empty: LogLimiter::new(1, WARN_EVERY), unparsable: LogLimiter::new(1, WARN_EVERY) }
     }
 }
 

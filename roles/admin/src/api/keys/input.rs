@@ -12,10 +12,7 @@ use serde_json::Value;
 use crate::api::ApiCall;
 
 pub(super) fn invalid(name: &'static str, why: impl Into<String>) -> ApiError {
-    ApiError::Parameter {
-        name,
-        why: why.into(),
-    }
+    ApiError::Parameter { name, why: why.into() }
 }
 
 /// Accepts what Nacos accepts as a user name, as far as a request parameter can carry it.
@@ -38,39 +35,25 @@ pub(super) fn user_name(name: &str) -> Result<&str, ApiError> {
 
 /// The name of a key that exists or gets a password.
 pub(super) fn name(call: &ApiCall) -> Result<&str, ApiError> {
-    user_name(
-        call.params
-            .raw("name")
-            .ok_or(ApiError::missing("name"))?
-            .trim(),
-    )
+    user_name(call.params.raw("name").ok_or(ApiError::missing("name"))?.trim())
 }
 
 /// A field of a JSON body or a form.
 pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<String>, ApiError> {
     if call.params.raw(field).is_some() {
-        return Err(invalid(
-            field,
-            "must be in the body, because proxies log URLs",
-        ));
+        return Err(invalid(field, "must be in the body, because proxies log URLs"));
     }
     let body = &call.request.body[..];
     if body.is_empty() {
         return Ok(None);
     }
     if !body.trim_ascii_start().starts_with(b"{") {
-        return Ok(Params::from_form(call.headers(), body)?
-            .raw(field)
-            .map(str::to_owned));
+        return Ok(Params::from_form(call.headers(), body)?.raw(field).map(str::to_owned));
     }
     let json = serde_json::from_slice::<Value>(body);
-    let json = json.map_err(|error| ApiError::Body {
-        why: format!("is not JSON: {error}"),
-    })?;
+    let json = json.map_err(|error| ApiError::Body { why: format!("is not JSON: {error}") })?;
     let text = |it: &Value| {
-        it.as_str()
-            .map(str::to_owned)
-            .ok_or_else(|| invalid(field, "must be a string"))
+        it.as_str().map(str::to_owned).ok_or_else(|| invalid(field, "must be a string"))
     };
     json.get(field).map(text).transpose()
 }
@@ -86,10 +69,7 @@ pub(super) async fn password_hash(
     };
     let limit = limits::PASSWORD_BYTES_MAX;
     if password.trim().is_empty() || password.len() > limit || password.contains(char::is_control) {
-        return Err(invalid(
-            "password",
-            format!("must be one line of 1 to {limit} bytes"),
-        ));
+        return Err(invalid("password", format!("must be one line of 1 to {limit} bytes")));
     }
     // No key can be stored without a root secret.
     let Some(root) = &access.root_secret else {
@@ -100,13 +80,9 @@ pub(super) async fn password_hash(
         let current = current.filter(|it| matches_hash(password.as_bytes(), it));
         current.or_else(|| hash_password(password.as_bytes(), salt))
     });
-    hashed
-        .await
-        .flatten()
-        .map(Some)
-        .ok_or_else(|| ApiError::Unavailable {
-            why: "cannot start a thread to hash the password; retry".to_owned(),
-        })
+    hashed.await.flatten().map(Some).ok_or_else(|| ApiError::Unavailable {
+        why: "cannot start a thread to hash the password; retry".to_owned(),
+    })
 }
 
 /// The end of a period, given as `untilMs` or as `forMs` from now.
@@ -121,9 +97,7 @@ pub(super) fn until_ms(call: &ApiCall, now_ms: u64) -> Result<u64, ApiError> {
         .saturating_add(origin_ms);
     let days = limits::OVERLAP_DAYS_MAX;
     if !(now_ms..=now_ms + days * 86_400_000).contains(&until_ms) {
-        return Err(ApiError::Invalid {
-            why: format!("the time must be in the next {days} days"),
-        });
+        return Err(ApiError::Invalid { why: format!("the time must be in the next {days} days") });
     }
     Ok(until_ms)
 }

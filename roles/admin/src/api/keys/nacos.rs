@@ -74,10 +74,7 @@ pub(super) async fn import(
     let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
     let data = json!({"accessKey": name, "outcome": outcome});
     let response = openness::apply(node, access, commands, Some(data)).await?;
-    Ok(with_detail(
-        response,
-        format!("name={name:?} outcome={outcome}"),
-    ))
+    Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
 
 /// `GET /api/access/nacos-tokens`.
@@ -96,15 +93,11 @@ pub(super) async fn accept_tokens(
     let text = input::secret(call, "secretKey")?.ok_or(ApiError::missing("secretKey"))?;
     let until_ms = input::until_ms(call, node.wall_ms())?;
     let tokens = NacosTokens::new(&text, until_ms);
-    let tokens = tokens.map_err(|error| ApiError::Invalid {
-        why: error.to_string(),
-    })?;
+    let tokens = tokens.map_err(|error| ApiError::Invalid { why: error.to_string() })?;
     if is_wrapped(&text) {
         let why = "give only the signing key, without a name, ${...}, escapes or a comment; if Nacos gets it from NACOS_AUTH_TOKEN, \
                    give the value of that variable; encode a plain-text key in Base64";
-        return Err(ApiError::Invalid {
-            why: why.to_owned(),
-        });
+        return Err(ApiError::Invalid { why: why.to_owned() });
     }
     settings::require_current(node).await?;
     if let Some(why) = older_node(node) {
@@ -121,15 +114,8 @@ pub(super) async fn accept_tokens(
         utc(until_ms)
     );
     let data = json!({"untilMs": until_ms});
-    openness::apply_with_effects(
-        node,
-        access,
-        vec![put],
-        Some(data),
-        vec![effect],
-        Vec::new(),
-    )
-    .await
+    openness::apply_with_effects(node, access, vec![put], Some(data), vec![effect], Vec::new())
+        .await
 }
 
 /// `POST /api/access/nacos-tokens/refuse`: removes the signing key.
@@ -137,14 +123,7 @@ pub(super) async fn refuse_tokens(node: &dyn AdminNode) -> Result<HttpResponse, 
     settings::require_current(node).await?;
     let data_info_id = nacos_tokens_id();
     let version = meta::next_version(node, &data_info_id);
-    meta::apply(
-        node,
-        MetaCommand::Remove {
-            data_info_id,
-            version,
-        },
-    )
-    .await
+    meta::apply(node, MetaCommand::Remove { data_info_id, version }).await
 }
 
 /// Whether a signing key was copied with the syntax around it, so that no token would match. `${NAME:KEY}` is not unwrapped,
@@ -152,13 +131,9 @@ pub(super) async fn refuse_tokens(node: &dyn AdminNode) -> Result<HttpResponse, 
 fn is_wrapped(text: &str) -> bool {
     let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/".contains(it);
     // Other characters at the ends, such as quotes, are ignored when the key is decoded.
-    let bare = text
-        .trim_matches(|it| !is_base64(it) && it != '=')
-        .trim_end_matches('=');
+    let bare = text.trim_matches(|it| !is_base64(it) && it != '=').trim_end_matches('=');
     let mut runs = bare.split(|it| !is_base64(it));
-    ["${", "\\", "NACOS_AUTH_TOKEN"]
-        .iter()
-        .any(|it| text.contains(it))
+    ["${", "\\", "NACOS_AUTH_TOKEN"].iter().any(|it| text.contains(it))
         || runs.any(|run| run.len() >= ENCODED_KEY_CHARS_MIN && run != bare)
 }
 
@@ -182,12 +157,9 @@ mod tests {
         ] {
             assert!(is_refused(form), "{form}");
         }
-        for form in [
-            "KEY",
-            "KEY+/k==\r\n",
-            " \"KEY=\",",
-            "a key that is not Base64 and is long enough",
-        ] {
+        for form in
+            ["KEY", "KEY+/k==\r\n", " \"KEY=\",", "a key that is not Base64 and is long enough"]
+        {
             assert!(!is_refused(form), "{form}");
         }
     }

@@ -73,9 +73,7 @@ mod tests {
             ] {
                 let patterns = parse(text, permission, None, &mut Vec::new());
 
-                let is_covered = patterns
-                    .iter()
-                    .any(|it| it.covers_names(["a", default, "G"]));
+                let is_covered = patterns.iter().any(|it| it.covers_names(["a", default, "G"]));
                 assert_eq!(is_covered, expected, "{text} in {default}");
             }
         }
@@ -83,12 +81,9 @@ mod tests {
 
     #[test]
     fn a_partial_wildcard_that_covers_the_default_namespace_gets_a_warning() {
-        for (text, warning_count) in [
-            ("*#@#p*", 1),
-            ("*#@#pr*", 0),
-            ("*#@#*", 0),
-            ("*#@#public", 0),
-        ] {
+        for (text, warning_count) in
+            [("*#@#p*", 1), ("*#@#pr*", 0), ("*#@#*", 0), ("*#@#public", 0)]
+        {
             let mut warnings = Vec::new();
 
             parse(text, Permission::Publish, None, &mut warnings);

@@ -63,10 +63,7 @@ impl ClientNames {
     pub(super) fn publisher(&self, view: NacosView, row: &PublisherRow) -> Value {
         let registration = &row.registration;
         let instance = row.boxes.first().and_then(|text| Instance::parse(text));
-        let Some(Instance {
-            ip, port, cluster, ..
-        }) = instance
-        else {
+        let Some(Instance { ip, port, cluster, .. }) = instance else {
             // A publisher of another protocol, whose data is not a Nacos instance.
             return service(&registration.data_info_id);
         };
@@ -88,10 +85,7 @@ impl ClientNames {
 
     pub(super) fn subscriber(&self, view: NacosView, row: &RegistrationRow) -> Value {
         let address = canonical(row.address);
-        let agent = self
-            .by_address
-            .get(&address)
-            .and_then(|it| it.agent.as_deref());
+        let agent = self.by_address.get(&address).and_then(|it| it.agent.as_deref());
         let mut client = json!({
             "clientId": self.id(address),
             "ip": address.ip(),

@@ -58,13 +58,9 @@ impl From<RemoteEntry> for RoleNode {
     fn from(entry: RemoteEntry) -> Self {
         match entry {
             RemoteEntry::Details(node) => node,
-            RemoteEntry::Host(host) => Self {
-                id: None,
-                host,
-                address: None,
-                zone: None,
-                state: NodeCondition::Ready,
-            },
+            RemoteEntry::Host(host) => {
+                Self { id: None, host, address: None, zone: None, state: NodeCondition::Ready }
+            }
         }
     }
 }
@@ -113,9 +109,7 @@ async fn look_up_through_peer(node: &dyn AdminNode, role: Role) -> Option<Center
 /// Asks all other data centers at once. The result omits those that do not answer in time.
 pub(in crate::api) async fn look_up(node: &dyn AdminNode, role: Role) -> CenterNodes {
     let (facts, centers) = (node.facts(), Center::all(&node.meta()));
-    let pending = centers
-        .iter()
-        .map(|it| (it, start_lookup(&facts, it, role)));
+    let pending = centers.iter().map(|it| (it, start_lookup(&facts, it, role)));
     let mut listed = CenterNodes::new();
     for (center, answer) in pending.collect::<Vec<_>>() {
         if let Ok(nodes) = answer.await {
@@ -135,9 +129,8 @@ fn start_lookup(
     let (responder, answer) = oneshot::channel();
     let servers = center.servers.iter().filter(|server| is_discovery(server));
     let trust = facts.trust.as_deref();
-    let mut clients: Vec<_> = servers
-        .map(|server| AdminClient::anonymous(server.to_string(), trust.cloned()))
-        .collect();
+    let mut clients: Vec<_> =
+        servers.map(|server| AdminClient::anonymous(server.to_string(), trust.cloned())).collect();
     let Some(permit) = LookupPermit::take().filter(|_| !clients.is_empty()) else {
         return answer;
     };

@@ -29,10 +29,8 @@ pub(super) async fn candidates(node: &dyn AdminNode) -> Result<Vec<Candidate>, S
         }
         rt::sleep(limits::VOTER_CHANGE_INTERVAL).await;
     }
-    Err(
-        "the meta nodes have no leader; start a majority of them, or see `rollcall meta recover`"
-            .to_owned(),
-    )
+    Err("the meta nodes have no leader; start a majority of them, or see `rollcall meta recover`"
+        .to_owned())
 }
 
 async fn probe(node: &dyn AdminNode, cluster: &ClusterFacts) -> Vec<Candidate> {

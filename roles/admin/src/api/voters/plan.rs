@@ -40,9 +40,7 @@ pub(super) fn resolve(candidates: &[Candidate], text: &str) -> Result<NodeId, St
         _ => {
             let addresses: Vec<_> = on_host.iter().map(|it| it.address.as_str()).collect();
             let addresses = addresses.join(", ");
-            Err(format!(
-                "several nodes have the address {text}; use one of {addresses}"
-            ))
+            Err(format!("several nodes have the address {text}; use one of {addresses}"))
         }
     }
 }
@@ -122,11 +120,7 @@ mod tests {
     fn a_change_that_cannot_be_completed_has_no_steps() {
         for (nodes, wanted, reason) in [
             ("vr vr vr ro", &[1, 2, 4][..], "only role of node 10.0.0.3"),
-            (
-                "vr vr vr o",
-                &[1, 2, 3, 4],
-                "10.0.0.4:9614 does not respond",
-            ),
+            ("vr vr vr o", &[1, 2, 3, 4], "10.0.0.4:9614 does not respond"),
             ("vro vro v", &[1, 3], "no majority"),
             ("vro", &[], "last meta node"),
         ] {

@@ -73,10 +73,7 @@ fn render(old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Comparison {
         } } }
         @if old == new { p.none { "The content is the same." } } @else { (differences(old, new)) }
     };
-    Comparison {
-        markup,
-        has_warning: !warnings.is_empty(),
-    }
+    Comparison { markup, has_warning: !warnings.is_empty() }
 }
 
 fn differences(old: &str, new: &str) -> Markup {
@@ -86,28 +83,19 @@ fn differences(old: &str, new: &str) -> Markup {
     let all =
         all.flat_map(|(hunk, header)| std::iter::once(('@', &header[1..])).chain(hunk.lines()));
     // Carriage returns are noise where both texts have them.
-    let hides_returns = [old, new]
-        .iter()
-        .all(|it| it.is_empty() || it.contains('\r'));
+    let hides_returns = [old, new].iter().all(|it| it.is_empty() || it.contains('\r'));
     let (mut lines, mut room, mut is_cut) = (Vec::new(), limits::CONSOLE_DIFF_BYTES_MAX, false);
     for (sign, line) in all {
         if lines.len() == limits::CONSOLE_DIFF_LINES_MAX {
             is_cut = true;
             break;
         }
-        let line = line
-            .strip_suffix('\r')
-            .filter(|_| hides_returns)
-            .unwrap_or(line);
+        let line = line.strip_suffix('\r').filter(|_| hides_returns).unwrap_or(line);
         // One long line leaves room for the next ones.
         let (shown, rest) = line.split_at(line.floor_char_boundary(room / 4));
         room -= shown.len();
         is_cut |= !rest.is_empty();
-        let shown = shown
-            .split('\t')
-            .map(printable)
-            .collect::<Vec<_>>()
-            .join("\t");
+        let shown = shown.split('\t').map(printable).collect::<Vec<_>>().join("\t");
         lines.push((sign, shown + if rest.is_empty() { "" } else { "…" }));
     }
     html! {

@@ -84,9 +84,7 @@ impl<'a> Draft<'a> {
         let is_plain = |text: &str| !text.contains(['\0', '\r', '\n']);
         let texts = [self.content, self.description];
         texts.into_iter().all(textarea::can_hold)
-            && [self.app, self.kind, self.tags.unwrap_or_default()]
-                .into_iter()
-                .all(is_plain)
+            && [self.app, self.kind, self.tags.unwrap_or_default()].into_iter().all(is_plain)
     }
 
     /// The change that this draft makes to the `current` entry.
@@ -179,11 +177,7 @@ pub(crate) async fn save(
     };
     let md5 = form.raw("reviewed").unwrap_or(draft.md5);
     let edit = Draft { md5, ..draft }.edit(configs::find(context.node, &key).ok().as_deref());
-    let response = match call
-        .config_editor(context.node, PROTOCOL)
-        .put(&key, edit)
-        .await
-    {
+    let response = match call.config_editor(context.node, PROTOCOL).put(&key, edit).await {
         Ok(_) => redirect(&(entry_link(console_path::CONFIG, &key) + "&done=true")),
         Err(error) => retry(context, &draft, &error).await,
     };
@@ -193,13 +187,9 @@ pub(crate) async fn save(
 fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
     // The parser's error may quote a part of the body.
     let form = Params::from_form(&request.head.headers, &request.body);
-    let form = form.map_err(|_| ApiError::Body {
-        why: "is not a valid form".to_owned(),
-    })?;
+    let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
     // Without the script, a browser adds a carriage return to each line.
-    let sizes = form
-        .pairs()
-        .map(|(_, it)| it.len() - it.matches("\r\n").count());
+    let sizes = form.pairs().map(|(_, it)| it.len() - it.matches("\r\n").count());
     let limit = limits::CONSOLE_CONFIG_BYTES_MAX;
     if sizes.sum::<usize>() > limit + limits::CONFIG_HEADER_BYTES_MAX {
         let why = format!(
@@ -224,9 +214,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
         context.configs.check_read(&key)?;
     }
     let entry =
-        draft
-            .edit(current.as_deref())
-            .to_entry(&key, current.as_deref(), context.now_ms)?;
+        draft.edit(current.as_deref()).to_entry(&key, current.as_deref(), context.now_ms)?;
     let md5 = current.as_ref().map_or("", |it| it.md5());
     // The entry has the draft's content if only the response to a publish was lost.
     let is_conflict = md5 != draft.md5 && md5 != entry.md5();
@@ -264,27 +252,14 @@ fn respond(
     review: &Markup,
 ) -> HttpResponse {
     // The address of a POST is no page to return to after signing in.
-    let who = account_menu(&PageContext {
-        page: console_path::CONFIGS,
-        ..*context
-    });
-    html_response(
-        status,
-        layout(
-            TITLE,
-            console_path::CONFIGS,
-            &who,
-            &form(context, draft, review),
-        ),
-    )
+    let who = account_menu(&PageContext { page: console_path::CONFIGS, ..*context });
+    html_response(status, layout(TITLE, console_path::CONFIGS, &who, &form(context, draft, review)))
 }
 
 fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {
     let is_new = draft.md5.is_empty();
     let key = draft.key().ok().filter(|_| !is_new);
-    let back = key
-        .as_ref()
-        .map(|key| entry_link(console_path::CONFIG, key));
+    let back = key.as_ref().map(|key| entry_link(console_path::CONFIG, key));
     let kinds = KINDS.map(|(kind, _)| kind);
     let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
     html! {

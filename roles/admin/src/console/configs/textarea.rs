@@ -96,16 +96,8 @@ mod tests {
     #[test]
     fn unedited_text_comes_back_byte_for_byte() {
         let [feeds, pairs] = ["\n", "\r\n"].map(|it| it.repeat(limits::CONSOLE_COMPARED_LINES_MAX));
-        for text in [
-            "",
-            &feeds,
-            &pairs,
-            "a",
-            "\na\n",
-            "a\r\nb\r\n",
-            "a\rb",
-            "\r\n\n\ra\nb\r\n服",
-        ] {
+        for text in ["", &feeds, &pairs, "a", "\na\n", "a\r\nb\r\n", "a\rb", "\r\n\n\ra\nb\r\n服"]
+        {
             assert_eq!(restore_line_endings(&as_submitted(text), text), text);
         }
     }

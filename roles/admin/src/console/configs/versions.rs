@@ -27,11 +27,8 @@ const LATEST_ROWS: usize = 5;
 /// The section on the page of an entry, if it has versions that the user may read.
 pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
     context.configs.check_read(key).ok()?;
-    let query = VersionQuery {
-        key: Some(key.clone()),
-        limit: LATEST_ROWS,
-        ..VersionQuery::default()
-    };
+    let query =
+        VersionQuery { key: Some(key.clone()), limit: LATEST_ROWS, ..VersionQuery::default() };
     match context.node.config_versions(query).await {
         Ok(page) => (page.total > 0).then(|| html! {
             h2 { "Versions " span.soft { (figures::count(page.total as u64)) } }
@@ -52,16 +49,11 @@ pub(super) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiEr
     if search.check(context.configs).is_err() {
         return Ok(html! { (title) (permission_notice(context, Permission::ReadConfig)) });
     }
-    let found = search
-        .run(context.node, context.configs, limits::CONSOLE_ROWS_MAX)
-        .await?;
+    let found = search.run(context.node, context.configs, limits::CONSOLE_ROWS_MAX).await?;
     let page_below = |below: &str| {
         let filters = ["namespace", "group", "dataId", "named", "deleted"];
         let filters = filters.map(|name| (name, context.params.raw(name).unwrap_or_default()));
-        link(
-            CONFIG_HISTORY,
-            &[&filters[..], &[("below", below)]].concat(),
-        )
+        link(CONFIG_HISTORY, &[&filters[..], &[("below", below)]].concat())
     };
     let settings = context.node.meta();
     let stored = settings.configs().namespaces().map(|(id, _)| id);
@@ -172,9 +164,8 @@ pub(super) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
     let target = rollback.target(context.node, context.configs).await?;
     let current = configs::find(context.node, key).ok();
     // The rollback replaces only what this page shows.
-    let condition = current.as_ref().map_or("&ifAbsent=true".to_owned(), |it| {
-        format!("&ifMd5={}", it.md5())
-    });
+    let condition =
+        current.as_ref().map_or("&ifAbsent=true".to_owned(), |it| format!("&ifMd5={}", it.md5()));
     let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
     Ok(html! {
         (entry_heading(context, key, &format!("Roll back to {target}?")))
@@ -195,20 +186,12 @@ pub(crate) async fn roll_back(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let rollback = Rollback::from_params(&call.params)?;
-    rollback
-        .perform(&call.config_editor(node, PROTOCOL))
-        .await?;
-    Ok(redirect(
-        &(entry_link(CONFIG, &rollback.key) + "&done=true"),
-    ))
+    rollback.perform(&call.config_editor(node, PROTOCOL)).await?;
+    Ok(redirect(&(entry_link(CONFIG, &rollback.key) + "&done=true")))
 }
 
 fn address(version: &VersionSummary) -> String {
-    version
-        .author
-        .address
-        .map(|it| it.to_string())
-        .unwrap_or_default()
+    version.author.address.map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn version_link(path: &str, key: &ConfigKey, id: u64) -> String {
@@ -216,8 +199,5 @@ fn version_link(path: &str, key: &ConfigKey, id: u64) -> String {
 }
 
 fn rollback_link(key: &ConfigKey, id: u64, is_before: bool) -> String {
-    format!(
-        "{}&before={is_before}",
-        version_link(CONFIG_ROLLBACK, key, id)
-    )
+    format!("{}&before={is_before}", version_link(CONFIG_ROLLBACK, key, id))
 }

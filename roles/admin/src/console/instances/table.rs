@@ -115,10 +115,7 @@ async fn find(
     for slice in publishers.chunks(limits::QUERY_ROWS_MAX) {
         node.yield_now().await;
         let settings = node.meta();
-        for it in slice
-            .iter()
-            .flat_map(|it| effective_instances(&settings, service, it))
-        {
+        for it in slice.iter().flat_map(|it| effective_instances(&settings, service, it)) {
             found.total += 1;
             found.serving += u64::from(is_serving(&it));
             if !words.iter().all(|word| matches(&it, word)) {
@@ -138,9 +135,7 @@ async fn find(
             }
         }
     }
-    found
-        .rows
-        .sort_by(|one, other| one.address.cmp(&other.address));
+    found.rows.sort_by(|one, other| one.address.cmp(&other.address));
     Ok(found)
 }
 
@@ -150,13 +145,7 @@ fn matches(it: &EffectiveInstance, word: &str) -> bool {
         return InstanceAddress::new(word, it.address.port()).as_ref() == Some(&it.address);
     }
     let contains = |text: &str| contains_ignoring_case(text, word);
-    let names = [
-        &*it.address.to_string(),
-        &it.app,
-        &it.zone,
-        &it.instance.cluster,
-    ]
-    .map(contains);
+    let names = [&*it.address.to_string(), &it.app, &it.zone, &it.instance.cluster].map(contains);
     let mut metadata = it.instance.metadata.iter();
     names.contains(&true)
         || InstanceAddress::of_text(word).as_ref() == Some(&it.address)

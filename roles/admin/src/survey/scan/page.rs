@@ -90,10 +90,7 @@ fn query(table: ScanTable, after: PageCursor) -> Query {
         ScanTable::Publishers => Query::Publishers { selection, after },
         ScanTable::Subscribers => Query::Subscribers { selection, after },
         ScanTable::Watchers => Query::Configurators { selection, after },
-        ScanTable::Connections => Query::Connections {
-            address: None,
-            after,
-        },
+        ScanTable::Connections => Query::Connections { address: None, after },
     }
 }
 
@@ -180,18 +177,13 @@ impl<'a> RowSelector<'a> {
         {
             return None;
         }
-        let registration = Registration {
-            scope: scope.map(str::to_owned),
-            ..Registration::new(kind, row)
-        };
+        let registration =
+            Registration { scope: scope.map(str::to_owned), ..Registration::new(kind, row) };
         let alias = row.regist_id.alias().to_string();
         Some(ScanRow::Registration(alias, Box::new(registration)))
     }
 }
 
 fn convert<T>(slice: ResultPage<T>, select: impl Fn(T) -> Option<ScanRow>) -> ResultPage<ScanRow> {
-    ResultPage {
-        rows: slice.rows.into_iter().filter_map(select).collect(),
-        next: slice.next,
-    }
+    ResultPage { rows: slice.rows.into_iter().filter_map(select).collect(), next: slice.next }
 }

@@ -23,13 +23,8 @@ const NAME_ENDINGS: [&str; 17] = [
     "identityvalue",
 ];
 /// The names that count in `Name: value`. Others, such as "token", also precede a colon in prose.
-const HEADER_NAMES: [&str; 5] = [
-    "authorization",
-    "cookie",
-    "password",
-    "accesstoken",
-    "spas-signature",
-];
+const HEADER_NAMES: [&str; 5] =
+    ["authorization", "cookie", "password", "accesstoken", "spas-signature"];
 /// The length of 32 bytes in Base64: a key's secret, or the proof in a token.
 const SECRET_CHARS: usize = 43;
 /// The digits of the expiry in a login token.
@@ -62,11 +57,7 @@ impl Unescaped {
             }
         }
         offsets.push(text.len());
-        Self {
-            bytes,
-            offsets,
-            depths,
-        }
+        Self { bytes, offsets, depths }
     }
 
     /// The positions of everything that has the name or the shape of a credential.
@@ -101,9 +92,7 @@ impl Unescaped {
     fn named_value(&self, separator: usize) -> Option<Range<usize>> {
         let before = &self.bytes[..separator];
         let end = before.iter().rposition(|it| !b" +\"'[]".contains(it))? + 1;
-        let name = before[..end]
-            .rsplit(|it| !is_word(*it) && *it != b'.')
-            .next()?;
+        let name = before[..end].rsplit(|it| !is_word(*it) && *it != b'.').next()?;
         let is_quoted = before[end..].iter().any(|it| b"\"'".contains(it));
         let (next, depth) = (separator + 1, self.depths[separator]);
         let start = self.find(next, |byte, _| byte != b' ');
@@ -120,17 +109,13 @@ impl Unescaped {
     /// The value at `start`, without its quotes or its authentication scheme.
     fn value(&self, start: usize, depth: u8) -> Range<usize> {
         let until = |from, ends: &[u8], depth| {
-            from..self.find(from, |byte, its_depth| {
-                its_depth <= depth && ends.contains(&byte)
-            })
+            from..self.find(from, |byte, its_depth| its_depth <= depth && ends.contains(&byte))
         };
         let scheme = ["bearer ", "basic "].into_iter().find(|scheme| {
             let given = self.bytes.get(start..start + scheme.len());
             given.is_some_and(|it| it.eq_ignore_ascii_case(scheme.as_bytes()))
         });
-        let start = scheme.map_or(start, |it| {
-            self.find(start + it.len(), |byte, _| byte != b' ')
-        });
+        let start = scheme.map_or(start, |it| self.find(start + it.len(), |byte, _| byte != b' '));
         let is_assigned = self.bytes[..start].ends_with(b"=");
         match self.bytes[start..] {
             // The text has been redacted before.
@@ -148,9 +133,7 @@ impl Unescaped {
         let is_inside = |at: &usize| {
             self.depths[*at] > self.depths[start - 1] || !b"/?#\" \n".contains(&self.bytes[*at])
         };
-        let authority = (start..self.bytes.len())
-            .take(USERINFO_BYTES_MAX)
-            .take_while(is_inside);
+        let authority = (start..self.bytes.len()).take(USERINFO_BYTES_MAX).take_while(is_inside);
         Some(start..authority.filter(|at| self.bytes[*at] == b'@').last()?)
     }
 

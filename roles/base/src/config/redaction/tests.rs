@@ -98,9 +98,7 @@ fn json_stays_valid() {
 
 #[test]
 fn no_text_causes_a_panic() {
-    let parts = [
-        "token", "=", ":", "\"", "\\", "%", "%C3", "é", "://", "@", "Basic ", "",
-    ];
+    let parts = ["token", "=", ":", "\"", "\\", "%", "%C3", "é", "://", "@", "Basic ", ""];
     for number in 0..parts.len().pow(4) {
         let part = |place| parts[number / parts.len().pow(place) % parts.len()];
         redact(&(0..4).map(part).collect::<String>());

@@ -129,10 +129,7 @@ impl SeriesWriter {
             }
         }
         let mut options = OpenOptions::new();
-        Ok((
-            options.append(true).create(true).mode(0o600).open(path)?,
-            bytes,
-        ))
+        Ok((options.append(true).create(true).mode(0o600).open(path)?, bytes))
     }
 }
 
@@ -164,10 +161,7 @@ mod tests {
         let files = list(directory.path(), Series::Busy);
         assert!(files.iter().map(|it| it.bytes).sum::<u64>() <= BYTES_MAX / 8 * 3);
         let kept = first_bytes(directory.path(), Series::Busy);
-        assert!(
-            kept.len() > 30 && kept.iter().copied().eq(kept[0]..=255),
-            "{kept:?}"
-        );
+        assert!(kept.len() > 30 && kept.iter().copied().eq(kept[0]..=255), "{kept:?}");
         assert_eq!(first_bytes(directory.path(), Series::Regular), [7]);
     }
 

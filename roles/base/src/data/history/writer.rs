@@ -96,9 +96,7 @@ impl HistoryWriter {
     }
 
     fn log(&self, entry: &HistoryEntry) {
-        let node = entry
-            .node
-            .and_then(|it| self.shared.names().get(&it).cloned());
+        let node = entry.node.and_then(|it| self.shared.names().get(&it).cloned());
         tracing::info!(
             target: "rollcall::history",
             time_ms = entry.at_ms,

@@ -90,10 +90,7 @@ impl<'a> ShardReplayer<'a> {
         options: ShardReadOptions,
     ) -> Result<(Option<ExistingLog>, Option<ShardEnd>), RecoveryError> {
         let damages = self.damages;
-        let Some(ShardSegments {
-            manifest,
-            is_intact,
-        }) = self.list_segments(folder, options)?
+        let Some(ShardSegments { manifest, is_intact }) = self.list_segments(folder, options)?
         else {
             return Ok((None, None));
         };
@@ -140,9 +137,7 @@ impl<'a> ShardReplayer<'a> {
         folder: &JournalFolder,
         options: ShardReadOptions,
     ) -> Result<Option<ShardSegments>, RecoveryError> {
-        let bytes = folder
-            .read_whole(JournalFile::Manifest)
-            .map_err(RecoveryError::Disk)?;
+        let bytes = folder.read_whole(JournalFile::Manifest).map_err(RecoveryError::Disk)?;
         let on_disk = segments_in(folder)?;
         let path = folder.path().join(JournalFile::Manifest.to_string());
         let decoded = match bytes.as_deref().map(Manifest::decode) {
@@ -158,10 +153,7 @@ impl<'a> ShardReplayer<'a> {
             Ok(manifest) => {
                 let lost = self.has_missing_segment(folder, &manifest)?;
                 if !lost {
-                    return Ok(Some(ShardSegments {
-                        manifest,
-                        is_intact: true,
-                    }));
+                    return Ok(Some(ShardSegments { manifest, is_intact: true }));
                 }
             }
             Err(error) => {
@@ -209,12 +201,8 @@ impl<'a> ShardReplayer<'a> {
         options: ShardReadOptions,
     ) -> Result<Option<ShardEnd>, RecoveryError> {
         let file = JournalFile::Segment(segment);
-        let mut scanner = Scanner::new(ExpectedSegment {
-            cluster: Some(CLUSTER),
-            shard: shard.0,
-            segment,
-            salt,
-        });
+        let mut scanner =
+            Scanner::new(ExpectedSegment { cluster: Some(CLUSTER), shard: shard.0, segment, salt });
         let path = folder.path().join(file.to_string());
         let (mut refused, mut len) = (None, 0);
         let read = folder.read(file, |chunk| {
@@ -274,10 +262,7 @@ impl<'a> ShardReplayer<'a> {
             }
             _ => len,
         };
-        let end = ShardEnd {
-            boot_id,
-            is_sealed: tail == Tail::Sealed,
-        };
+        let end = ShardEnd { boot_id, is_sealed: tail == Tail::Sealed };
         (end, valid_len)
     }
 
@@ -344,9 +329,7 @@ fn header(folder: &JournalFolder, segment: u64) -> Option<SegmentHeader> {
         header = header.take().or_else(|| SegmentHeader::decode(chunk).ok());
         false
     };
-    folder
-        .read_while(JournalFile::Segment(segment), &mut on_chunk)
-        .ok()?;
+    folder.read_while(JournalFile::Segment(segment), &mut on_chunk).ok()?;
     header
 }
 

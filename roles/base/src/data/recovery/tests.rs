@@ -33,11 +33,7 @@ fn write(directory: &TempDir, file: &str, bytes: &[u8]) {
 
 /// Writes the `current` and mapping files as this build does.
 fn write_current(directory: &TempDir, generation: u64, cores: u16) {
-    write(
-        directory,
-        CURRENT,
-        &CurrentGeneration { generation, cores }.encode(),
-    );
+    write(directory, CURRENT, &CurrentGeneration { generation, cores }.encode());
     write(directory, MAPPING_FILE, mapping_text().as_bytes());
 }
 
@@ -81,11 +77,7 @@ fn a_migration_starts_with_an_empty_directory() {
 
     assert_eq!(generations_after_clearing(&directory, 2), [3]);
     assert!(directory.path().join("journal/3/0/manifest").exists());
-    assert_eq!(
-        generations_after_clearing(&directory, 2),
-        [3],
-        "nothing to remove"
-    );
+    assert_eq!(generations_after_clearing(&directory, 2), [3], "nothing to remove");
 }
 
 #[test]
@@ -108,17 +100,8 @@ fn a_killed_first_start_is_recovered_on_any_number_of_cores() {
         let journals = find(&directory, cores).expect("it can be taken over");
 
         // The mapping is unknown, so both shards are read whatever they contain.
-        assert_eq!(
-            journals.migrate_from,
-            Some(CurrentGeneration {
-                generation: 0,
-                cores: 2
-            })
-        );
-        assert_eq!(
-            journals.path_of(CoreId(0)),
-            directory.path().join("journal/1/0")
-        );
+        assert_eq!(journals.migrate_from, Some(CurrentGeneration { generation: 0, cores: 2 }));
+        assert_eq!(journals.path_of(CoreId(0)), directory.path().join("journal/1/0"));
     }
 }
 
@@ -142,25 +125,13 @@ fn a_single_generation_is_inferred_without_the_current_file() {
         }
 
         let other = find(&directory, 1).expect("it can be taken over");
-        assert_eq!(
-            other.migrate_from,
-            Some(CurrentGeneration {
-                generation: 3,
-                cores: 2
-            })
-        );
+        assert_eq!(other.migrate_from, Some(CurrentGeneration { generation: 3, cores: 2 }));
         let same = find(&directory, 2).expect("it can be taken over");
         assert!(!same.needs_migration());
         same.commit_generation().expect("begun");
 
         let text = read_current(&directory.path().join(JOURNAL)).expect("readable");
-        assert_eq!(
-            text,
-            Ok(CurrentGeneration {
-                generation: 3,
-                cores: 2
-            })
-        );
+        assert_eq!(text, Ok(CurrentGeneration { generation: 3, cores: 2 }));
     }
 }
 
@@ -168,50 +139,27 @@ fn a_single_generation_is_inferred_without_the_current_file() {
 fn several_generations_without_the_current_file_are_refused() {
     let directory = directory(&["3/0/manifest", "4/0/manifest"]);
     let missing = find(&directory, 1).expect_err("which era counts is not known");
-    assert_explains(
-        &missing,
-        &directory,
-        CURRENT,
-        "missing, and several journal generations",
-    );
+    assert_explains(&missing, &directory, CURRENT, "missing, and several journal generations");
 
     write_current(&directory, 3, 1);
     damage(&directory);
     let damaged = find(&directory, 1).expect_err("which era counts is not known");
-    assert_explains(
-        &damaged,
-        &directory,
-        CURRENT,
-        "damaged, and several journal generations",
-    );
+    assert_explains(&damaged, &directory, CURRENT, "damaged, and several journal generations");
 
-    assert_eq!(
-        generations(&directory.path().join(JOURNAL)).expect("readable"),
-        [3, 4]
-    );
+    assert_eq!(generations(&directory.path().join(JOURNAL)).expect("readable"), [3, 4]);
 }
 
 #[test]
 fn a_damaged_current_file_without_a_generation_is_refused() {
     let empty = directory(&["3/nothing"]);
     let missing = find(&empty, 1).expect_err("an era was there");
-    assert_explains(
-        &missing,
-        &empty,
-        CURRENT,
-        "missing, and the only journal generation",
-    );
+    assert_explains(&missing, &empty, CURRENT, "missing, and the only journal generation");
 
     let none = directory(&[]);
     write_current(&none, 3, 1);
     damage(&none);
     let damaged = find(&none, 1).expect_err("an era was there");
-    assert_explains(
-        &damaged,
-        &none,
-        CURRENT,
-        "damaged, and no journal generation",
-    );
+    assert_explains(&damaged, &none, CURRENT, "damaged, and no journal generation");
 }
 
 /// A shard with one service in each segment. The last segment is the active one.
@@ -240,11 +188,7 @@ fn write_shard(
         is_last_pending: false,
         next_segment: 100,
     };
-    write(
-        directory,
-        &format!("0/{shard}/manifest"),
-        &manifest.encode(),
-    );
+    write(directory, &format!("0/{shard}/manifest"), &manifest.encode());
     let each = records.len().div_ceil(segments.len());
     for (&segment, records) in segments.iter().zip(records.chunks(each)) {
         let header = SegmentHeader {
@@ -260,11 +204,7 @@ fn write_shard(
             writer.append(&JournalEntry::empty(service, *version), &mut bytes);
         }
         writer.close(&mut bytes);
-        write(
-            directory,
-            &format!("0/{shard}/{}", JournalFile::Segment(segment)),
-            &bytes,
-        );
+        write(directory, &format!("0/{shard}/{}", JournalFile::Segment(segment)), &bytes);
     }
 }
 
@@ -281,11 +221,7 @@ fn path(directory: &TempDir, file: &str) -> PathBuf {
 fn recovery_summary(directory: &TempDir) -> (usize, u64, bool) {
     let recovered = recover(directory).expect("it is read");
     let ExistingLog { has_gap, .. } = recovered.previous_run;
-    (
-        recovered.replayed.services.len(),
-        recovered.damages,
-        has_gap,
-    )
+    (recovered.replayed.services.len(), recovered.damages, has_gap)
 }
 
 #[test]
@@ -301,19 +237,13 @@ fn a_failed_write_is_a_gap() {
     write(&directory, "0/0/gap", b"");
 
     assert_eq!(recovery_summary(&directory), (1, 0, true));
-    assert!(
-        path(&directory, "0/0/gap").exists(),
-        "nothing is made up for yet"
-    );
+    assert!(path(&directory, "0/0/gap").exists(), "nothing is made up for yet");
 }
 
 #[test]
 fn without_a_manifest_every_segment_is_read_and_none_written_over() {
-    let losses: [(&str, Option<&[u8]>); 3] = [
-        ("missing", None),
-        ("empty", Some(b"")),
-        ("damaged", Some(b"RLCLMAN")),
-    ];
+    let losses: [(&str, Option<&[u8]>); 3] =
+        [("missing", None), ("empty", Some(b"")), ("damaged", Some(b"RLCLMAN"))];
     for (how, bytes) in losses {
         let directory = journal(&[3, 4]);
         let manifest = path(&directory, "0/0/manifest");
@@ -322,11 +252,8 @@ fn without_a_manifest_every_segment_is_read_and_none_written_over() {
             None => fs::remove_file(&manifest).expect("it was there"),
         }
 
-        let RecoveredShard {
-            previous_run,
-            replayed,
-            damages,
-        } = recover(&directory).expect("it is read");
+        let RecoveredShard { previous_run, replayed, damages } =
+            recover(&directory).expect("it is read");
 
         assert_eq!(replayed.services.len(), 2, "{how}");
         assert_eq!(
@@ -353,11 +280,7 @@ fn a_segment_that_is_missing_or_empty_is_a_gap_and_the_others_are_read() {
                 fs::remove_file(file).expect("it was there")
             }
 
-            assert_eq!(
-                recovery_summary(&directory),
-                (1, 1, true),
-                "{lost}, empty: {is_empty}"
-            );
+            assert_eq!(recovery_summary(&directory), (1, 1, true), "{lost}, empty: {is_empty}");
         }
     }
 }
@@ -365,12 +288,8 @@ fn a_segment_that_is_missing_or_empty_is_a_gap_and_the_others_are_read() {
 #[test]
 fn a_segment_that_was_never_started_is_not_a_gap() {
     let directory = journal(&[3]);
-    let manifest = Manifest {
-        key: 77,
-        segments: vec![3, 4],
-        is_last_pending: true,
-        next_segment: 5,
-    };
+    let manifest =
+        Manifest { key: 77, segments: vec![3, 4], is_last_pending: true, next_segment: 5 };
     write(&directory, "0/0/manifest", &manifest.encode());
 
     assert_eq!(recovery_summary(&directory), (1, 0, false));
@@ -426,10 +345,7 @@ fn damage_in_a_segment_is_a_gap() {
 
 #[test]
 fn a_damaged_tail_is_a_gap_and_a_torn_tail_is_not() {
-    let ends: [(&[u8], bool); 2] = [
-        (&[0x5a; 100], true),
-        (&[0, 0, 0, 0, 200, 0, 1, 9, 9], false),
-    ];
+    let ends: [(&[u8], bool); 2] = [(&[0x5a; 100], true), (&[0, 0, 0, 0, 200, 0, 1, 9, 9], false)];
     for (end, is_gap) in ends {
         let directory = journal(&[3]);
         let file = path(&directory, &segment_name(3));
@@ -477,10 +393,7 @@ fn another_mapping_causes_one_migration() {
     let directory = journal(&[3, 4]);
     assert!(!find(&directory, 1).expect("taken over").needs_migration());
     fs::remove_file(path(&directory, MAPPING_FILE)).expect("just written");
-    assert!(
-        find(&directory, 1).expect("taken over").needs_migration(),
-        "no rule is said"
-    );
+    assert!(find(&directory, 1).expect("taken over").needs_migration(), "no rule is said");
     write(&directory, MAPPING_FILE, b"0123456789abcdef\n");
 
     let journals = find(&directory, 1).expect("it can be taken over");
@@ -496,15 +409,7 @@ fn another_mapping_causes_one_migration() {
 /// Shards written with another mapping of services to cores, which looks arbitrary to this build.
 fn written_with_another_mapping(cores: u16, services: &[DataInfoId]) -> TempDir {
     let directory = directory(&[]);
-    write(
-        &directory,
-        CURRENT,
-        &CurrentGeneration {
-            generation: 0,
-            cores,
-        }
-        .encode(),
-    );
+    write(&directory, CURRENT, &CurrentGeneration { generation: 0, cores }.encode());
     write(&directory, MAPPING_FILE, b"489f2cbc314aa293\n");
     for shard in 0..cores {
         let versions = (2..).map(DatumVersion::new);
@@ -519,21 +424,11 @@ fn written_with_another_mapping(cores: u16, services: &[DataInfoId]) -> TempDir 
 
 #[test]
 fn a_migration_assigns_services_to_cores_by_slot() {
-    let services: Vec<_> = (0..100)
-        .map(|number| DataInfoId::new(&format!("service {number}"), "", ""))
-        .collect();
-    for (before, cores) in [
-        (1, 1),
-        (1, 2),
-        (1, 3),
-        (2, 1),
-        (2, 2),
-        (2, 3),
-        (3, 1),
-        (3, 2),
-        (3, 3),
-        (3, 4),
-    ] {
+    let services: Vec<_> =
+        (0..100).map(|number| DataInfoId::new(&format!("service {number}"), "", "")).collect();
+    for (before, cores) in
+        [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (2, 3), (3, 1), (3, 2), (3, 3), (3, 4)]
+    {
         let directory = written_with_another_mapping(before, &services);
         let journals = find(&directory, cores).expect("it can be taken over");
 
@@ -543,14 +438,8 @@ fn a_migration_assigns_services_to_cores_by_slot() {
             let seed = Seed(1);
             let recovered = journals.recover(core, seed, &mut Interner::new(seed), &is_mine);
             let recovered = recovered.expect("it is read");
-            assert_eq!(
-                (recovered.damages, recovered.previous_run.has_gap),
-                (0, false)
-            );
-            assert!(
-                recovered.previous_run.needs_snapshot,
-                "before the former era goes"
-            );
+            assert_eq!((recovered.damages, recovered.previous_run.has_gap), (0, false));
+            assert!(recovered.previous_run.needs_snapshot, "before the former era goes");
             assert_eq!(recovered.replayed.highest, DatumVersion::new(101));
             for service in recovered.replayed.services {
                 versions.insert(service.data_info_id, service.version);
@@ -575,11 +464,7 @@ fn services_of_another_core_count_as_damage() {
 
 #[test]
 fn a_special_file_is_refused_without_blocking() {
-    for file in [
-        CURRENT.to_owned(),
-        "0/0/manifest".to_owned(),
-        segment_name(3),
-    ] {
+    for file in [CURRENT.to_owned(), "0/0/manifest".to_owned(), segment_name(3)] {
         let directory = journal(&[3]);
         let path = path(&directory, &file);
         fs::remove_file(&path).expect("it was there");
@@ -589,10 +474,7 @@ fn a_special_file_is_refused_without_blocking() {
         let refused = recover(&directory).err().expect("a pipe");
 
         let text = refused.to_string();
-        assert!(
-            text.contains("not a regular file") && text.contains(&file),
-            "{text}"
-        );
+        assert!(text.contains("not a regular file") && text.contains(&file), "{text}");
     }
 }
 

@@ -85,12 +85,7 @@ impl AdminResponse {
             Err(_) if status == 200 => return Err(not_a_node("the response is not UTF-8")),
             Err(_) => String::new(),
         };
-        Ok(Self {
-            status,
-            body,
-            hint,
-            unreached_port: None,
-        })
+        Ok(Self { status, body, hint, unreached_port: None })
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
@@ -111,10 +106,7 @@ impl AdminResponse {
     /// The node's explanation of a failure.
     pub fn message(&self) -> Option<String> {
         let message = self.failure_fields().message?;
-        message
-            .as_str()
-            .filter(|it| !it.trim().is_empty())
-            .map(quoted)
+        message.as_str().filter(|it| !it.trim().is_empty()).map(quoted)
     }
 
     /// The start of the body, for an error.

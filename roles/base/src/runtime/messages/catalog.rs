@@ -189,10 +189,7 @@ impl ToolErrorCode {
             Self::NoService | Self::NoNamespace => RefusalKind::NotFound,
             _ => RefusalKind::Malformed,
         };
-        ToolError {
-            refusal: Refusal::new(kind, message),
-            code: Some(self),
-        }
+        ToolError { refusal: Refusal::new(kind, message), code: Some(self) }
     }
 }
 

@@ -21,10 +21,8 @@ impl RaftFile {
     /// Opens the file of this node on simulated storage.
     pub(crate) fn open_on(storage: impl StorageBackend, node: u64) -> Result<Self, String> {
         let database = SPEC.open_on(storage, |write| prepare(write, node));
-        let file = Self {
-            path: SPEC.file.into(),
-            database: database.map_err(|error| error.to_string())?,
-        };
+        let file =
+            Self { path: SPEC.file.into(), database: database.map_err(|error| error.to_string())? };
         let checked = file.check(node).map_err(|fault| fault.to_string());
         checked.map(|()| file)
     }
@@ -69,8 +67,7 @@ fn filled(directory: &TempDir) -> RaftFile {
     file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
     let entries: Vec<_> = (0..10).map(command).collect();
     file.append(&entries, Some(log_id(7))).expect("room");
-    file.save_snapshot(&meta(4), &state_of(&[0; 3 * CHUNK_BYTES / 2]))
-        .expect("room");
+    file.save_snapshot(&meta(4), &state_of(&[0; 3 * CHUNK_BYTES / 2])).expect("room");
     file.purge(log_id(2)).expect("room");
     file
 }
@@ -79,10 +76,7 @@ fn filled(directory: &TempDir) -> RaftFile {
 fn content(file: &RaftFile) -> impl PartialEq + std::fmt::Debug + use<> {
     (
         file.vote().expect("sound"),
-        (
-            file.committed().expect("sound"),
-            file.purged().expect("sound"),
-        ),
+        (file.committed().expect("sound"), file.purged().expect("sound")),
         file.last().expect("sound"),
         file.entries(.., usize::MAX).expect("sound"),
         file.snapshot().expect("sound"),
@@ -135,11 +129,9 @@ fn a_batch_is_bounded_by_bytes_and_has_one_entry_at_least() {
 fn an_older_snapshot_never_replaces_a_newer_one() {
     let file = filled(&directory());
 
-    file.save_snapshot(&meta(3), &state_of(b"older"))
-        .expect("room");
+    file.save_snapshot(&meta(3), &state_of(b"older")).expect("room");
     let stored = file.snapshot().expect("sound").expect("it was written").0;
-    file.save_snapshot(&meta(8), &state_of(b"newer"))
-        .expect("room");
+    file.save_snapshot(&meta(8), &state_of(b"newer")).expect("room");
     let (newest, data) = file.snapshot().expect("sound").expect("it was written");
     let data = data.read(0, usize::MAX);
 
@@ -153,10 +145,8 @@ fn an_installed_snapshot_purges_the_entries_that_it_includes() {
     let file = filled(&directory);
     assert_eq!(file.has_snapshot_of(log_id(20)), Ok(false));
 
-    file.install_snapshot(&meta(20), &state_of(b"state"))
-        .expect("room");
-    file.install_snapshot(&meta(15), &state_of(b"older"))
-        .expect("room");
+    file.install_snapshot(&meta(20), &state_of(b"state")).expect("room");
+    file.install_snapshot(&meta(15), &state_of(b"older")).expect("room");
 
     assert_eq!(file.has_snapshot_of(log_id(20)), Ok(true));
     assert_eq!(file.purged(), Ok(Some(log_id(20))));
@@ -185,10 +175,7 @@ fn the_file_of_another_node_is_refused() {
     let refused = RaftFile::open(directory.path(), NODE + 1).expect_err("a copied file");
 
     let text = refused.to_string();
-    assert!(
-        text.contains("belongs to node id 0123456789abcdef"),
-        "{text}"
-    );
+    assert!(text.contains("belongs to node id 0123456789abcdef"), "{text}");
     assert!(text.contains("raft.redb: damaged: "), "{text}");
 }
 
@@ -202,10 +189,7 @@ fn a_node_that_lost_its_file_never_votes_again_with_its_id() {
     let new = RaftFile::open(directory.path(), NODE + 1);
 
     let text = refused.to_string();
-    assert!(
-        text.contains("missing, but this node (id 0123456789abcdef) has voted"),
-        "{text}"
-    );
+    assert!(text.contains("missing, but this node (id 0123456789abcdef) has voted"), "{text}");
     assert!(text.contains("rejoin the cluster as a new node"), "{text}");
     assert!(new.is_ok(), "another number: {new:?}");
 }
@@ -229,10 +213,7 @@ fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took()
     file.append(&[command(1)], None).expect("room");
 
     let text = snapshot.expect_err("no room").to_string();
-    assert!(
-        text.contains("raft.redb: ") && text.contains("No space left"),
-        "{text}"
-    );
+    assert!(text.contains("raft.redb: ") && text.contains("No space left"), "{text}");
     assert_eq!(stored, (Ok(Some(Vote::new(3, NODE))), Ok(Some(log_id(0)))));
     assert_eq!(file.last(), Ok(Some(log_id(1))));
 }
@@ -276,26 +257,17 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
 
         if bytes.is_some() {
             let error = read.expect_err("damaged").to_string();
-            assert!(
-                error.contains("raft.redb: ") && error.contains(text),
-                "{error}"
-            );
+            assert!(error.contains("raft.redb: ") && error.contains(text), "{error}");
         }
         assert!(refused.to_string().contains(text), "{refused}");
-        assert!(
-            refused.to_string().contains("never restore an older copy"),
-            "{refused}"
-        );
+        assert!(refused.to_string().contains("never restore an older copy"), "{refused}");
     }
 }
 
 #[test]
 fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
     for (bytes, text) in [
-        (
-            Some(&b"changed, and long enough"[..]),
-            "snapshot piece 1 has checksum",
-        ),
+        (Some(&b"changed, and long enough"[..]), "snapshot piece 1 has checksum"),
         (None, "snapshot has 1048320 bytes, expected 1572480"),
     ] {
         let directory = directory();
@@ -348,14 +320,9 @@ fn the_raft_file_format_is_unchanged() {
     let mut written = encode(&Vote::new_committed(3, NODE));
     written.extend(encode(&command(5)));
     written.extend(encode(&meta(4)));
-    written.extend(encode(
-        &rollcall_core::meta::cluster::ClusterState::default(),
-    ));
+    written.extend(encode(&rollcall_core::meta::cluster::ClusterState::default()));
 
-    assert_eq!(
-        (SPEC.format, written.len(), crc32fast::hash(&written)),
-        (1, 252, 3_418_849_933)
-    );
+    assert_eq!((SPEC.format, written.len(), crc32fast::hash(&written)), (1, 252, 3_418_849_933));
 }
 
 #[test]
@@ -365,21 +332,16 @@ fn a_staged_snapshot_replaces_the_stored_one_only_when_it_is_complete_and_newer(
     let data: Vec<u8> = (0..=250).cycle().take(3 * CHUNK_BYTES).collect();
     let stage = || {
         let pieces = data.chunks(CHUNK_BYTES + 9);
-        pieces.fold(0, |next, piece| {
-            file.stage_snapshot(next, piece).expect("room")
-        })
+        pieces.fold(0, |next, piece| file.stage_snapshot(next, piece).expect("room"))
     };
 
     stage();
     assert!(file.snapshot().expect("sound") == before);
-    file.save_staged_snapshot(&meta(3), &state_of(&data))
-        .expect("room");
+    file.save_staged_snapshot(&meta(3), &state_of(&data)).expect("room");
     assert!(file.snapshot().expect("sound") == before);
-    file.stage_snapshot(20, b"left by an interrupted snapshot")
-        .expect("room");
+    file.stage_snapshot(20, b"left by an interrupted snapshot").expect("room");
     stage();
-    file.save_staged_snapshot(&meta(8), &state_of(&data))
-        .expect("room");
+    file.save_staged_snapshot(&meta(8), &state_of(&data)).expect("room");
 
     assert!(file.snapshot().expect("sound") == Some((meta(8), state_of(&data))));
 }
@@ -399,12 +361,8 @@ fn the_format_rises_with_the_first_config_command_in_the_log_or_in_a_snapshot() 
     assert_eq!(format(&by_log), Some(vec![1, 0, 0, 0]));
 
     let (log_id, payload) = (log_id(10), EntryPayload::Normal(config));
-    by_log
-        .append(&[LogEntry { log_id, payload }], None)
-        .expect("room");
-    by_snapshot
-        .install_snapshot(&meta(20), &state_of(&encode(&state)))
-        .expect("room");
+    by_log.append(&[LogEntry { log_id, payload }], None).expect("room");
+    by_snapshot.install_snapshot(&meta(20), &state_of(&encode(&state))).expect("room");
 
     for file in [by_log, by_snapshot] {
         assert_eq!(format(&file), Some(vec![2, 0, 0, 0]));

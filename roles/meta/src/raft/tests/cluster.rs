@@ -13,10 +13,7 @@ fn commands_of_all_nodes_have_one_order_everywhere() {
         world.bootstrap_cluster(3).await;
 
         let proposals: Vec<_> = (0..60).map(|number| 1 + number % 3).collect();
-        let proposals: Vec<_> = proposals
-            .into_iter()
-            .map(|at| (at, world.propose(at)))
-            .collect();
+        let proposals: Vec<_> = proposals.into_iter().map(|at| (at, world.propose(at))).collect();
         for (at, proposal) in proposals {
             let answer = world.answer(at, proposal).await;
             // If two proposals overtake each other, every node refuses the older one.
@@ -68,10 +65,7 @@ fn five_nodes_tolerate_two_failures_but_not_three() {
         let answer = world.answer(others[2], stuck).await;
 
         let why = answer.expect_err("two of five are no majority");
-        assert!(
-            matches!(why, NotCommitted::NoLeader | NotCommitted::Unknown),
-            "{why}"
-        );
+        assert!(matches!(why, NotCommitted::NoLeader | NotCommitted::Unknown), "{why}");
         assert_eq!(world.machine(others[2]).state, last);
         for id in [leader, others[0], others[1]] {
             world.start(id).await;
@@ -118,9 +112,7 @@ fn a_partitioned_leader_stops_leading_and_commits_nothing() {
         let lost = world.propose(leader);
         let next = world.leader(&others).await;
         world
-            .until("its own doubt", |machines| {
-                machines[&leader].leadership == Leadership::NoLeader
-            })
+            .until("its own doubt", |machines| machines[&leader].leadership == Leadership::NoLeader)
             .await;
         assert_eq!(world.machine(leader).state, before);
         world.commit(next).await;
@@ -140,22 +132,11 @@ fn a_partitioned_follower_does_not_depose_the_leader() {
     run(|world| async move {
         let leader = world.bootstrap_cluster(3).await;
         let isolated = (1..=3).find(|id| *id != leader).expect("three");
-        let term = || {
-            world
-                .node(isolated)
-                .raft
-                .metrics()
-                .borrow()
-                .vote
-                .leader_id
-                .term
-        };
+        let term = || world.node(isolated).raft.metrics().borrow().vote.leader_id.term;
 
         world.cut(isolated, true);
         world
-            .until("its doubt", |machines| {
-                machines[&isolated].leadership == Leadership::NoLeader
-            })
+            .until("its doubt", |machines| machines[&isolated].leadership == Leadership::NoLeader)
             .await;
         let before = term();
         let alone = world.propose(isolated);
@@ -168,10 +149,7 @@ fn a_partitioned_follower_does_not_depose_the_leader() {
         world.wait_in_sync(&[1, 2, 3]).await;
 
         assert_eq!(why, Err(NotCommitted::NoLeader));
-        assert_eq!(
-            before, after,
-            "it stood for election, and would depose the leader"
-        );
+        assert_eq!(before, after, "it stood for election, and would depose the leader");
         assert_ne!(leads, isolated);
     });
 }
@@ -238,10 +216,7 @@ fn a_removed_leader_hands_over_and_any_node_can_remove_a_dead_voter() {
         let next = world.leader(&others).await;
         let follows: Vec<_> = others.into_iter().filter(|id| *id != next).collect();
         world.kill(follows[0]).await;
-        let taken_out = world
-            .node(follows[1])
-            .remove_voter(NodeId(follows[0]))
-            .await;
+        let taken_out = world.node(follows[1]).remove_voter(NodeId(follows[0])).await;
         assert!(taken_out.is_ok(), "{taken_out:?}");
         world.voters(next, &[next, follows[1]]).await;
         world.commit(follows[1]).await;
@@ -321,20 +296,11 @@ fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
             // Together these values need several snapshot chunks.
             let (name, value) = (format!("long-{number}"), "x".repeat(900 << 10));
             let proposal = world.propose_value(&name, value, leader);
-            world
-                .answer(leader, proposal)
-                .await
-                .expect("a leader")
-                .expect("room");
+            world.answer(leader, proposal).await.expect("a leader").expect("room");
         }
 
         let raft = world.node(leader).raft.clone();
-        let applied = raft
-            .metrics()
-            .borrow()
-            .last_applied
-            .expect("commands")
-            .index;
+        let applied = raft.metrics().borrow().last_applied.expect("commands").index;
         raft.trigger().snapshot().await.expect("a leader");
         let mut metrics = raft.metrics();
         let is_made = |index| move |snapshot: openraft::LogId<u64>| snapshot.index >= index;
@@ -435,10 +401,7 @@ fn a_node_reports_its_failed_disk_and_the_others_continue() {
         world.commit(others[0]).await;
         let health = world.node(leader).status();
         assert!(health.is_ready(), "{health:?}");
-        assert_eq!(
-            (health.voters.len(), health.last_index),
-            (3, health.applied)
-        );
+        assert_eq!((health.voters.len(), health.last_index), (3, health.applied));
 
         world.node(leader).disk.close().await;
         let lost = world.propose(leader);

@@ -92,9 +92,7 @@ async fn run_scenario(world: Rc<World>) {
         }
     }
     let minute = Duration::from_secs(60);
-    world
-        .until("an end", minute, |_| active_faults.get() == 0)
-        .await;
+    world.until("an end", minute, |_| active_faults.get() == 0).await;
     settle(&world).await;
     restart_all(&world).await;
 }
@@ -130,10 +128,8 @@ async fn settle(world: &Rc<World>) {
     }
     let are_in_sync = |world: &World| {
         let processes = world.processes.borrow();
-        let indexes: BTreeSet<_> = processes
-            .values()
-            .map(|process| process.machine.index)
-            .collect();
+        let indexes: BTreeSet<_> =
+            processes.values().map(|process| process.machine.index).collect();
         indexes.len() == 1
     };
     world.until("all level", LEADER_TIMEOUT, are_in_sync).await;
@@ -142,9 +138,7 @@ async fn settle(world: &Rc<World>) {
 #[test]
 fn nothing_is_lost_and_one_leads_whatever_fails() {
     let count = std::env::var("ROLLCALL_SIM_SEEDS").ok();
-    let count = count.map_or(SEEDS, |count| {
-        count.parse().expect("ROLLCALL_SIM_SEEDS is a number")
-    });
+    let count = count.map_or(SEEDS, |count| count.parse().expect("ROLLCALL_SIM_SEEDS is a number"));
     for seed in 0..count {
         run_seed(seed, false);
     }
@@ -153,9 +147,7 @@ fn nothing_is_lost_and_one_leads_whatever_fails() {
 #[test]
 fn a_fresh_seed_is_deterministic() {
     let seed = std::env::var("ROLLCALL_SIM_SEED").ok();
-    let seed = seed.map_or(SEEDS, |seed| {
-        seed.parse().expect("ROLLCALL_SIM_SEED is a number")
-    });
+    let seed = seed.map_or(SEEDS, |seed| seed.parse().expect("ROLLCALL_SIM_SEED is a number"));
 
     let (first, second) = (run_seed(seed, false), run_seed(seed, false));
 
@@ -226,11 +218,7 @@ fn a_heartbeat_during_the_pre_vote_cancels_the_campaign() {
             };
             let leader = (1..=NODE_COUNT).find(leads).expect("one leads");
             // This follower misses the heartbeats, so it would grant the third node a pre-vote.
-            world
-                .network
-                .cut
-                .borrow_mut()
-                .insert((leader, leader % NODE_COUNT + 1));
+            world.network.cut.borrow_mut().insert((leader, leader % NODE_COUNT + 1));
 
             // Resume at about the time of the followers' pre-vote.
             world.executor.freeze(leader, true);

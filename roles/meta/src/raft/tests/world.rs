@@ -80,11 +80,7 @@ impl RaftPeers for TestRaftPeers {
 
     fn node_at(&self, address: &str) -> Option<NodeId> {
         let id = *self.1.addresses.borrow().get(address)?;
-        self.1
-            .nodes
-            .borrow()
-            .contains_key(&id)
-            .then_some(NodeId(id))
+        self.1.nodes.borrow().contains_key(&id).then_some(NodeId(id))
     }
 }
 
@@ -134,16 +130,11 @@ impl World {
             peers: Rc::new(TestRaftPeers(id, Rc::clone(self))),
             events: Rc::default(),
         };
-        let directory = RaftDirectory {
-            path: disk.path().to_owned(),
-            node: NodeId(id),
-        };
+        let directory = RaftDirectory { path: disk.path().to_owned(), node: NodeId(id) };
         let disk = directory.open().await.expect("a sound file");
         let node = RaftNode::start(disk, &setup).await.expect("a sound file");
         self.nodes.borrow_mut().insert(id, Rc::clone(&node));
-        self.machines
-            .borrow_mut()
-            .insert(id, RecordedState::default());
+        self.machines.borrow_mut().insert(id, RecordedState::default());
         rt::spawn(Self::listen(Rc::clone(self), id, Rc::downgrade(&node)));
         node
     }
@@ -157,8 +148,7 @@ impl World {
 
     /// Sets the cluster name and size for nodes that start later.
     pub(super) fn configure(&self, name: &str, count: u64) {
-        self.charter
-            .replace(BootstrapConfig::new(name, (1..=count).map(address)));
+        self.charter.replace(BootstrapConfig::new(name, (1..=count).map(address)));
     }
 
     /// Bootstraps a cluster of nodes 1 to `count`. Returns the leader once all nodes know it.
@@ -170,9 +160,7 @@ impl World {
         let all: Vec<_> = (1..=count).collect();
         let leader = self.leader(&all).await;
         self.until("its name for itself", |machines| {
-            machines
-                .values()
-                .all(|machine| machine.state.parameters().is_some())
+            machines.values().all(|machine| machine.state.parameters().is_some())
         })
         .await;
         leader
@@ -245,9 +233,7 @@ impl World {
         if let Some(machine) = self.machines.borrow_mut().get_mut(&id) {
             machine.on_event(event);
             let mut history = self.history.borrow_mut();
-            let first = history
-                .entry(machine.index)
-                .or_insert_with(|| machine.state.clone());
+            let first = history.entry(machine.index).or_insert_with(|| machine.state.clone());
             assert_eq!(*first, machine.state, "two states at {:?}", machine.index);
         }
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
@@ -277,12 +263,9 @@ impl World {
             let leader = *among.iter().find(leads)?;
             let follows = Leadership::Follower(NodeId(leader));
             let mut others = among.iter().filter(|id| **id != leader);
-            others
-                .all(|id| machines[id].leadership == follows)
-                .then_some(leader)
+            others.all(|id| machines[id].leadership == follows).then_some(leader)
         };
-        self.until("a leader", |machines| leader(machines).is_some())
-            .await;
+        self.until("a leader", |machines| leader(machines).is_some()).await;
         leader(&self.machines.borrow()).expect("it was so a moment ago")
     }
 
@@ -295,10 +278,7 @@ impl World {
             *known == [voters.clone()]
         });
         let met = ExecutorRuntime::timeout(TIMEOUT, met).await;
-        assert!(
-            met.is_ok_and(|met| met.is_ok()),
-            "never came: voters {voters:?}"
-        );
+        assert!(met.is_ok_and(|met| met.is_ok()), "never came: voters {voters:?}");
     }
 
     /// Waits until a node sees `newcomer` as a voter. The change is then usually still in progress,
@@ -353,16 +333,10 @@ impl World {
     /// Waits until these nodes have all applied the same index.
     pub(super) async fn wait_in_sync(&self, among: &[u64]) {
         let newest = |machines: &BTreeMap<u64, RecordedState>| {
-            among
-                .iter()
-                .map(|id| machines[id].index)
-                .max()
-                .expect("nodes")
+            among.iter().map(|id| machines[id].index).max().expect("nodes")
         };
         let is_in_sync = |machines: &BTreeMap<u64, RecordedState>| {
-            among
-                .iter()
-                .all(|id| machines[id].index == newest(machines))
+            among.iter().all(|id| machines[id].index == newest(machines))
         };
         self.until("all level", is_in_sync).await;
     }

@@ -48,10 +48,7 @@ fn id(term: u64, index: u64) -> LogId {
 }
 
 fn blank(term: u64, index: u64) -> LogEntry {
-    LogEntry {
-        log_id: id(term, index),
-        payload: EntryPayload::Blank,
-    }
+    LogEntry { log_id: id(term, index), payload: EntryPayload::Blank }
 }
 
 fn voters(ids: &[u64]) -> Membership<u64, BasicNode> {
@@ -60,10 +57,7 @@ fn voters(ids: &[u64]) -> Membership<u64, BasicNode> {
 }
 
 fn change(index: u64, ids: &[u64]) -> LogEntry {
-    LogEntry {
-        log_id: id(TERM, index),
-        payload: EntryPayload::Membership(voters(ids)),
-    }
+    LogEntry { log_id: id(TERM, index), payload: EntryPayload::Membership(voters(ids)) }
 }
 
 fn append(prev: Option<LogId>, entries: Vec<LogEntry>) -> AppendEntriesRequest<TypeConfig> {
@@ -93,12 +87,7 @@ fn chunk(last: LogId, changed: LogId, ids: &[u64]) -> RaftRequest {
 fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
     let last = Some(id(TERM, 2));
     let entries = |prev, entries| RaftRequest::Append(append(prev, entries));
-    let by = |vote| {
-        RaftRequest::Append(AppendEntriesRequest {
-            vote,
-            ..append(last, Vec::new())
-        })
-    };
+    let by = |vote| RaftRequest::Append(AppendEntriesRequest { vote, ..append(last, Vec::new()) });
     let vote = |vote| RaftRequest::Vote(VoteRequest::new(vote, last));
     let commit = AppendEntriesRequest {
         leader_commit: Some(id(TERM - 1, 1_000)),
@@ -110,42 +99,21 @@ fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
     };
     vec![
         ("a gap", entries(last, vec![blank(TERM, 9)])),
-        (
-            "a repeated index",
-            entries(last, vec![blank(TERM, 3), blank(TERM, 3)]),
-        ),
+        ("a repeated index", entries(last, vec![blank(TERM, 3), blank(TERM, 3)])),
         ("an earlier term", entries(last, vec![blank(TERM - 1, 3)])),
         ("a future term", entries(last, vec![blank(TERM + 1, 3)])),
-        (
-            "the last index",
-            entries(Some(id(TERM, u64::MAX)), vec![blank(TERM, 0)]),
-        ),
+        ("the last index", entries(Some(id(TERM, u64::MAX)), vec![blank(TERM, 0)])),
         ("no voters", entries(last, vec![change(3, &[])])),
         ("a commit index of another log", RaftRequest::Append(commit)),
         ("a rewrite of applied entries", RaftRequest::Append(rewrite)),
-        (
-            "the recipient as leader",
-            by(Vote::new_committed(TERM + 1, ME)),
-        ),
+        ("the recipient as leader", by(Vote::new_committed(TERM + 1, ME))),
         ("a candidate as leader", by(Vote::new(TERM + 1, LEADER))),
         ("the last term", by(Vote::new_committed(u64::MAX, LEADER))),
         ("the recipient as candidate", vote(Vote::new(TERM + 1, ME))),
-        (
-            "a leader as candidate",
-            vote(Vote::new_committed(TERM + 1, LEADER)),
-        ),
-        (
-            "a snapshot at the last index",
-            chunk(id(TERM, u64::MAX), id(TERM, 0), &[LEADER]),
-        ),
-        (
-            "a snapshot before its voters",
-            chunk(id(TERM, 7), id(TERM, 8), &[LEADER]),
-        ),
-        (
-            "a snapshot without voters",
-            chunk(id(TERM, 7), id(TERM, 0), &[]),
-        ),
+        ("a leader as candidate", vote(Vote::new_committed(TERM + 1, LEADER))),
+        ("a snapshot at the last index", chunk(id(TERM, u64::MAX), id(TERM, 0), &[LEADER])),
+        ("a snapshot before its voters", chunk(id(TERM, 7), id(TERM, 8), &[LEADER])),
+        ("a snapshot without voters", chunk(id(TERM, 7), id(TERM, 0), &[])),
     ]
 }
 
@@ -153,10 +121,7 @@ fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
 fn a_follower_drops_impossible_requests_and_keeps_replicating() {
     run(async {
         let directory = tempfile::tempdir().expect("a directory");
-        let directory = RaftDirectory {
-            path: directory.path().to_owned(),
-            node: NodeId(ME),
-        };
+        let directory = RaftDirectory { path: directory.path().to_owned(), node: NodeId(ME) };
         let setup = RaftSetup {
             me: NodeId(ME),
             charter: BootstrapConfig::new("prod", [""; 0]),
@@ -211,11 +176,7 @@ fn a_leader_drops_impossible_responses() {
             (at(9), PartialSuccess(at(1_000)), false),
             (at(9), HigherVote(Vote::new(TERM - 1, ME)), false),
             (at(9), HigherVote(Vote::new(u64::MAX, ME)), false),
-            (
-                at(9),
-                HigherVote(Vote::new_committed(TERM + 1, LEADER)),
-                false,
-            ),
+            (at(9), HigherVote(Vote::new_committed(TERM + 1, LEADER)), false),
             (at(9), HigherVote(Vote::new(TERM + 1, ME)), true),
             (at(9), Conflict, true),
             (at(7), Success, true),
@@ -227,9 +188,7 @@ fn a_leader_drops_impossible_responses() {
             peer.0.replace(encode(&RaftResponse::Append(Ok(response))));
             let option = RPCOption::new(Duration::from_secs(30));
 
-            let result = client
-                .append_entries(append(prev, Vec::new()), option)
-                .await;
+            let result = client.append_entries(append(prev, Vec::new()), option).await;
 
             assert_eq!(result.is_ok(), is_valid, "{what}");
         }
@@ -259,10 +218,7 @@ fn an_error_nested_without_end_is_not_decoded() {
     let level = [0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let bytes = [variants.as_flattened(), &level.repeat(1 << 20)].concat();
 
-    for request in [
-        RaftRequest::Append(append(None, Vec::new())),
-        RaftRequest::Introduce,
-    ] {
+    for request in [RaftRequest::Append(append(None, Vec::new())), RaftRequest::Introduce] {
         assert!(decode_reply(&request, variant_of(&encode(&request)), &bytes).is_none());
     }
 }

@@ -86,8 +86,7 @@ impl Gateway {
             }
             Err(Interrupted("the export did not finish; retry".to_owned()))
         });
-        body.await
-            .map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))
+        body.await.map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))
     }
 
     /// Stores the entries of a zip file, if the caller may write all of them.
@@ -99,21 +98,12 @@ impl Gateway {
         let (grant, permission) = (self.config_grant(caller), Permission::WriteConfig);
         self.guard.borrow().check_any_config(&grant, permission)?;
         let _permit = self.configs.archives.acquire(caller.peer.ip()).await?;
-        let (guard, store, now_ms) = (
-            self.guard.borrow().clone(),
-            self.configs(),
-            Clock::now().wall_ms,
-        );
+        let (guard, store, now_ms) =
+            (self.guard.borrow().clone(), self.configs(), Clock::now().wall_ms);
         let mut memory = ImportMemory::new(Arc::clone(&self.transfer_memory));
         let planned = off_core(move || {
-            let Export {
-                entries,
-                mut invalid,
-                warnings,
-            } = unpack(&upload, &mut memory)?;
-            entries
-                .iter()
-                .try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
+            let Export { entries, mut invalid, warnings } = unpack(&upload, &mut memory)?;
+            entries.iter().try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
             Ok::<_, ImportFailure>((
                 ImportPlan::new(&store, entries, upload.policy, now_ms),
@@ -121,21 +111,12 @@ impl Gateway {
                 memory,
             ))
         });
-        let (
-            ImportPlan {
-                writes,
-                failed,
-                skipped,
-            },
-            unrecognized,
-            _memory,
-        ) = planned.await??;
+        let (ImportPlan { writes, failed, skipped }, unrecognized, _memory) = planned.await??;
         let mut written = 0;
         for (command, kept) in writes {
             let count = command.keys().count();
-            let result = self
-                .write_config(caller, command, kept, TransferReservation::default())
-                .await;
+            let result =
+                self.write_config(caller, command, kept, TransferReservation::default()).await;
             result.map_err(|it| {
                 Refusal::new(
                     it.kind,
@@ -144,12 +125,7 @@ impl Gateway {
             })?;
             written += count;
         }
-        Ok(ImportOutcome {
-            written,
-            failed,
-            skipped,
-            unrecognized,
-        })
+        Ok(ImportOutcome { written, failed, skipped, unrecognized })
     }
 }
 
@@ -160,11 +136,7 @@ fn compress(
     sender: &SyncSender<Option<Bytes>>,
 ) {
     let is_read = &Cell::new(true);
-    let writer = PieceWriter {
-        sender,
-        is_read,
-        piece: Vec::new(),
-    };
+    let writer = PieceWriter { sender, is_read, piece: Vec::new() };
     let entries = entries.into_iter().take_while(|_| is_read.get());
     if config_archive::write(writer, entries, format).is_ok() {
         // The client may be gone.
@@ -202,10 +174,8 @@ fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, Im
         return Ok(Export::default());
     };
     // The directory is read as a whole, and may be all that the file consists of.
-    let files = zip
-        .windows(DIRECTORY_SIGNATURE.len())
-        .filter(|it| *it == DIRECTORY_SIGNATURE)
-        .count();
+    let files =
+        zip.windows(DIRECTORY_SIGNATURE.len()).filter(|it| *it == DIRECTORY_SIGNATURE).count();
     memory.add(zip.len() + files * limits::CONFIG_ARCHIVED_FILE_BYTES)?;
     let mut reserved = Ok(());
     let export = config_archive::read_within(
@@ -234,12 +204,7 @@ impl ImportMemory {
     const STEP_BYTES: usize = 2 * limits::TRANSFER_SMALL_BYTES_MAX;
 
     fn new(node: Arc<TransferMemory>) -> Self {
-        Self {
-            node,
-            used: 0,
-            steps: Vec::new(),
-            waited: Duration::ZERO,
-        }
+        Self { node, used: 0, steps: Vec::new(), waited: Duration::ZERO }
     }
 
     /// Blocks until the node has the memory.

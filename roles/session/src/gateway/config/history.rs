@@ -39,29 +39,16 @@ impl Gateway {
             limit: 1,
             ..VersionQuery::default()
         };
-        let found = self
-            .config_versions(caller, name, query)
-            .await?
-            .versions
-            .pop();
+        let found = self.config_versions(caller, name, query).await?.versions.pop();
         let Some(found) = found.filter(|it| id.is_none_or(|id| it.id == id)) else {
             return Ok(None);
         };
-        let bytes = found
-            .before
-            .iter()
-            .chain(&found.after)
-            .map(|it| it.bytes)
-            .sum();
+        let bytes = found.before.iter().chain(&found.after).map(|it| it.bytes).sum();
         let memory = self.reserve(TransferKind::Response, bytes).await?;
-        match self
-            .control
-            .read(caller.peer.ip(), ControlRequest::ConfigVersion(found.id))
-            .await?
-        {
-            ControlResponse::ConfigVersion(version) => Ok(version?
-                .filter(|it| it.key == found.key)
-                .map(|it| (*it, memory))),
+        match self.control.read(caller.peer.ip(), ControlRequest::ConfigVersion(found.id)).await? {
+            ControlResponse::ConfigVersion(version) => {
+                Ok(version?.filter(|it| it.key == found.key).map(|it| (*it, memory)))
+            }
             _ => Err(no_response()),
         }
     }

@@ -51,12 +51,7 @@ impl ListenerDriver {
         {
             let number = notification.number;
             encoded.take_if(|(known, _)| *known != number);
-            let encode = || {
-                (
-                    number,
-                    response::notification(number, &notification.key.name()),
-                )
-            };
+            let encode = || (number, response::notification(number, &notification.key.name()));
             let (_, message) = encoded.get_or_insert_with(encode);
             connection.outbox.send(message.clone(), None);
             let counter = match notification.is_retry {
@@ -94,9 +89,7 @@ impl ConfigPoll {
         if changed.is_empty() {
             self.gateway.refuse_if_moving()?;
         }
-        driver
-            .polled_count
-            .update(|count| count + changed.len() as u64);
+        driver.polled_count.update(|count| count + changed.len() as u64);
         Ok(changed)
     }
 }
@@ -105,10 +98,7 @@ impl Drop for ConfigPoll {
     fn drop(&mut self) {
         let driver = &self.gateway.configs.listeners;
         driver.polls.borrow_mut().remove(&self.number);
-        driver
-            .table
-            .borrow_mut()
-            .close(ListenerId::Poll(self.number));
+        driver.table.borrow_mut().close(ListenerId::Poll(self.number));
     }
 }
 
@@ -117,10 +107,7 @@ impl Gateway {
     pub(super) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
         let driver = &self.configs.listeners;
         update(&mut driver.table.borrow_mut());
-        let (ready, now) = (
-            driver.table.borrow_mut().take_ready(),
-            CoreClock::monotonic(),
-        );
+        let (ready, now) = (driver.table.borrow_mut().take_ready(), CoreClock::monotonic());
         for id in ready {
             match id {
                 ListenerId::Stream(id) => {
@@ -180,16 +167,9 @@ impl Gateway {
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
         let store = self.configs();
-        let keys = listened
-            .iter()
-            .filter_map(|it| ListenKey::of(&store, &it.name).ok());
+        let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
         self.configs.feed.listen(keys.map(|it| it.key));
-        ListenRequest::new(
-            caller,
-            listened,
-            &self.guard.borrow(),
-            &self.configs.current(),
-        )
+        ListenRequest::new(caller, listened, &self.guard.borrow(), &self.configs.current())
     }
 
     /// The entries that the response to a request reports as changed.
@@ -229,23 +209,17 @@ impl Gateway {
         /// No change has this number, so its acknowledgement is ignored.
         const NO_CHANGE: u64 = 0;
         let table = self.configs.listeners.table.borrow();
-        let mut keys = table
-            .listens_of(ListenerId::Stream(connection.id()))
-            .peekable();
+        let mut keys = table.listens_of(ListenerId::Stream(connection.id())).peekable();
         let has_listens = keys.peek().is_some();
         for key in keys.take_while(|_| connection.outbox.has_room()) {
-            connection
-                .outbox
-                .send(response::notification(NO_CHANGE, &key.name()), None);
+            connection.outbox.send(response::notification(NO_CHANGE, &key.name()), None);
         }
         has_listens
     }
 
     pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {
         let store = self.configs();
-        let keys = listened
-            .iter()
-            .filter_map(|it| ListenKey::of(&store, &it.name).ok());
+        let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
         self.update_listeners(|table| {
             keys.for_each(|key| table.unlisten(ListenerId::Stream(id), &key));
         });
@@ -295,9 +269,7 @@ impl Gateway {
 
     /// Continues the notifications of a connection that has room again.
     pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
-        self.configs
-            .listeners
-            .send_due(connection, CoreClock::monotonic());
+        self.configs.listeners.send_due(connection, CoreClock::monotonic());
     }
 
     pub(crate) fn close_config_listener(&self, id: ConnectId) {
@@ -328,12 +300,8 @@ impl Gateway {
     pub fn config_listeners(&self, key: &ConfigKey) -> ListenerList {
         self.configs.listeners.table.borrow().list(key, |id, row| {
             if let Some(connection) = self.grpc_client(id) {
-                row.client = connection
-                    .client_info
-                    .borrow()
-                    .client_version
-                    .clone()
-                    .unwrap_or_default();
+                row.client =
+                    connection.client_info.borrow().client_version.clone().unwrap_or_default();
                 row.app = self.table().app(id).into();
             }
         })

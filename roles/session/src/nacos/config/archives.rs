@@ -35,13 +35,9 @@ impl Nacos {
         format: ExportFormat,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let ids = text(request, "ids")
-            .split(',')
-            .filter(|it| !it.trim().is_empty());
-        let ids: BTreeSet<u64> = ids
-            .map(|it| number("ids", it))
-            .collect::<Result<_, _>>()
-            .map_err(malformed)?;
+        let ids = text(request, "ids").split(',').filter(|it| !it.trim().is_empty());
+        let ids: BTreeSet<u64> =
+            ids.map(|it| number("ids", it)).collect::<Result<_, _>>().map_err(malformed)?;
         // As in Nacos, ids replace all other filters.
         let filter = match ids.is_empty() {
             true => ConfigFilter {
@@ -51,44 +47,27 @@ impl Nacos {
                 app: text(request, "appName"),
                 ..ConfigFilter::default()
             },
-            false => ConfigFilter {
-                namespace: "*",
-                ..ConfigFilter::default()
-            },
+            false => ConfigFilter { namespace: "*", ..ConfigFilter::default() },
         };
-        let search = ConfigSearch::new(ConfigFilter {
-            is_blur: true,
-            ..filter
-        })?;
+        let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
         let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&id_of(key));
-        let entries = self
-            .gateway
-            .search_configs(request.caller, &search, is_selected, ALL)
-            .await?
-            .entries;
+        let entries =
+            self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
         let [first, last] =
             [entries.first(), entries.last()].map(|it| it.map(|it| it.key().namespace()));
         if first != last {
-            return Err(malformed(
-                "parameter ids names entries of several namespaces",
-            ));
+            return Err(malformed("parameter ids names entries of several namespaces"));
         }
-        let body = self
-            .gateway
-            .export_configs(request.caller, entries, format)
-            .await?;
+        let body = self.gateway.export_configs(request.caller, entries, format).await?;
         let mut response = uncached(reply::typed_body("application/zip", body));
         let time: String = utc(Clock::now().wall_ms)
             .chars()
             .take_while(|it| *it != '.')
             .filter(char::is_ascii_digit)
             .collect();
-        let name = HeaderValue::try_from(format!(
-            "attachment;filename=nacos_config_export_{time}.zip"
-        ));
-        response
-            .headers_mut()
-            .extend(name.ok().map(|it| (CONTENT_DISPOSITION, it)));
+        let name =
+            HeaderValue::try_from(format!("attachment;filename=nacos_config_export_{time}.zip"));
+        response.headers_mut().extend(name.ok().map(|it| (CONTENT_DISPOSITION, it)));
         Ok(response)
     }
 
@@ -96,14 +75,9 @@ impl Nacos {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let policy = request
-            .form
-            .value("policy")
-            .map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
-        let given = request
-            .form
-            .value("namespace")
-            .unwrap_or(namespace(request));
+        let policy =
+            request.form.value("policy").map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
+        let given = request.form.value("namespace").unwrap_or(namespace(request));
         let upload = ImportUpload {
             content_type: header(request, "content-type").unwrap_or_default().into(),
             body: request.http.body.clone(),
@@ -112,8 +86,7 @@ impl Nacos {
                 .ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))?,
         };
         let failure = |code, refusal: Refusal| {
-            self.gateway
-                .refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+            self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
             (code, redact_echo(&refusal.message))
         };
         let ((code, message), outcome) =
@@ -157,10 +130,7 @@ fn checked(namespace: &str) -> Result<&str, Refusal> {
 
 fn report(outcome: ImportOutcome) -> Value {
     let mut report = json!({"succCount": outcome.written, "skipCount": outcome.skipped.len()});
-    for (field, keys) in [
-        ("failData", outcome.failed.as_slice()),
-        ("skipData", &outcome.skipped),
-    ] {
+    for (field, keys) in [("failData", outcome.failed.as_slice()), ("skipData", &outcome.skipped)] {
         if !keys.is_empty() {
             report[field] = keys
                 .iter()

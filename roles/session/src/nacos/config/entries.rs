@@ -120,9 +120,7 @@ impl Nacos {
                 "schema": null,
             })
         });
-        Ok(uncached(reply::json(
-            &json!({"code": 200, "message": null, "data": data}),
-        )))
+        Ok(uncached(reply::json(&json!({"code": 200, "message": null, "data": data}))))
     }
 
     /// Publishes or removes an entry.
@@ -134,16 +132,10 @@ impl Nacos {
         let (gateway, caller) = (&self.gateway, request.caller);
         let outcome = if operation == ConfigOperation::Publish {
             gateway
-                .publish_config(
-                    caller,
-                    parameters::publish(request),
-                    self.checks_names.get(),
-                )
+                .publish_config(caller, parameters::publish(request), self.checks_names.get())
                 .await?
         } else {
-            gateway
-                .remove_config(caller, &parameters::name(request))
-                .await?
+            gateway.remove_config(caller, &parameters::name(request)).await?
         };
         let failed = StatusCode::INTERNAL_SERVER_ERROR;
         Ok(match (outcome, request.call.version()) {

@@ -38,28 +38,21 @@ impl Nacos {
         let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&request.action));
         let outcome = match request.action {
             ConfigAction::Query(name) => {
-                return self
-                    .query_config(connection, caller, &name, request_id)
-                    .await;
+                return self.query_config(connection, caller, &name, request_id).await;
             }
             ConfigAction::Listen(listened) => {
                 let compared = gateway
                     .compare_current_configs(Some(connection.id()), caller, &listened)
                     .await?;
                 gateway.listen_to_configs(connection, &compared)?;
-                return Ok(response::listened(
-                    request_id,
-                    &gateway.changed_configs(&compared),
-                ));
+                return Ok(response::listened(request_id, &gateway.changed_configs(&compared)));
             }
             ConfigAction::Unlisten(listened) => {
                 gateway.unlisten_configs(connection.id(), &listened);
                 return Ok(response::listened(request_id, &[]));
             }
             ConfigAction::Publish(publish) => {
-                gateway
-                    .publish_config(caller, *publish, self.checks_names.get())
-                    .await?
+                gateway.publish_config(caller, *publish, self.checks_names.get()).await?
             }
             ConfigAction::Remove(name) => gateway.remove_config(caller, &name).await?,
         };

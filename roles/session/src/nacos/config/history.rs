@@ -25,18 +25,10 @@ use super::{ConfigOperation, parameters};
 type SideNames = [&'static str; 4];
 
 const RECORDED: SideNames = ["content", "md5", "encryptedDataKey", "extInfo"];
-const BEFORE: SideNames = [
-    "originalContent",
-    "originalMd5",
-    "originalEncryptedDataKey",
-    "originalExtInfo",
-];
-const AFTER: SideNames = [
-    "updatedContent",
-    "updatedMd5",
-    "updatedEncryptedDataKey",
-    "updateExtInfo",
-];
+const BEFORE: SideNames =
+    ["originalContent", "originalMd5", "originalEncryptedDataKey", "originalExtInfo"];
+const AFTER: SideNames =
+    ["updatedContent", "updatedMd5", "updatedEncryptedDataKey", "updateExtInfo"];
 
 impl Nacos {
     pub(super) async fn list_versions(
@@ -50,10 +42,8 @@ impl Nacos {
             limit: page.size,
             ..VersionQuery::default()
         };
-        let found = self
-            .gateway
-            .config_versions(request.caller, &parameters::name(request), query)
-            .await?;
+        let found =
+            self.gateway.config_versions(request.caller, &parameters::name(request), query).await?;
         JsonBody::respond(api != ApiVersion::V1, async move |out| {
             out.raw(&(page_start(page, found.total) + "[")).await;
             for (index, version) in found.versions.iter().enumerate() {
@@ -79,19 +69,11 @@ impl Nacos {
         let id = match operation {
             // Its parameter `id` identifies the entry, which the name does too.
             ConfigOperation::Previous => None,
-            _ => Some(
-                request
-                    .form
-                    .number("nid")
-                    .map_err(malformed)?
-                    .unwrap_or_default(),
-            ),
+            _ => Some(request.form.number("nid").map_err(malformed)?.unwrap_or_default()),
         };
         let api = request.call.version();
-        let found = self
-            .gateway
-            .config_version(request.caller, &parameters::name(request), id)
-            .await?;
+        let found =
+            self.gateway.config_version(request.caller, &parameters::name(request), id).await?;
         let Some((version, memory)) = found.filter(|(it, _)| id.is_some() || it.before.is_some())
         else {
             return Ok(uncached(match api {
@@ -115,10 +97,7 @@ impl Nacos {
 
 /// The fields that every record has.
 fn record(api: ApiVersion, version: &VersionSummary) -> Value {
-    let (key, recorded) = (
-        &version.key,
-        version.before.as_ref().or(version.after.as_ref()),
-    );
+    let (key, recorded) = (&version.key, version.before.as_ref().or(version.after.as_ref()));
     let operation = match (&version.before, &version.after) {
         (None, _) => "I",
         (Some(_), Some(_)) => "U",
@@ -177,10 +156,7 @@ fn add_sides<'a>(
 
 /// The attributes that a tool needs for a rollback, as JSON in a string.
 fn ext_info(entry: &ConfigEntry) -> String {
-    let all = [
-        ("type", kind_of(entry)),
-        ("config_tags", entry.tags()),
-        ("c_desc", entry.description()),
-    ];
+    let all =
+        [("type", kind_of(entry)), ("config_tags", entry.tags()), ("c_desc", entry.description())];
     Value::from_iter(all.into_iter().filter(|(_, it)| !it.is_empty())).to_string()
 }

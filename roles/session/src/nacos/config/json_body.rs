@@ -31,17 +31,12 @@ impl JsonBody {
             false => ("", ""),
         };
         let body = HttpBody::produced(async move |sink| {
-            let mut body = Self {
-                sink,
-                piece: start.to_owned(),
-            };
+            let mut body = Self { sink, piece: start.to_owned() };
             write(&mut body).await;
             body.sink.send((body.piece + end).into()).await;
             Ok(())
         });
-        let body = body
-            .await
-            .map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))?;
+        let body = body.await.map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))?;
         Ok(uncached(reply::typed_body(reply::JSON, body)))
     }
 

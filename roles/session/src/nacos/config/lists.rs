@@ -22,10 +22,7 @@ use super::parameters::{self, group_parameter, text};
 use super::responses::summary;
 
 /// The page that has every entry.
-pub(super) const ALL: ServicePage = ServicePage {
-    number: 1,
-    size: usize::MAX,
-};
+pub(super) const ALL: ServicePage = ServicePage { number: 1, size: usize::MAX };
 /// The memory of a key with names of the usual length.
 const KEY_BYTES: usize = 2 * size_of::<ConfigKey>();
 
@@ -45,11 +42,8 @@ impl Nacos {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let is_v3 = request.call.version() == ApiVersion::V3;
-        let (kinds, content) = if is_v3 {
-            ("type", "configDetail")
-        } else {
-            ("types", "config_detail")
-        };
+        let (kinds, content) =
+            if is_v3 { ("type", "configDetail") } else { ("types", "config_detail") };
         let filter = ConfigFilter {
             is_blur: request.form.value("search").is_none_or(|it| it == "blur"),
             namespace: self.namespace_of(request),
@@ -75,15 +69,11 @@ impl Nacos {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let filter = ConfigFilter {
-            namespace: self.namespace_of(request),
-            ..ConfigFilter::default()
-        };
+        let filter =
+            ConfigFilter { namespace: self.namespace_of(request), ..ConfigFilter::default() };
         let list = self.find_entries(request, filter, ALL).await?;
-        JsonBody::respond(list.api != ApiVersion::V1, async move |out| {
-            list.write(out, false).await
-        })
-        .await
+        JsonBody::respond(list.api != ApiVersion::V1, async move |out| list.write(out, false).await)
+            .await
     }
 
     async fn find_entries(
@@ -93,17 +83,11 @@ impl Nacos {
         page: ServicePage,
     ) -> Result<EntryList, Refusal> {
         let (gateway, search) = (Rc::clone(&self.gateway), ConfigSearch::new(filter)?);
-        let found = gateway
-            .search_configs(request.caller, &search, |_| true, page)
-            .await?;
-        let memory = gateway
-            .reserve(TransferKind::Response, found.entries.len() * KEY_BYTES)
-            .await?;
+        let found = gateway.search_configs(request.caller, &search, |_| true, page).await?;
+        let memory =
+            gateway.reserve(TransferKind::Response, found.entries.len() * KEY_BYTES).await?;
         let mut keys = Vec::with_capacity(found.entries.len());
-        for slice in found
-            .entries
-            .chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES)
-        {
+        for slice in found.entries.chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES) {
             keys.extend(slice.iter().map(|it| it.key().clone()));
             rt::yield_now().await;
         }
@@ -127,10 +111,7 @@ impl EntryList {
     /// Writes each entry as it is when its turn comes, unless it has been removed.
     async fn write(&self, out: &mut JsonBody, has_content: bool) {
         out.raw("[").await;
-        let entries = self
-            .keys
-            .iter()
-            .filter_map(|key| self.gateway.configs().get(key).cloned());
+        let entries = self.keys.iter().filter_map(|key| self.gateway.configs().get(key).cloned());
         for (index, entry) in entries.enumerate() {
             let mut fields = summary(self.api, &entry);
             if !has_content && self.api != ApiVersion::V3 {

@@ -36,22 +36,14 @@ impl Nacos {
     }
 
     async fn begin_poll(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
-        let listened = request
-            .form
-            .raw("Listening-Configs")
-            .and_then(long_poll::decode);
+        let listened = request.form.raw("Listening-Configs").and_then(long_poll::decode);
         let listened = listened
             .ok_or_else(|| malformed("parameter Listening-Configs is missing or invalid"))?;
-        let compared = self
-            .gateway
-            .compare_current_configs(None, request.caller, &listened)
-            .await?;
+        let compared =
+            self.gateway.compare_current_configs(None, request.caller, &listened).await?;
         let changed = self.gateway.changed_configs(&compared);
         let Some(timeout) = header(request, TIMEOUT_HEADER) else {
-            return Ok(short_poll_response(
-                &changed,
-                header(request, "Client-Version"),
-            ));
+            return Ok(short_poll_response(&changed, header(request, "Client-Version")));
         };
         let no_hangup = header(request, "Long-Pulling-Timeout-No-Hangup");
         if !changed.is_empty() || no_hangup.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
@@ -60,9 +52,7 @@ impl Nacos {
         let wait = long_poll::wait_of(timeout);
         let wait =
             wait.ok_or_else(|| malformed(format!("header {TIMEOUT_HEADER} must be a number")))?;
-        let poll = self
-            .gateway
-            .poll_configs(request.caller.peer.ip(), &compared)?;
+        let poll = self.gateway.poll_configs(request.caller.peer.ip(), &compared)?;
         let (gateway, peer) = (Rc::clone(&self.gateway), request.caller.peer);
         Ok(HttpBody::deferred(response(&[]), async move {
             Some(match poll.changes(wait).await {
@@ -85,10 +75,7 @@ fn refuse(gateway: &Gateway, peer: SocketAddr, refusal: Refusal) -> HttpResponse
 
 fn response(changed: &[ConfigName]) -> HttpResponse {
     let line_end = if changed.is_empty() { "" } else { "\n" };
-    uncached(text_response(
-        StatusCode::OK,
-        long_poll::encode(changed) + line_end,
-    ))
+    uncached(text_response(StatusCode::OK, long_poll::encode(changed) + line_end))
 }
 
 /// The response to a poll without a timeout, which never waits.

@@ -58,10 +58,7 @@ pub(super) fn page(request: &RoutedRequest<'_>) -> Result<ServicePage, Refusal> 
             Some(0) => Err(malformed(format!("parameter {name} must be at least 1"))),
             given => Ok(given.unwrap_or(default)),
         };
-    Ok(ServicePage {
-        number: positive("pageNo", 1)?,
-        size: positive("pageSize", PAGE_SIZE)?,
-    })
+    Ok(ServicePage { number: positive("pageNo", 1)?, size: positive("pageSize", PAGE_SIZE)? })
 }
 
 fn verbatim(request: &RoutedRequest<'_>, name: &str) -> String {
@@ -125,16 +122,11 @@ impl Nacos {
         let is_missing = |name: &&&str| request.form.raw(name).is_none_or(str::is_empty);
         let name = required.iter().find(is_missing)?;
         let refusal = malformed(format!("parameter {name} is required"));
-        self.gateway
-            .refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
         let status = StatusCode::BAD_REQUEST;
         Some(match request.call.version() {
             ApiVersion::V1 => text_response(status, refusal.message),
-            _ => coded_response(
-                status,
-                (10_000, "parameter missing"),
-                Some(&refusal.message),
-            ),
+            _ => coded_response(status, (10_000, "parameter missing"), Some(&refusal.message)),
         })
     }
 }

@@ -108,13 +108,8 @@ impl QueryCache {
     }
 
     fn insert(&self, entry: &Arc<ConfigEntry>, encoding: Encoding) {
-        let cached = CachedQuery {
-            entry: Arc::downgrade(entry),
-            encoding,
-        };
-        self.entries
-            .borrow_mut()
-            .insert(entry.key().clone(), cached);
+        let cached = CachedQuery { entry: Arc::downgrade(entry), encoding };
+        self.entries.borrow_mut().insert(entry.key().clone(), cached);
     }
 
     /// Frees the memory that only the cache holds.

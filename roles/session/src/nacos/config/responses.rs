@@ -37,10 +37,7 @@ pub(super) fn coded_response(
     (code, message): (u32, &str),
     data: Option<&str>,
 ) -> HttpResponse {
-    reply::json_with(
-        status,
-        &json!({"code": code, "message": message, "data": data}),
-    )
+    reply::json_with(status, &json!({"code": code, "message": message, "data": data}))
 }
 
 /// Forbids caching, with the headers that Nacos sends.

@@ -43,10 +43,7 @@ impl Nacos {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, ToolError> {
         let query = CatalogQuery::HasNamespace(id(request.form, "customNamespaceId")?);
-        let body = self
-            .gateway
-            .ask_catalog(request.caller, ToolApi::V2, query)
-            .await?;
+        let body = self.gateway.ask_catalog(request.caller, ToolApi::V2, query).await?;
         Ok(Wrapper::Result.body(body).await)
     }
 

@@ -125,23 +125,16 @@ pub(super) fn targets(path: &str) -> Result<CatalogQuery, Refusal> {
 pub(super) fn members(form: &Form, api: ToolApi) -> Result<MemberSelection, ToolError> {
     let (prefix, state) = match api {
         ToolApi::V1 => (name(form, "keyword")?, None),
-        ToolApi::V2 | ToolApi::V3 => (
-            name(form, "address")?.or(name(form, "keyword")?),
-            form.value("state"),
-        ),
+        ToolApi::V2 | ToolApi::V3 => {
+            (name(form, "address")?.or(name(form, "keyword")?), form.value("state"))
+        }
     };
     let known = |state: &str| {
         let mut states = MEMBER_STATES.into_iter();
-        let message = format!(
-            "parameter state must be one of {}",
-            MEMBER_STATES.join(", ")
-        );
+        let message = format!("parameter state must be one of {}", MEMBER_STATES.join(", "));
         let found = states.find(|it| it.eq_ignore_ascii_case(state));
         found.ok_or_else(|| ToolErrorCode::InvalidState.error(message))
     };
     let prefix = prefix.unwrap_or_default().to_owned();
-    Ok(MemberSelection::Matching(
-        prefix,
-        state.map(known).transpose()?,
-    ))
+    Ok(MemberSelection::Matching(prefix, state.map(known).transpose()?))
 }

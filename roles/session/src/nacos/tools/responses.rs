@@ -64,9 +64,8 @@ impl Wrapper {
         let until = Clock::monotonic() + limits::HTTP_RESPONSE_TIMEOUT;
         let body = HttpBody::produced(async move |mut sink| {
             sink.send(head).await;
-            while let Some(piece) = listing
-                .next_piece()
-                .map_err(|it| Interrupted(it.to_string()))?
+            while let Some(piece) =
+                listing.next_piece().map_err(|it| Interrupted(it.to_string()))?
             {
                 if Clock::monotonic() >= until {
                     return Err(Interrupted("the response was read too slowly".to_owned()));

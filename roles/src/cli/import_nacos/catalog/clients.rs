@@ -25,10 +25,7 @@ use crate::cli::output::warn;
 const STARTUP_TIME: Duration = Duration::from_secs(10);
 /// The time between two searches for namespaces.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
-const SEARCH_PACE: ClientPace = ClientPace {
-    age_max: Duration::from_secs(60),
-    reviews_max: 2,
-};
+const SEARCH_PACE: ClientPace = ClientPace { age_max: Duration::from_secs(60), reviews_max: 2 };
 /// The name of the problem that the list of a client is refused.
 pub(super) const UNREAD_CLIENTS: &str = "some clients";
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes its lists";
@@ -63,15 +60,11 @@ pub(super) struct ClientIndex {
 
 impl ClientIndex {
     pub(super) fn services(&self) -> impl Iterator<Item = &NacosService> {
-        self.clients
-            .values()
-            .flat_map(|it| &it.published)
-            .map(|(name, _)| name)
+        self.clients.values().flat_map(|it| &it.published).map(|(name, _)| name)
     }
 
     pub(super) fn is_search_due(&self) -> bool {
-        self.searched_at
-            .is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL)
+        self.searched_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL)
     }
 
     /// Adds the namespaces of new clients to the source. No request starts after the deadline.
@@ -104,10 +97,7 @@ impl ClientIndex {
                 "{FROZEN}, so health, offline states, weights and metadata cannot be followed, and removals can be late; {ADVICE}"
             ));
         }
-        let pace = ClientPace {
-            age_max: job.args.grace / 3,
-            reviews_max: usize::MAX,
-        };
+        let pace = ClientPace { age_max: job.args.grace / 3, reviews_max: usize::MAX };
         self.refresh(job, &ids, pace, deadline)
     }
 
@@ -148,10 +138,8 @@ impl ClientIndex {
                 _ => {}
             }
         }
-        self.has_read_all |= self
-            .clients
-            .values()
-            .all(|it| it.read_at.is_some() && it.refusal.is_none());
+        self.has_read_all |=
+            self.clients.values().all(|it| it.read_at.is_some() && it.refusal.is_none());
         let refusal = self.clients.values().find_map(|it| it.refusal.clone());
         result?;
         let read = refusal.map_or(Ok(()), |it| Err(StatusError::Refused(it)));
@@ -172,12 +160,7 @@ impl ClientIndex {
             }
         }
         reviews.sort();
-        due.extend(
-            reviews
-                .into_iter()
-                .take(pace.reviews_max)
-                .map(|(_, id)| id.clone()),
-        );
+        due.extend(reviews.into_iter().take(pace.reviews_max).map(|(_, id)| id.clone()));
         due
     }
 
@@ -225,10 +208,7 @@ fn correct<'a>(
     frozen.retain(|it| !is_complete || living.contains(&InstanceLocation::of(it)));
     let mut listed = BTreeSet::from_iter(frozen.iter().map(InstanceLocation::of));
     let kept = frozen.len();
-    let added = published
-        .iter()
-        .copied()
-        .filter(|it| listed.insert(InstanceLocation::of(it)));
+    let added = published.iter().copied().filter(|it| listed.insert(InstanceLocation::of(it)));
     frozen.extend(added.cloned());
     &frozen[kept..]
 }
@@ -266,17 +246,12 @@ mod tests {
 
     #[test]
     fn a_frozen_list_follows_the_clients_and_keeps_its_metadata() {
-        let [stays, bare, stops, starts] = [
-            "10.0.0.1:80?v=2",
-            "10.0.0.1:80",
-            "10.0.0.2:80",
-            "10.0.0.3:80",
-        ]
-        .map(|it| Instance::parse(it).expect("a valid sample"));
-        for (is_complete, expected) in [
-            (true, vec![&stays, &starts]),
-            (false, vec![&stays, &stops, &starts]),
-        ] {
+        let [stays, bare, stops, starts] =
+            ["10.0.0.1:80?v=2", "10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"]
+                .map(|it| Instance::parse(it).expect("a valid sample"));
+        for (is_complete, expected) in
+            [(true, vec![&stays, &starts]), (false, vec![&stays, &stops, &starts])]
+        {
             let mut frozen = vec![stays.clone(), stops.clone()];
 
             let added = correct(&mut frozen, &[&bare, &starts, &starts], is_complete);
@@ -292,10 +267,7 @@ mod tests {
         let listed = json!([{"namespace": "prod", "group": "G", "serviceName": "db", "registeredInstance": instance}]);
         for (id, is_ephemeral) in [("10.0.0.1:80#false", false), ("17_10.0.0.1_5000", true)] {
             let (_, instance) = published_in(id, &listed).expect("a valid sample").remove(0);
-            assert_eq!(
-                (&*instance.cluster, instance.ephemeral),
-                ("east", is_ephemeral)
-            );
+            assert_eq!((&*instance.cluster, instance.ephemeral), ("east", is_ephemeral));
         }
     }
 }

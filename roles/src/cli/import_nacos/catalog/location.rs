@@ -12,10 +12,6 @@ pub(super) struct InstanceLocation {
 
 impl InstanceLocation {
     pub(super) fn of(instance: &Instance) -> Self {
-        Self {
-            cluster: instance.cluster.clone(),
-            ip: instance.ip.clone(),
-            port: instance.port,
-        }
+        Self { cluster: instance.cluster.clone(), ip: instance.ip.clone(), port: instance.port }
     }
 }

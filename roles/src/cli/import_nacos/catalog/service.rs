@@ -71,10 +71,7 @@ pub(super) struct TrackedService {
 
 impl ServiceOverview {
     pub(super) fn empty(name: NacosService) -> Self {
-        Self {
-            name,
-            ..Self::default()
-        }
+        Self { name, ..Self::default() }
     }
 
     /// A row of another shape is an error, because it would pass for a service without instances.
@@ -120,9 +117,7 @@ impl TrackedService {
             true => limits::IMPORT_REVIEW_INTERVAL,
             false => REVIEW_AGE_MIN,
         };
-        let at = self
-            .reviewed_at
-            .filter(|&at| now - at >= age_min && !self.is_urgent())?;
+        let at = self.reviewed_at.filter(|&at| now - at >= age_min && !self.is_urgent())?;
         Some((self.is_complete() && self.failure.is_none(), at))
     }
 
@@ -135,10 +130,7 @@ impl TrackedService {
         let is_reviewed = self.overview.is_abridged && !self.is_urgent();
         let instances = self.current.instances.iter();
         let reviewed = instances.filter(|it| is_reviewed && !it.ephemeral);
-        reviewed
-            .map(|it| &it.cluster)
-            .chain(&self.unresolved)
-            .collect()
+        reviewed.map(|it| &it.cluster).chain(&self.unresolved).collect()
     }
 
     /// Returns whether it differs from the last one.
@@ -159,9 +151,7 @@ impl TrackedService {
         let service = ("serviceName", &*grouped);
         let settings = match self.is_urgent() && self.has_current_settings {
             true => Value::Null,
-            false => job
-                .source
-                .get(NacosRoute::Settings, &[namespace, service])?,
+            false => job.source.get(NacosRoute::Settings, &[namespace, service])?,
         };
         let mut instances = Vec::new();
         for cluster in self.due_clusters() {
@@ -169,17 +159,10 @@ impl TrackedService {
             let listed = job.source.get_all(NacosRoute::Instances, &pairs)?;
             if !listed.is_null() {
                 // The overview reports the invalid ones.
-                instances.extend(
-                    rows(&listed["list"])?
-                        .iter()
-                        .flat_map(Instance::deserialize),
-                );
+                instances.extend(rows(&listed["list"])?.iter().flat_map(Instance::deserialize));
             }
         }
-        Ok(ServiceDetails {
-            settings,
-            instances,
-        })
+        Ok(ServiceDetails { settings, instances })
     }
 
     pub(super) fn on_details(&mut self, now: Instant, read: Fallible<ServiceDetails>) {
@@ -207,10 +190,7 @@ impl TrackedService {
         }
         for instance in details.instances {
             let location = InstanceLocation::of(&instance);
-            let identity = HostIdentity {
-                id: instance.id,
-                is_ephemeral: instance.ephemeral,
-            };
+            let identity = HostIdentity { id: instance.id, is_ephemeral: instance.ephemeral };
             self.identities.insert(location, identity);
         }
         self.rebuild();
@@ -220,8 +200,7 @@ impl TrackedService {
         let grouped = grouped_name(&self.overview.name.id());
         let mut instances = self.overview.hosts.clone();
         let locations = BTreeSet::from_iter(instances.iter().map(InstanceLocation::of));
-        self.identities
-            .retain(|it, _| self.overview.is_abridged && locations.contains(it));
+        self.identities.retain(|it, _| self.overview.is_abridged && locations.contains(it));
         self.unresolved.clear();
         for instance in &mut instances {
             if let Some(identity) = self.identities.get(&InstanceLocation::of(instance)) {
@@ -230,10 +209,7 @@ impl TrackedService {
                 self.unresolved.insert(instance.cluster.clone());
             }
             // Rollcall generates the same id.
-            instance.id = instance
-                .id
-                .take()
-                .filter(|id| *id != instance.id_in(&grouped));
+            instance.id = instance.id.take().filter(|id| *id != instance.id_in(&grouped));
         }
         instances.sort_by_cached_key(Instance::to_string);
         self.current = Arc::new(SourceService {
@@ -248,12 +224,10 @@ impl TrackedService {
     pub(super) fn report_problems(&self, job: &ImportJob<'_>, is_first_round: bool) {
         let name = label(&self.overview.name.id());
         if is_first_round || self.has_failed_twice || self.failure.is_none() {
-            job.tally
-                .set_problem(ItemKind::Live, &name, self.failure.as_ref());
+            job.tally.set_problem(ItemKind::Live, &name, self.failure.as_ref());
         }
         let part = format!("{name}, in part");
-        job.tally
-            .set_problem(ItemKind::Live, &part, self.overview.invalid.as_ref());
+        job.tally.set_problem(ItemKind::Live, &part, self.overview.invalid.as_ref());
         let why = (!self.unsupported.is_empty())
             .then(|| format!("not supported: {}", self.unsupported.join(", ")));
         job.tally.set_problem(ItemKind::Settings, &part, why);
@@ -263,8 +237,7 @@ impl TrackedService {
     pub(super) fn forget_problems(&self, job: &ImportJob<'_>) {
         let name = label(&self.overview.name.id());
         job.tally.forget(ItemKind::Live, &name);
-        job.tally
-            .forget(ItemKind::Live, &format!("{name}, in part"));
+        job.tally.forget(ItemKind::Live, &format!("{name}, in part"));
     }
 }
 
@@ -273,13 +246,8 @@ fn settings_in(detail: &Value) -> (ServiceSettings, Vec<&'static str>) {
     let (service, mut unsupported) = (&detail["service"], Vec::new());
     let metadata = service["metadata"].as_object().into_iter().flatten();
     let mut settings = ServiceSettings {
-        protect_threshold: service["protectThreshold"]
-            .as_f64()
-            .unwrap_or_default()
-            .clamp(0.0, 1.0),
-        metadata: metadata
-            .map(|(key, value)| (key.clone(), text(value).to_owned()))
-            .collect(),
+        protect_threshold: service["protectThreshold"].as_f64().unwrap_or_default().clamp(0.0, 1.0),
+        metadata: metadata.map(|(key, value)| (key.clone(), text(value).to_owned())).collect(),
         checks: BTreeMap::new(),
     };
     if !["", "none"].contains(&text(&service["selector"]["type"])) {
@@ -293,10 +261,7 @@ fn settings_in(detail: &Value) -> (ServiceSettings, Vec<&'static str>) {
             Ok(check) if is_plain || check == InstanceCheck::None => drop(settings.checks.insert(text(&cluster["name"]).to_owned(), check)),
             _ => unsupported.push("the type, port or headers of a health check, which becomes a TCP check of the instance's port"),
         }
-        if cluster["metadata"]
-            .as_object()
-            .is_some_and(|it| !it.is_empty())
-        {
+        if cluster["metadata"].as_object().is_some_and(|it| !it.is_empty()) {
             unsupported.push("the metadata of a cluster");
         }
     }
@@ -315,9 +280,7 @@ mod tests {
     }
 
     fn show(service: &mut TrackedService, ports: &[u16], is_valid: bool) {
-        let hosts = ports
-            .iter()
-            .map(|it| json!({"ip": "10.0.0.1", "port": it, "valid": is_valid}));
+        let hosts = ports.iter().map(|it| json!({"ip": "10.0.0.1", "port": it, "valid": is_valid}));
         service.on_overview(
             overview(json!({"east": {"hosts": Vec::from_iter(hosts)}})).expect("a valid sample"),
         );
@@ -330,13 +293,7 @@ mod tests {
         let mut instances = service.current.instances.clone();
         instances[0].ephemeral = false;
         let settings = json!({"service": {}});
-        service.on_details(
-            Instant::now(),
-            Ok(ServiceDetails {
-                settings,
-                instances,
-            }),
-        );
+        service.on_details(Instant::now(), Ok(ServiceDetails { settings, instances }));
 
         show(&mut service, &[1], false);
 
@@ -357,19 +314,12 @@ mod tests {
 
         assert_eq!(service.current.instances.len(), 1);
         assert!(!service.is_complete() && !service.is_urgent());
-        assert_eq!(
-            service.review_rank(now + REVIEW_AGE_MIN),
-            Some((false, now))
-        );
+        assert_eq!(service.review_rank(now + REVIEW_AGE_MIN), Some((false, now)));
     }
 
     #[test]
     fn a_garbled_row_is_not_an_empty_service() {
-        for clusters in [
-            Value::Null,
-            json!({"east": {}}),
-            json!({"east": {"hosts": [7]}}),
-        ] {
+        for clusters in [Value::Null, json!({"east": {}}), json!({"east": {"hosts": [7]}})] {
             assert!(overview(clusters).is_err());
         }
         assert!(overview(json!({})).is_ok());

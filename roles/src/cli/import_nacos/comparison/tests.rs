@@ -14,17 +14,11 @@ fn changed(change: fn(&mut Instance)) -> Instance {
 }
 
 fn placeholder(instance: Instance) -> ListedInstance {
-    ListedInstance {
-        placeholder: Some("name".to_owned()),
-        instance,
-    }
+    ListedInstance { placeholder: Some("name".to_owned()), instance }
 }
 
 fn registered(instance: Instance) -> ListedInstance {
-    ListedInstance {
-        placeholder: None,
-        instance,
-    }
+    ListedInstance { placeholder: None, instance }
 }
 
 fn round(
@@ -33,11 +27,8 @@ fn round(
     nacos: &[Instance],
     rollcall: &[ListedInstance],
 ) -> ListVerdict {
-    let pair = ListPair {
-        service: DataInfoId::new("shop", "", ""),
-        nacos,
-        rollcall: rollcall.to_vec(),
-    };
+    let pair =
+        ListPair { service: DataInfoId::new("shop", "", ""), nacos, rollcall: rollcall.to_vec() };
     comparison.on_lists(now, &[pair])
 }
 
@@ -56,26 +47,10 @@ fn an_address_is_compared_by_what_consumers_get() {
         (Some(unhealthy()), vec![registered(offline())], Some(Moved)),
         (Some(persistent()), vec![], Some(MissingPersistent)),
         (Some(persistent()), vec![registered(persistent())], None),
-        (
-            Some(offline()),
-            vec![registered(host(80))],
-            Some(OfflineInNacos),
-        ),
-        (
-            Some(host(80)),
-            vec![placeholder(offline())],
-            Some(OfflineInRollcall),
-        ),
-        (
-            Some(host(80)),
-            vec![registered(host(80))],
-            Some(OnBothSides),
-        ),
-        (
-            Some(heavy),
-            vec![placeholder(host(80))],
-            Some(OtherAttributes),
-        ),
+        (Some(offline()), vec![registered(host(80))], Some(OfflineInNacos)),
+        (Some(host(80)), vec![placeholder(offline())], Some(OfflineInRollcall)),
+        (Some(host(80)), vec![registered(host(80))], Some(OnBothSides)),
+        (Some(heavy), vec![placeholder(host(80))], Some(OtherAttributes)),
         (None, vec![placeholder(host(80))], Some(OnlyPlaceholder)),
         (None, vec![registered(host(80))], Some(Moved)),
     ] {

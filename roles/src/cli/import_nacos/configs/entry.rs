@@ -19,14 +19,7 @@ use crate::cli::import_nacos::target::query;
 use crate::cli::import_nacos::{Fallible, StatusError};
 
 /// The fields of an entry in the admin API that are copied and compared.
-const FIELDS: [&str; 6] = [
-    "content",
-    "type",
-    "app",
-    "description",
-    "tags",
-    "encryptedDataKey",
-];
+const FIELDS: [&str; 6] = ["content", "type", "app", "description", "tags", "encryptedDataKey"];
 
 /// An entry as Nacos has returned it.
 pub(super) struct SourceEntry {
@@ -54,11 +47,7 @@ impl ContentHashes {
 
 /// The namespace of Rollcall that holds the entries of a tenant.
 pub(super) fn namespace_of(tenant: &str) -> &str {
-    if tenant.is_empty() {
-        DEFAULT_NAMESPACE
-    } else {
-        tenant
-    }
+    if tenant.is_empty() { DEFAULT_NAMESPACE } else { tenant }
 }
 
 /// The name of an entry, which Rollcall may yet refuse.
@@ -97,11 +86,7 @@ impl EntryName {
             },
             tenant => tenant.unwrap_or(&self.namespace),
         };
-        let pairs = [
-            ("tenant", tenant),
-            ("group", &self.group),
-            ("dataId", &self.data_id),
-        ];
+        let pairs = [("tenant", tenant), ("group", &self.group), ("dataId", &self.data_id)];
         let beta_label = format!("{self}, beta release");
         let entry = job.source.get(NacosRoute::Entry, &pairs)?;
         if entry.is_null() {
@@ -115,16 +100,12 @@ impl EntryName {
         }
         match job.source.find(NacosRoute::Beta, &pairs) {
             Ok(beta) => {
-                let why = beta
-                    .filter(Value::is_object)
-                    .map(|_| "beta releases are not supported");
+                let why = beta.filter(Value::is_object).map(|_| "beta releases are not supported");
                 job.tally.set_problem(Config, &beta_label, why);
             }
             // The next review asks again.
             Err(_) if job.args.follow => {}
-            Err(error) => job
-                .tally
-                .record(Config, &beta_label, CopyOutcome::of(Err(error))?),
+            Err(error) => job.tally.record(Config, &beta_label, CopyOutcome::of(Err(error))?),
         }
         let record = json!({
             "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,
@@ -132,10 +113,7 @@ impl EntryName {
             "description": text(&entry["desc"]), "tags": text(&entry["configTags"]), "encryptedDataKey": data_key,
             "createdMs": entry["createTime"].as_u64(), "modifiedMs": entry["modifyTime"].as_u64(),
         });
-        Ok(Some(SourceEntry {
-            record,
-            hashes: ContentHashes::of(&entry),
-        }))
+        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry) }))
     }
 
     fn path(&self, action: &str) -> String {
@@ -144,11 +122,7 @@ impl EntryName {
             ("group", &self.group),
             ("dataId", &self.data_id),
         ]);
-        let author = if action.is_empty() {
-            ""
-        } else {
-            "&via=import-nacos"
-        };
+        let author = if action.is_empty() { "" } else { "&via=import-nacos" };
         format!("/api/config{action}?{names}{author}")
     }
 }
@@ -178,17 +152,13 @@ impl EntryCopier {
     ) -> Fallible<CopyOutcome> {
         let (label, current) = (name.to_string(), job.target.find(&name.path(""))?);
         let nacos = record.map(|it| it["modifiedMs"].as_u64().unwrap_or_default());
-        let (rollcall, stored) = (
-            current.as_ref().map(|it| version(job, it)),
-            current.as_ref().map(digest),
-        );
+        let (rollcall, stored) =
+            (current.as_ref().map(|it| version(job, it)), current.as_ref().map(digest));
         let mark = |nacos: Option<u64>, rollcall: Option<u64>| {
             job.set_mark(
                 Config,
                 &label,
-                nacos
-                    .zip(rollcall)
-                    .map(|(nacos, rollcall)| CopyMark { nacos, rollcall }),
+                nacos.zip(rollcall).map(|(nacos, rollcall)| CopyMark { nacos, rollcall }),
             );
         };
         let attempted = locked(&self.unconfirmed).remove(name);
@@ -199,11 +169,7 @@ impl EntryCopier {
         if attempted.is_some() && attempted == stored {
             mark(Some(0), rollcall);
         }
-        match (
-            CopyStep::decide(job.mark(Config, &label), nacos, rollcall),
-            record,
-            &current,
-        ) {
+        match (CopyStep::decide(job.mark(Config, &label), nacos, rollcall), record, &current) {
             (CopyStep::Follow, Some(record), _) => {
                 locked(&self.unconfirmed).insert(name.clone(), digest(record));
                 write(job, name, record, current.as_ref())?;
@@ -246,18 +212,14 @@ fn write(
         body["ifMd5"] = current["md5"].clone();
         return job.change(&name.path("/set"), &body);
     }
-    let path = format!(
-        "/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}",
-        job.args.dry_run
-    );
+    let path =
+        format!("/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}", job.args.dry_run);
     let report = job.target.post(&path, &json!({"configs": [record]}))?;
     if job.args.dry_run {
         job.tally.plan_config(&report);
     }
     if current.is_none() && report["actions"][0] == "skip" {
-        return Err(StatusError::Refused(
-            "it was created in Rollcall meanwhile".to_owned(),
-        ));
+        return Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()));
     }
     Ok(())
 }
@@ -274,9 +236,6 @@ fn merge(
     if current["content"] == merged {
         return Ok(CopyOutcome::Unchanged);
     }
-    job.change(
-        &name.path("/set"),
-        &json!({"content": merged, "ifMd5": current["md5"]}),
-    )?;
+    job.change(&name.path("/set"), &json!({"content": merged, "ifMd5": current["md5"]}))?;
     Ok(CopyOutcome::Copied)
 }

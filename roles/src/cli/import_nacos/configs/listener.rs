@@ -54,10 +54,7 @@ impl EntryListener {
         let mut failure = None;
         for &tenant in &refused {
             pause += limits::IMPORT_POLL_INTERVAL;
-            match job
-                .source
-                .get_all(NacosRoute::EntrySearch, &[("tenant", tenant)])
-            {
+            match job.source.get_all(NacosRoute::EntrySearch, &[("tenant", tenant)]) {
                 Ok(page) => changed.extend(differing(probes, tenant, rows(&page["pageItems"])?)),
                 Err(error) => failure = Some(CopyOutcome::of(Err(error))?),
             }
@@ -113,12 +110,9 @@ fn reported(probes: &[EntryProbe<'_>], response: &str) -> Option<Vec<EntryName>>
 
 /// The probed entries of a tenant that a search lacks, or shows with other content.
 fn differing(probes: &[EntryProbe<'_>], tenant: &str, found: &[Value]) -> Vec<EntryName> {
-    let found = BTreeMap::from_iter(found.iter().map(|row| {
-        (
-            EntryName::new(namespace_of(tenant), row),
-            ContentHashes::of(row),
-        )
-    }));
+    let found = BTreeMap::from_iter(
+        found.iter().map(|row| (EntryName::new(namespace_of(tenant), row), ContentHashes::of(row))),
+    );
     let own = probes.iter().filter(|it| it.tenant == tenant);
     let changed = own.filter(|probe| match found.get(probe.name) {
         Some(hashes) if hashes.md5.is_empty() => hashes.fingerprint != probe.hashes.fingerprint,
@@ -139,11 +133,7 @@ mod tests {
         let row = json!({"dataId": "a", "group": "G", "content": "one", "md5": "f97c"});
         let hashes = &ContentHashes::of(&row);
         let names = ["", "prod"].map(|it| (it, EntryName::new(namespace_of(it), &row)));
-        test(&names.each_ref().map(|(tenant, name)| EntryProbe {
-            name,
-            tenant,
-            hashes,
-        }));
+        test(&names.each_ref().map(|(tenant, name)| EntryProbe { name, tenant, hashes }));
     }
 
     #[test]
@@ -151,10 +141,7 @@ mod tests {
         with_probes(|probes| {
             let only = |index: usize| Some(vec![probes[index].name.clone()]);
 
-            assert_eq!(
-                encode(probes),
-                "a\x02G\x02f97c\x01a\x02G\x02f97c\x02prod\x01"
-            );
+            assert_eq!(encode(probes), "a\x02G\x02f97c\x01a\x02G\x02f97c\x02prod\x01");
             assert_eq!(reported(probes, ""), Some(Vec::new()));
             assert_eq!(reported(probes, "a\x02G\x01b\x02G\x01"), only(0));
             assert_eq!(reported(probes, "a\x02G\x02public\x01"), only(0));

@@ -84,24 +84,15 @@ impl EntryLister {
         }
         self.tried = BTreeSet::from_iter(tenants);
         self.due_at = Some(started + REQUEST_INTERVAL * requests);
-        Ok(EntryListing {
-            entries: self.merge(job),
-            unread,
-        })
+        Ok(EntryListing { entries: self.merge(job), unread })
     }
 
     fn read_tenant(&self, job: &ImportJob<'_>, tenant: &str) -> Fallible<TenantList> {
         // Before Nacos 3, this route takes `public` for the default tenant. Nacos 1.4 and 2.0 lack it.
         if tenant != DEFAULT_NAMESPACE || job.source.major_version()? >= 3 {
-            match job
-                .source
-                .get(NacosRoute::EntryNames, &[("tenant", tenant)])
-            {
+            match job.source.get(NacosRoute::EntryNames, &[("tenant", tenant)]) {
                 Ok(names) => {
-                    return Ok(TenantList {
-                        stamps: stamps(tenant, &names)?,
-                        searched_at: None,
-                    });
+                    return Ok(TenantList { stamps: stamps(tenant, &names)?, searched_at: None });
                 }
                 Err(error) if error.is_transient() => return Err(error),
                 Err(_) => {}
@@ -109,9 +100,7 @@ impl EntryLister {
         }
         // A search returns all content, so the number of entries is compared first.
         if let Some(last) = self.tenants.get(tenant)
-            && last
-                .searched_at
-                .is_some_and(|at| at.elapsed() < SEARCH_AGE_MAX)
+            && last.searched_at.is_some_and(|at| at.elapsed() < SEARCH_AGE_MAX)
         {
             let one_row = [("tenant", tenant), ("pageNo", "1"), ("pageSize", "1")];
             if job.source.get(NacosRoute::EntrySearch, &one_row)?["totalCount"] == last.stamps.len()
@@ -119,9 +108,7 @@ impl EntryLister {
                 return Ok(last.clone());
             }
         }
-        let page = job
-            .source
-            .get_all(NacosRoute::EntrySearch, &[("tenant", tenant)])?;
+        let page = job.source.get_all(NacosRoute::EntrySearch, &[("tenant", tenant)])?;
         Ok(TenantList {
             stamps: stamps(tenant, &page["pageItems"])?,
             searched_at: Some(Instant::now()),
@@ -133,10 +120,9 @@ impl EntryLister {
         let (mut entries, mut hidden) = (BTreeMap::new(), BTreeSet::new());
         for (tenant, list) in &self.tenants {
             for (name, stamp) in &list.stamps {
-                let first = entries.entry(name.clone()).or_insert(ListedEntry {
-                    tenant: tenant.clone(),
-                    stamp: *stamp,
-                });
+                let first = entries
+                    .entry(name.clone())
+                    .or_insert(ListedEntry { tenant: tenant.clone(), stamp: *stamp });
                 if first.tenant != *tenant {
                     hidden.insert(format!("{name}{HIDDEN_SUFFIX}"));
                 }
@@ -146,9 +132,7 @@ impl EntryLister {
         for label in &hidden {
             job.tally.set_problem(Config, label, Some(why));
         }
-        job.tally.forget_problems(Config, |it| {
-            it.ends_with(HIDDEN_SUFFIX) && !hidden.contains(it)
-        });
+        job.tally.forget_problems(Config, |it| it.ends_with(HIDDEN_SUFFIX) && !hidden.contains(it));
         entries
     }
 }

@@ -124,11 +124,7 @@ impl EntrySchedule {
             return;
         }
         let is_same = before.listed == listed && before.hashes == hashes;
-        let (failures, reports) = if is_same {
-            (before.failures, before.reports)
-        } else {
-            (0, 0)
-        };
+        let (failures, reports) = if is_same { (before.failures, before.reports) } else { (0, 0) };
         let delay = limits::IMPORT_POLL_INTERVAL * 2_u32.pow(failures);
         let review = EntryReview {
             was_absent: before.was_absent && hashes.is_none(),
@@ -136,11 +132,7 @@ impl EntrySchedule {
             hashes,
             read_at: Some(now),
             again_at: has_failed.then(|| now + delay),
-            failures: if has_failed {
-                RETRY_DOUBLINGS_MAX.min(failures + 1)
-            } else {
-                0
-            },
+            failures: if has_failed { RETRY_DOUBLINGS_MAX.min(failures + 1) } else { 0 },
             reports,
         };
         self.reviews.insert(name.clone(), review);
@@ -187,11 +179,7 @@ impl EntrySchedule {
             it.reports < FALSE_REPORTS_MAX || it.is_older_than(limits::IMPORT_REVIEW_INTERVAL, now)
         });
         let probes = heeded.filter_map(|(name, it)| {
-            Some(EntryProbe {
-                name,
-                tenant: self.tenant(name)?,
-                hashes: it.hashes.as_ref()?,
-            })
+            Some(EntryProbe { name, tenant: self.tenant(name)?, hashes: it.hashes.as_ref()? })
         });
         probes.collect()
     }
@@ -208,10 +196,7 @@ impl EntrySchedule {
 
     /// The namespaces of all known entries.
     pub(super) fn namespaces(&self) -> BTreeSet<&str> {
-        self.reviews
-            .keys()
-            .map(|it| it.namespace.as_str())
-            .collect()
+        self.reviews.keys().map(|it| it.namespace.as_str()).collect()
     }
 }
 

@@ -14,18 +14,9 @@ fn each_version_gets_its_own_parameters_once() {
     let entry = [("dataId", "a"), ("group", "G"), ("tenant", "prod")];
     let service = [("serviceName", "G@@db"), ("groupName", "G")];
 
-    assert_eq!(
-        Entry.parameters(V1, &entry),
-        "dataId=a&group=G&show=all&tenant=prod"
-    );
-    assert_eq!(
-        Entry.parameters(V3, &entry),
-        "dataId=a&groupName=G&namespaceId=prod"
-    );
-    assert_eq!(
-        Settings.parameters(V3, &service),
-        "groupName=G&serviceName=db"
-    );
+    assert_eq!(Entry.parameters(V1, &entry), "dataId=a&group=G&show=all&tenant=prod");
+    assert_eq!(Entry.parameters(V3, &entry), "dataId=a&groupName=G&namespaceId=prod");
+    assert_eq!(Settings.parameters(V3, &service), "groupName=G&serviceName=db");
 }
 
 #[test]
@@ -78,11 +69,7 @@ fn an_absent_item_differs_from_an_absent_path() {
         (Instances, V1, 410, r#"{"status":410}"#, false),
     ] {
         let result = route.interpret(api, status, body.as_bytes());
-        assert_eq!(
-            result,
-            Ok(has_path.then_some(Value::Null)),
-            "{route:?} {api:?} {status}"
-        );
+        assert_eq!(result, Ok(has_path.then_some(Value::Null)), "{route:?} {api:?} {status}");
     }
 }
 
@@ -98,16 +85,8 @@ fn a_garbled_response_is_an_error() {
         r#"{"code":0,"data":"ok"}"#,
         r#"{"code":500,"data":[]}"#,
     ];
-    for route in [
-        Namespaces,
-        Overview,
-        Settings,
-        Published,
-        EntryNames,
-        EntrySearch,
-        Entry,
-        Users,
-    ] {
+    for route in [Namespaces, Overview, Settings, Published, EntryNames, EntrySearch, Entry, Users]
+    {
         for (api, body) in bodies.into_iter().flat_map(|it| [(V1, it), (V3, it)]) {
             let result = route.interpret(api, 200, body.as_bytes());
             assert!(result.is_err(), "{route:?} {api:?} {body}");

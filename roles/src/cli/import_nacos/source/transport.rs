@@ -23,10 +23,8 @@ const LOGIN_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The lifetime of a token with the default settings of Nacos.
 const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(18_000);
 const PASSWORD_VARIABLE: &str = "NACOS_PASSWORD";
-const SYSTEM_AUTHORITIES: [&str; 2] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-];
+const SYSTEM_AUTHORITIES: [&str; 2] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 pub(super) struct SourceTransport {
     agent: Agent,
@@ -106,9 +104,7 @@ impl SourceTransport {
         let result = match response["accessToken"].as_str() {
             Some(token) => Ok(NacosLogin {
                 token: token.to_owned(),
-                ttl: response["tokenTtl"]
-                    .as_u64()
-                    .map_or(DEFAULT_TOKEN_TTL, Duration::from_secs),
+                ttl: response["tokenTtl"].as_u64().map_or(DEFAULT_TOKEN_TTL, Duration::from_secs),
             }),
             // Some releases return 500 for a wrong name or password.
             None => Err(format!(
@@ -129,11 +125,7 @@ impl SourceTransport {
         };
         let form = [("username", &self.username), ("password", password)];
         let post = |path: &str| {
-            self.send(|| {
-                self.agent
-                    .post(format!("{}/{path}", self.url))
-                    .send_form(form)
-            })
+            self.send(|| self.agent.post(format!("{}/{path}", self.url)).send_form(form))
         };
         match post("v1/auth/login")? {
             (status, _) if is_unknown_path(status) => post("v3/auth/user/login"),
@@ -227,9 +219,9 @@ fn url_hint(error: &ureq::Error) -> &'static str {
 /// Nacos 1.4 reads only the first of these headers.
 fn with_token<B>(request: RequestBuilder<B>, token: Option<&str>) -> RequestBuilder<B> {
     match token {
-        Some(token) => request
-            .header("Authorization", format!("Bearer {token}"))
-            .header("accessToken", token),
+        Some(token) => {
+            request.header("Authorization", format!("Bearer {token}")).header("accessToken", token)
+        }
         None => request,
     }
 }
@@ -251,26 +243,13 @@ fn base_url(given: &str) -> Result<String, String> {
             "invalid URL {given:?}: expected one such as http://10.9.0.1:8848/nacos"
         ));
     };
-    let port = if rest == given && authority.port().is_none() {
-        ":8848"
-    } else {
-        ""
-    };
-    let path = if rest.contains('/') {
-        uri.path().trim_end_matches('/')
-    } else {
-        "/nacos"
-    };
+    let port = if rest == given && authority.port().is_none() { ":8848" } else { "" };
+    let path = if rest.contains('/') { uri.path().trim_end_matches('/') } else { "/nacos" };
     Ok(format!("{scheme}://{authority}{port}{path}"))
 }
 
 fn tls(authorities: Option<&Path>) -> Result<TlsConfig, String> {
-    let system = || {
-        SYSTEM_AUTHORITIES
-            .into_iter()
-            .map(Path::new)
-            .find(|it| it.exists())
-    };
+    let system = || SYSTEM_AUTHORITIES.into_iter().map(Path::new).find(|it| it.exists());
     let path = authorities
         .or_else(system)
         .ok_or("this system has no certificate authorities; use --nacos-ca")?;
@@ -290,8 +269,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
         true => std::io::stdin().take(most).read_to_end(&mut bytes),
         false => std::fs::File::open(path).and_then(|it| it.take(most).read_to_end(&mut bytes)),
     };
-    read.map(|_| bytes)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+    read.map(|_| bytes).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 #[cfg(test)]

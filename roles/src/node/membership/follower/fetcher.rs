@@ -45,12 +45,7 @@ pub(super) struct ChangeFetcher {
 
 impl ChangeFetcher {
     pub(super) fn new(follower: Rc<FollowerState>) -> Self {
-        Self {
-            follower,
-            source: NodeId(0),
-            piece_size: PieceSize::default(),
-            download: None,
-        }
+        Self { follower, source: NodeId(0), piece_size: PieceSize::default(), download: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -160,11 +155,7 @@ impl ChangeFetcher {
             follower.has_caught_up.set(true);
         }
         if commands.is_empty() {
-            return if has_more {
-                PollOutcome::Changes
-            } else {
-                PollOutcome::Idle
-            };
+            return if has_more { PollOutcome::Changes } else { PollOutcome::Idle };
         }
         self.download = None;
         for (index, command) in commands {
@@ -208,9 +199,7 @@ impl ChangeFetcher {
     async fn fetch_piece(&mut self, wanted: Wanted) -> Option<()> {
         let (request, sent_at) = (self.transfer_request(wanted), Clock::monotonic());
         let (links, timeout) = (&self.follower.links, limits::STATE_REQUEST_TIMEOUT);
-        let reply = links
-            .request(self.source, TRANSFER, &request, timeout)
-            .await;
+        let reply = links.request(self.source, TRANSFER, &request, timeout).await;
         let TransferResponse::Piece(piece) = decode(&reply.ok()?)? else {
             return None;
         };

@@ -80,10 +80,7 @@ impl MetaSources {
 
     /// The best node to fetch changes from. Among equals it is `first`, or the next in id order.
     pub(super) fn best(&self, now: Instant, first: NodeId) -> Option<NodeId> {
-        let nodes = self
-            .reports
-            .range(first..)
-            .chain(self.reports.range(..first));
+        let nodes = self.reports.range(first..).chain(self.reports.range(..first));
         // The maximum is the last of equal elements.
         let nodes = nodes.rev().map(|(node, _)| *node);
         nodes.max_by_key(|node| self.rank(now, *node))

@@ -11,10 +11,7 @@ fn zones(of_nodes: &[usize]) -> NodeZones {
 }
 
 fn equal_node(id: u64) -> SlotTableNode {
-    SlotTableNode {
-        weight: 2,
-        ..node(id, id)
-    }
+    SlotTableNode { weight: 2, ..node(id, id) }
 }
 
 /// Returns a settled table of equal nodes that was planned without zones.
@@ -98,10 +95,7 @@ fn copies_are_as_even_as_the_zones_allow() {
         assert_spread(&table, &zones);
         for (&expected, id) in expected.iter().zip(1..) {
             let copies = copies_on(&table, id);
-            assert!(
-                copies.abs_diff(expected) <= expected / 32,
-                "{of_nodes:?}: {copies}"
-            );
+            assert!(copies.abs_diff(expected) <= expected / 32, "{of_nodes:?}: {copies}");
         }
     }
 }
@@ -169,11 +163,7 @@ fn plans_end_with_spread_copies_for_any_zones_and_weights() {
 
 #[test]
 fn zone_names_ignore_case() {
-    let zones = NodeZones::new([
-        (NodeId(1), "east"),
-        (NodeId(2), "EAST"),
-        (NodeId(3), "west"),
-    ]);
+    let zones = NodeZones::new([(NodeId(1), "east"), (NodeId(2), "EAST"), (NodeId(3), "west")]);
 
     assert!(!zones.are_apart(NodeId(1), NodeId(2)) && zones.are_apart(NodeId(2), NodeId(3)));
 }

@@ -40,23 +40,16 @@ impl JournalEntry<'_> {
     #[inline(always)]
     pub fn encode(&self, encoder: &mut BatchEncoder, out: &mut Vec<u8>) {
         match *self {
-            Self::Put {
-                version,
-                data_info_id,
-                publisher,
-            } => encoder.put(version, data_info_id, publisher, out),
-            Self::Removed {
-                version,
-                data_info_id,
-                register_id,
-            } => {
+            Self::Put { version, data_info_id, publisher } => {
+                encoder.put(version, data_info_id, publisher, out)
+            }
+            Self::Removed { version, data_info_id, register_id } => {
                 encoder.change(REMOVED, version, data_info_id, out);
                 write_id(register_id, out);
             }
-            Self::Empty {
-                version,
-                data_info_id,
-            } => encoder.change(EMPTY, version, data_info_id, out),
+            Self::Empty { version, data_info_id } => {
+                encoder.change(EMPTY, version, data_info_id, out)
+            }
             Self::VersionLimit { version } => {
                 out.push(VERSION_LIMIT);
                 write_number(version.number(), out);
@@ -82,9 +75,7 @@ impl BatchEncoder {
             && self.has_same_origin(publisher)
             && let RegisterId::Uuid(uuid) = &publisher.register_id
             && let Ok(box_count) = u8::try_from(publisher.boxes.raw_count())
-            && deltas
-                .iter()
-                .all(|&difference| i8::try_from(difference).is_ok())
+            && deltas.iter().all(|&difference| i8::try_from(difference).is_ok())
             && boxes.between.len() <= usize::from(BYTE_MAX)
         {
             let deltas = deltas.map(|difference| difference as u8);
@@ -104,9 +95,7 @@ impl BatchEncoder {
         out: &mut Vec<u8>,
     ) {
         out.push(PUT);
-        deltas
-            .into_iter()
-            .for_each(|difference| write_delta(difference, out));
+        deltas.into_iter().for_each(|difference| write_delta(difference, out));
         self.service(service, out);
         self.origin(publisher, out);
         write_id(&publisher.register_id, out);
@@ -136,10 +125,7 @@ impl BatchEncoder {
         let timestamp = timestamp.wrapping_sub(publisher.registered_ms);
         [
             advance(&mut previous.version, version.number()),
-            advance(
-                &mut previous.client_version,
-                precedence.version.cast_unsigned(),
-            ),
+            advance(&mut previous.client_version, precedence.version.cast_unsigned()),
             advance(&mut previous.registered_ms, publisher.registered_ms),
             advance(&mut previous.timestamp, timestamp),
         ]
@@ -161,9 +147,7 @@ impl BatchEncoder {
         let is_other = !self.has_same_origin(publisher);
         out.push(is_other.into());
         if is_other {
-            let Publisher {
-                zone, app, address, ..
-            } = publisher;
+            let Publisher { zone, app, address, .. } = publisher;
             self.origin = Some((Name::clone(zone), Name::clone(app), *address));
             write_bytes(zone.as_bytes(), out);
             write_bytes(app.as_bytes(), out);
@@ -191,8 +175,7 @@ impl BatchEncoder {
 /// Advances a number and returns the difference. It wraps, so any two numbers have one.
 #[inline]
 fn advance(previous: &mut u64, next: u64) -> i64 {
-    next.wrapping_sub(std::mem::replace(previous, next))
-        .cast_signed()
+    next.wrapping_sub(std::mem::replace(previous, next)).cast_signed()
 }
 
 /// Writes the short form of a put. If this were inlined behind all its conditions, the compiler

@@ -8,10 +8,7 @@ fn an_oversized_record_is_skipped_as_damage() {
     let service = crate::model::names::DataInfoId::new(&name, "", "");
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
-    writer.append(
-        &JournalEntry::empty(&service, DatumVersion::new(8)),
-        &mut bytes,
-    );
+    writer.append(&JournalEntry::empty(&service, DatumVersion::new(8)), &mut bytes);
     writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
 

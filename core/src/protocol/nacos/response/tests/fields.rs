@@ -23,9 +23,7 @@ fn assert_message(message: &GrpcMessage, kind: &str, parts: &[&Value]) {
     let whole = [&message.own[..], &message.shared[..]].concat();
     let payload = Payload::decode(&whole[..]).expect("a payload");
     let body: Value = serde_json::from_slice(&payload.body.expect("a body").value).expect("JSON");
-    let fields = parts
-        .iter()
-        .flat_map(|it| it.as_object().expect("an object").clone());
+    let fields = parts.iter().flat_map(|it| it.as_object().expect("an object").clone());
 
     assert_eq!(payload.metadata.expect("metadata").r#type, kind);
     assert_eq!(body, Value::Object(fields.collect()), "{kind}");
@@ -47,11 +45,7 @@ fn assert_request(message: &GrpcMessage, kind: &str, own: &Value) {
 /// The encoded service with one instance or none, and the same service from Nacos.
 fn service(instances: usize) -> (Bytes, Value) {
     let id = DataInfoId::new("shop", "", "G");
-    let filter = InstanceFilter {
-        clusters: "".into(),
-        only_healthy: false,
-        is_grouped: false,
-    };
+    let filter = InstanceFilter { clusters: "".into(), only_healthy: false, is_grouped: false };
     let hosts = HostEntry::all_of(&Publisher::sample(&["a:80"]), &id, Visibility::default());
     let encoded = HostList::select(hosts.iter().take(instances), &filter, 0.0).encode(&id, 9);
     let host = json!({
@@ -71,11 +65,7 @@ fn service(instances: usize) -> (Bytes, Value) {
 fn assert_lists(sdk: Sdk, list: &Bytes, expected: &Value) {
     let subscribed = NacosResponse::Subscribed(list.clone()).encode(ID, sdk);
     let queried = NacosResponse::Queried(list.clone()).encode(ID, sdk);
-    let redated = NacosResponse::Redated {
-        is_query: true,
-        service: list.clone(),
-        ref_time: 9,
-    };
+    let redated = NacosResponse::Redated { is_query: true, service: list.clone(), ref_time: 9 };
     let redated = redated.encode(ID, sdk);
     let pushed = notify(7, list.clone(), sdk);
 
@@ -114,10 +104,7 @@ fn responses_without_a_list_have_the_fields_of_nacos() {
         operation: operation.to_owned(),
         is_batch,
     };
-    let no_names = NacosResponse::Listed {
-        count: 0,
-        names: Vec::new(),
-    };
+    let no_names = NacosResponse::Listed { count: 0, names: Vec::new() };
 
     for (response, kind, own) in [
         (
@@ -136,11 +123,7 @@ fn responses_without_a_list_have_the_fields_of_nacos() {
             "BatchInstanceResponse",
             json!({"type": "batchRegisterInstance"}),
         ),
-        (
-            no_names,
-            "ServiceListResponse",
-            json!({"count": 0, "serviceNames": []}),
-        ),
+        (no_names, "ServiceListResponse", json!({"count": 0, "serviceNames": []})),
     ] {
         assert_response(&response.encode(ID, Sdk::Unknown), kind, &own);
     }
@@ -148,11 +131,8 @@ fn responses_without_a_list_have_the_fields_of_nacos() {
 
 #[test]
 fn configuration_messages_have_the_fields_of_nacos() {
-    let name = ConfigName {
-        data_id: "d".to_owned(),
-        group: "G".to_owned(),
-        tenant: "dev".to_owned(),
-    };
+    let name =
+        ConfigName { data_id: "d".to_owned(), group: "G".to_owned(), tenant: "dev".to_owned() };
     let entry = QueriedConfig {
         content: "a",
         md5: "m",
@@ -169,37 +149,17 @@ fn configuration_messages_have_the_fields_of_nacos() {
         "requestId": "config-7", "module": "config", "dataId": "d", "group": "G", "tenant": "dev",
     });
 
-    assert_request(
-        &config::notification(7, &name),
-        "ConfigChangeNotifyRequest",
-        &notified,
-    );
+    assert_request(&config::notification(7, &name), "ConfigChangeNotifyRequest", &notified);
     for (message, kind, own) in [
-        (
-            config::queried(ID, entry.encode(0).into()),
-            "ConfigQueryResponse",
-            found,
-        ),
-        (
-            ConfigResponseKind::Publish.written(ID),
-            "ConfigPublishResponse",
-            json!({}),
-        ),
-        (
-            ConfigResponseKind::Remove.written(ID),
-            "ConfigRemoveResponse",
-            json!({}),
-        ),
+        (config::queried(ID, entry.encode(0).into()), "ConfigQueryResponse", found),
+        (ConfigResponseKind::Publish.written(ID), "ConfigPublishResponse", json!({})),
+        (ConfigResponseKind::Remove.written(ID), "ConfigRemoveResponse", json!({})),
         (
             config::listened(ID, &[]),
             "ConfigChangeBatchListenResponse",
             json!({"changedConfigs": []}),
         ),
-        (
-            config::listened(ID, &[name]),
-            "ConfigChangeBatchListenResponse",
-            changed,
-        ),
+        (config::listened(ID, &[name]), "ConfigChangeBatchListenResponse", changed),
     ] {
         assert_response(&message, kind, &own);
     }

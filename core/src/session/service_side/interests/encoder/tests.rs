@@ -7,27 +7,12 @@ use crate::meta::overrides::{self, Override};
 use crate::model::names::{RegisterId, mix};
 use crate::protocol::nacos::{InstanceFilter, service_info};
 
-const HOSTS: [&str; 6] = [
-    "a",
-    "ab",
-    "[::1]",
-    "a-host-with-a-long-name-1",
-    "a-host-with-a-long-name-0",
-    "no host",
-];
-const FIELDS: [&str; 5] = [
-    "",
-    "nacos.healthy=false",
-    "nacos.enabled=false",
-    "nacos.cluster=EAST",
-    "k=%22,",
-];
-const EDITS: [&str; 4] = [
-    r#"{"enabled":false}"#,
-    r#"{"weight":3}"#,
-    r#"{"metadata":{"k":"v"}}"#,
-    "none",
-];
+const HOSTS: [&str; 6] =
+    ["a", "ab", "[::1]", "a-host-with-a-long-name-1", "a-host-with-a-long-name-0", "no host"];
+const FIELDS: [&str; 5] =
+    ["", "nacos.healthy=false", "nacos.enabled=false", "nacos.cluster=EAST", "k=%22,"];
+const EDITS: [&str; 4] =
+    [r#"{"enabled":false}"#, r#"{"weight":3}"#, r#"{"metadata":{"k":"v"}}"#, "none"];
 
 struct List {
     service: DataInfoId,
@@ -38,11 +23,7 @@ struct List {
 }
 
 fn nacos(clusters: &str, only_healthy: bool) -> InstanceFilter {
-    InstanceFilter {
-        clusters: clusters.into(),
-        only_healthy,
-        is_grouped: only_healthy,
-    }
+    InstanceFilter { clusters: clusters.into(), only_healthy, is_grouped: only_healthy }
 }
 
 fn put(id: usize, zone: &str, texts: &[&str]) -> DatumChange {
@@ -76,12 +57,7 @@ impl List {
             format!(r#"{{"entries":[{{"scope":"keyless","author":"operator","edits":{edits}}}]}}"#)
                 .into();
         if edits != "none" {
-            meta.apply(MetaCommand::Put {
-                data_info_id: id.clone(),
-                version: 1,
-                value,
-            })
-            .unwrap();
+            meta.apply(MetaCommand::Put { data_info_id: id.clone(), version: 1, value }).unwrap();
         }
         self.overrides.set(address, Override::load(&meta, &id));
     }
@@ -108,15 +84,10 @@ impl List {
     }
 
     fn check_against_oracle(&mut self, filter: InstanceFilter) {
-        let publishers = self
-            .overrides
-            .apply(&self.view.publishers(), true, usize::MAX)
-            .unwrap();
+        let publishers = self.overrides.apply(&self.view.publishers(), true, usize::MAX).unwrap();
         let time = time_scale::current(&MetaState::default()).ref_time(self.view.version);
-        let (body, visibility) = (
-            self.encode(&Projection::Instances(filter.clone())).0,
-            Visibility::default(),
-        );
+        let (body, visibility) =
+            (self.encode(&Projection::Instances(filter.clone())).0, Visibility::default());
         let oracle = |threshold| {
             service_info::encode(
                 &self.service,
@@ -129,9 +100,7 @@ impl List {
         };
         assert_eq!(String::from_utf8(body), String::from_utf8(oracle(0.0)));
         let hosts = Vec::from_iter(
-            publishers
-                .iter()
-                .flat_map(|it| HostEntry::all_of(it, &self.service, visibility)),
+            publishers.iter().flat_map(|it| HostEntry::all_of(it, &self.service, visibility)),
         );
         assert_eq!(
             HostList::select(hosts.iter(), &filter, 0.7).encode(&self.service, time),
@@ -158,9 +127,7 @@ fn kept_entries_give_the_same_lists_after_any_changes() {
             )
         }));
         match below(4) {
-            0 => list.change(DatumChange::Removed(RegisterId::new(
-                &below(20).to_string(),
-            ))),
+            0 => list.change(DatumChange::Removed(RegisterId::new(&below(20).to_string()))),
             1 => list.set_override(&format!("{}:1", HOSTS[below(2)]), EDITS[below(4)]),
             _ => list.change(put(
                 below(20),
@@ -171,12 +138,8 @@ fn kept_entries_give_the_same_lists_after_any_changes() {
         if below(2) == 0 {
             list.check_against_oracle(nacos(["", "EAST"][below(2)], below(2) == 0));
         }
-        if let Some(projection) = [
-            Projection::All,
-            Projection::Json,
-            Projection::Zone("x".into()),
-        ]
-        .get(below(6))
+        if let Some(projection) =
+            [Projection::All, Projection::Json, Projection::Zone("x".into())].get(below(6))
         {
             let (kept, entries) = (list.encode(projection), list.entries.take());
             assert_eq!(kept, list.encode(projection));
@@ -194,17 +157,11 @@ fn a_long_list_takes_several_turns_and_then_only_its_changes_are_encoded() {
 
         list.change(put(7, "y", &["b:1"]));
         list.change(DatumChange::Removed(RegisterId::new("8")));
-        assert_eq!(
-            (list.encode(&projection).1, list.stats.instances_encoded),
-            (1, 5_001)
-        );
+        assert_eq!((list.encode(&projection).1, list.stats.instances_encoded), (1, 5_001));
 
         list.set_override("a:9", EDITS[1]);
         list.encode(&projection);
         list.set_override("a:10", EDITS[1]);
-        assert_eq!(
-            (list.encode(&projection).1, list.stats.instances_encoded),
-            (1, 5_003)
-        );
+        assert_eq!((list.encode(&projection).1, list.stats.instances_encoded), (1, 5_003));
     }
 }

@@ -95,15 +95,9 @@ impl Client {
     /// Writes one of two values to an entry that only this client writes. Half of the writes change
     /// nothing, and a node that is behind would mistake others for such.
     async fn overwrite(&mut self, previous: &mut &'static str) {
-        let (name, value) = (
-            self.id.to_string(),
-            ["a", "b"][self.world.executor.below(2)],
-        );
+        let (name, value) = (self.id.to_string(), ["a", "b"][self.world.executor.below(2)]);
         let (node, result) = self.commit(put(&name, value, ConfigCondition::Any)).await;
-        assert_eq!(
-            result,
-            Ok(usize::from(std::mem::replace(previous, value) != value))
-        );
+        assert_eq!(result, Ok(usize::from(std::mem::replace(previous, value) != value)));
         let stored = read(&self.world, node, &name).expect("the node has what it acknowledged");
         assert_eq!(&**stored.content(), value);
     }
@@ -111,15 +105,9 @@ impl Client {
     /// Tries to append a unique word to the shared entry, and returns it if that succeeded.
     async fn append(&mut self) -> Option<String> {
         let seen = read(&self.world, random_node(&self.world), SHARED);
-        let (content, md5) = seen
-            .as_ref()
-            .map_or(("", "0"), |it| (&**it.content(), it.md5()));
+        let (content, md5) = seen.as_ref().map_or(("", "0"), |it| (&**it.content(), it.md5()));
         let word = format!("{}-{}", self.id, self.sequence);
-        let command = put(
-            SHARED,
-            &format!("{content} {word}"),
-            ConfigCondition::from_cas_md5(md5),
-        );
+        let command = put(SHARED, &format!("{content} {word}"), ConfigCondition::from_cas_md5(md5));
         match self.commit(command).await.1 {
             Ok(1) => Some(word),
             Err(ConfigRefusal::Conflict) => None,
@@ -150,14 +138,8 @@ async fn run_scenario(world: Rc<World>) {
     start_fast_cluster(&world).await;
     let (workload, active_faults) = (Rc::<Workload>::default(), Rc::new(Cell::new(0)));
     for id in 0..CLIENTS {
-        let client = Client {
-            world: Rc::clone(&world),
-            id,
-            sequence: 0,
-        };
-        world
-            .executor
-            .spawn(run_client(client, Rc::clone(&workload)));
+        let client = Client { world: Rc::clone(&world), id, sequence: 0 };
+        world.executor.spawn(run_client(client, Rc::clone(&workload)));
     }
     for _ in 0..FAULTS {
         Runtime::sleep(world.executor.time(0..1_500_000)).await;
@@ -191,11 +173,7 @@ fn exactly_the_acknowledged_config_writes_take_effect_whatever_fails() {
 fn a_config_write_that_changes_nothing_does_not_enter_the_log() {
     for_each_seed(|world| async move {
         let leader = start_fast_cluster(&world).await;
-        let mut client = Client {
-            world: Rc::clone(&world),
-            id: 1,
-            sequence: 0,
-        };
+        let mut client = Client { world: Rc::clone(&world), id: 1, sequence: 0 };
         let same = || put("a", "x", ConfigCondition::Any);
         assert_eq!(client.commit(same()).await.1, Ok(1));
         let last_index = || world.node(leader).expect("it runs").status().last_index;

@@ -117,12 +117,7 @@ impl Executor {
         self.node.set(task.node);
         let ready = Arc::clone(&self.ready);
         let waker = Waker::from(Arc::new(Woken { id, ready }));
-        if task
-            .future
-            .as_mut()
-            .poll(&mut Context::from_waker(&waker))
-            .is_pending()
-        {
+        if task.future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             self.tasks.borrow_mut().insert(id, task);
         }
         self.node.set(WORLD);
@@ -133,9 +128,7 @@ impl Executor {
     fn fire_next_timer(&self) {
         let mut timers = self.timers.borrow_mut();
         let next = timers.iter().find(|(_, timer)| !self.is_frozen(timer.node));
-        let key = next
-            .map(|(key, _)| *key)
-            .expect("somebody waits for a time");
+        let key = next.map(|(key, _)| *key).expect("somebody waits for a time");
         let timer = timers.remove(&key).expect("found a moment ago");
         drop(timers);
         self.now.set(self.now.get().max(key.0));
@@ -189,10 +182,7 @@ impl Executor {
     /// Completes only when its own timer fires, not as soon as the clock passes its deadline.
     pub(in crate::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
         let key = (self.now() + duration, self.next_id());
-        let timer = Timer {
-            node: self.node.get(),
-            waker: None,
-        };
+        let timer = Timer { node: self.node.get(), waker: None };
         self.timers.borrow_mut().insert(key, timer);
         Sleep(key, self)
     }

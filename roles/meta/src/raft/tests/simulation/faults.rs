@@ -137,8 +137,7 @@ impl World {
             RaftSimFault::Stops(position) => {
                 let id = id(position);
                 if let Some(member) = self.member(id) {
-                    self.executor
-                        .spawn_at(id, async move { member.stop().await });
+                    self.executor.spawn_at(id, async move { member.stop().await });
                 }
                 lasts().await;
                 self.lose_power(id);
@@ -155,9 +154,7 @@ impl World {
             let trigger = node.raft.trigger();
             // Raft may have stopped, or be about to.
             let _ = trigger.snapshot().await;
-            let _ = trigger
-                .purge_log(applied.map_or(0, |applied| applied.index))
-                .await;
+            let _ = trigger.purge_log(applied.map_or(0, |applied| applied.index)).await;
         });
     }
 
@@ -199,9 +196,7 @@ impl World {
         let network = &self.network;
         network.lost.set(self.executor.below(300));
         network.duplicated.set(self.executor.below(300));
-        network
-            .micros
-            .replace(100..self.executor.below(150_000) as u64 + 1_000);
+        network.micros.replace(100..self.executor.below(150_000) as u64 + 1_000);
         Runtime::sleep(time).await;
         network.lost.take();
         network.duplicated.take();
@@ -211,10 +206,7 @@ impl World {
     async fn cut(&self, directions: BTreeSet<(u64, u64)>, time: Duration) {
         self.network.cut.borrow_mut().extend(&directions);
         Runtime::sleep(time).await;
-        self.network
-            .cut
-            .borrow_mut()
-            .retain(|direction| !directions.contains(direction));
+        self.network.cut.borrow_mut().retain(|direction| !directions.contains(direction));
     }
 
     /// Raft tolerates a lost disk only after the previous one has been replaced.

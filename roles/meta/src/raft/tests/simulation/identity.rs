@@ -61,10 +61,7 @@ fn a_node_with_the_name_of_a_dead_voter_replaces_it_at_another_address() {
         for id in 1..=NODE_COUNT {
             commit(&world, id, joined(id)).await;
         }
-        let left = ClusterCommand::NodeLeft {
-            id: NodeId(3),
-            incarnation: 3,
-        };
+        let left = ClusterCommand::NodeLeft { id: NodeId(3), incarnation: 3 };
         commit(&world, 1, left).await;
 
         world.wipe(3);

@@ -60,9 +60,7 @@ impl RaftInvariants {
             ) => {
                 raise(&mut promise.vote, Some(request.vote));
                 let last = request.entries.last().map(|entry| entry.log_id);
-                let last = last
-                    .or(request.prev_log_id)
-                    .map(|last| (request.vote, last));
+                let last = last.or(request.prev_log_id).map(|last| (request.vote, last));
                 raise(&mut promise.written, last);
             }
             _ => {}
@@ -73,19 +71,12 @@ impl RaftInvariants {
     pub(super) fn check_start(&mut self, node: u64, file: &RaftFile) {
         let promise = self.promises.entry(node).or_default();
         let (vote, last) = (file.vote().expect("sound"), file.last().expect("sound"));
-        assert!(
-            vote >= promise.vote,
-            "node {node} said {:?} and finds {vote:?}",
-            promise.vote
-        );
+        assert!(vote >= promise.vote, "node {node} said {:?} and finds {vote:?}", promise.vote);
         let last = last.max(file.purged().expect("sound"));
         if let Some((to, written)) = promise.written
             && vote == Some(to)
         {
-            assert!(
-                last >= Some(written),
-                "node {node} said {written:?} and finds {last:?}"
-            );
+            assert!(last >= Some(written), "node {node} said {written:?} and finds {last:?}");
         }
         self.applied.insert(node, None);
     }
@@ -101,11 +92,7 @@ impl RaftInvariants {
                 let (log_id, bytes) = (entry.log_id, encode(&entry));
                 let first = self.committed.entry(log_id.index);
                 let first = first.or_insert_with(|| (log_id, bytes.clone()));
-                assert_eq!(
-                    *first,
-                    (log_id, bytes),
-                    "two have this place, the latter at node {id}"
-                );
+                assert_eq!(*first, (log_id, bytes), "two have this place, the latter at node {id}");
                 let end = self.ends.entry(log_id.leader_id.term).or_insert(log_id);
                 *end = log_id.max(*end);
             }
@@ -125,10 +112,7 @@ impl RaftInvariants {
             assert_eq!(leader, id, "two lead in term {term}");
             let last = self.ends.range(..term).next_back().map(|(_, last)| last);
             let applied = node.raft.metrics().borrow().last_applied;
-            assert!(
-                applied.as_ref() >= last,
-                "node {id} leads at {applied:?}, before {last:?}"
-            );
+            assert!(applied.as_ref() >= last, "node {id} leads at {applied:?}, before {last:?}");
         }
     }
 

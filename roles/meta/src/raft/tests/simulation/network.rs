@@ -61,11 +61,7 @@ impl Network {
             return;
         };
         let now = executor.now();
-        let start = self
-            .busy_until
-            .borrow()
-            .get(&from)
-            .map_or(now, |it| now.max(*it));
+        let start = self.busy_until.borrow().get(&from).map_or(now, |it| now.max(*it));
         let end = start + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
         self.busy_until.borrow_mut().insert(from, end);
         Rc::clone(executor).sleep(end - now).await;

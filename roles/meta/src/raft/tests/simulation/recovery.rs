@@ -30,8 +30,7 @@ const FAULTS: [DiskFault; 5] = [
 
 fn set_fault(world: &World, id: u64, fault: Option<DiskFault>) {
     let disk = world.disk(id).expect("a running node");
-    disk.is_frozen
-        .set(matches!(fault, Some(DiskFault::Freezes)));
+    disk.is_frozen.set(matches!(fault, Some(DiskFault::Freezes)));
     disk.storage.set_fault(match fault {
         Some(DiskFault::Fails(fault)) => Some(fault),
         _ => None,
@@ -64,10 +63,7 @@ async fn fail(world: &World, id: u64, fault: DiskFault) {
     for _ in 0..TIMEOUT.as_secs() {
         let refused = world.propose(id);
         Runtime::sleep(Duration::from_secs(1)).await;
-        assert_eq!(
-            world.answer(id, refused),
-            Some(Err(NotCommitted::LogFailed))
-        );
+        assert_eq!(world.answer(id, refused), Some(Err(NotCommitted::LogFailed)));
         assert!(has_failed(world));
     }
     let cause = failure(world, id).unwrap_or_default();

@@ -17,10 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn set_round_trip(world: &World, round_trip_ms: u64) {
     let one_way_micros = round_trip_ms * 500;
-    world
-        .network
-        .micros
-        .replace(one_way_micros..one_way_micros + 1_000);
+    world.network.micros.replace(one_way_micros..one_way_micros + 1_000);
 }
 
 fn set_syncs(world: &World, syncs_ms: [u64; 3]) {
@@ -30,10 +27,7 @@ fn set_syncs(world: &World, syncs_ms: [u64; 3]) {
 
 fn leaderships(world: &World) -> Vec<(u64, Leadership)> {
     let processes = world.processes.borrow();
-    processes
-        .iter()
-        .map(|(id, process)| (*id, process.machine.leadership))
-        .collect()
+    processes.iter().map(|(id, process)| (*id, process.machine.leadership)).collect()
 }
 
 /// Waits for a leader. It must then stay, on all nodes, while they propose at once and while they are idle.
@@ -45,10 +39,7 @@ async fn assert_steady_progress(world: &World) -> u64 {
     world.until("a leader", TIMEOUT, is_led).await;
     let before = leaderships(world);
     for _ in 0..2 {
-        let proposals: Vec<_> = before
-            .iter()
-            .map(|(id, _)| (*id, world.propose(*id)))
-            .collect();
+        let proposals: Vec<_> = before.iter().map(|(id, _)| (*id, world.propose(*id))).collect();
         let are_committed = |world: &World| {
             assert_eq!(leaderships(world), before);
             proposals.iter().all(|(id, proposal)| {
@@ -131,9 +122,7 @@ fn a_silent_leader_is_replaced_within_a_second_on_a_fast_network() {
         world.lose_power(first);
 
         let is_led = |world: &World| world.leader().is_some();
-        world
-            .until("a new leader", Duration::from_secs(1), is_led)
-            .await;
+        world.until("a new leader", Duration::from_secs(1), is_led).await;
     });
 }
 
@@ -147,19 +136,14 @@ fn a_leader_whose_disk_hangs_is_replaced() {
         world.propose(first);
 
         let is_replaced = |world: &World| world.leader().is_some_and(|id| id != first);
-        world
-            .until("a new leader", Duration::from_secs(4), is_replaced)
-            .await;
+        world.until("a new leader", Duration::from_secs(4), is_replaced).await;
     });
 }
 
 /// Starts a cluster whose nodes know that they are starved of CPU, and returns its leader.
 async fn start_starved_cluster(world: &Rc<World>) -> u64 {
     let leader = start_fast_cluster(world).await;
-    world
-        .network
-        .timeout_extension
-        .set(limits::LOAD_TIMEOUT_EXTENSION);
+    world.network.timeout_extension.set(limits::LOAD_TIMEOUT_EXTENSION);
     Runtime::sleep(Duration::from_secs(1)).await;
     leader
 }
@@ -183,9 +167,7 @@ fn a_starved_leader_that_exits_is_replaced_without_the_extension() {
         world.lose_power(first);
 
         let is_led = |world: &World| world.leader().is_some();
-        world
-            .until("a new leader", Duration::from_secs(2), is_led)
-            .await;
+        world.until("a new leader", Duration::from_secs(2), is_led).await;
     });
 }
 
@@ -198,8 +180,6 @@ fn a_starved_leader_that_stays_silent_is_replaced() {
         world.network.cut.borrow_mut().extend(paths);
 
         let is_replaced = |world: &World| world.leader().is_some_and(|id| id != first);
-        world
-            .until("a new leader", Duration::from_secs(8), is_replaced)
-            .await;
+        world.until("a new leader", Duration::from_secs(8), is_replaced).await;
     });
 }

@@ -174,12 +174,7 @@ impl StorageBackend for SimStorage {
             return Err(io::Error::other("the sync fails"));
         }
         content.syncs += 1;
-        let SimStorageContent {
-            synced,
-            changes,
-            outdated,
-            ..
-        } = &mut *content;
+        let SimStorageContent { synced, changes, outdated, .. } = &mut *content;
         if let Some(outdated) = outdated {
             outdated.clone_from(synced);
         }

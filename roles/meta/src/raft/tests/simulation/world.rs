@@ -72,15 +72,9 @@ impl World {
             timings: Cell::default(),
             sync_durations: RefCell::default(),
             fakes_syncs,
-            node_ids: RefCell::new(
-                (1..=NODE_COUNT)
-                    .map(|position| (position, position))
-                    .collect(),
-            ),
+            node_ids: RefCell::new((1..=NODE_COUNT).map(|position| (position, position)).collect()),
             addresses: RefCell::new(
-                (1..=NODE_COUNT)
-                    .map(|position| (position, address(position)))
-                    .collect(),
+                (1..=NODE_COUNT).map(|position| (position, address(position))).collect(),
             ),
             processes: RefCell::default(),
             powered_off: RefCell::default(),
@@ -104,11 +98,7 @@ impl World {
                 self.executor.spawn_at(WORLD, async move {
                     let sync_duration = world.sync_durations.borrow().get(&id).copied();
                     drive
-                        .execute(
-                            disk_command,
-                            sync_duration.unwrap_or_default(),
-                            &world.executor,
-                        )
+                        .execute(disk_command, sync_duration.unwrap_or_default(), &world.executor)
                         .await;
                     if drive.has_lost_power() {
                         world.lose_power(id);
@@ -136,11 +126,7 @@ impl World {
         if self.processes.borrow().contains_key(&id) {
             return;
         }
-        let storage = self
-            .powered_off
-            .borrow_mut()
-            .remove(&id)
-            .unwrap_or_default();
+        let storage = self.powered_off.borrow_mut().remove(&id).unwrap_or_default();
         let (disk, drive) = SimRaftDisk::open(storage, id);
         if self.fakes_syncs {
             drive.storage.fake_syncs();
@@ -149,11 +135,8 @@ impl World {
             self.invariants.borrow_mut().check_start(id, file);
         }
         self.note(format_args!("{id} starts"));
-        let process = SimRaftProcess {
-            member: None,
-            disk: drive,
-            machine: RecordedState::default(),
-        };
+        let process =
+            SimRaftProcess { member: None, disk: drive, machine: RecordedState::default() };
         self.processes.borrow_mut().insert(id, process);
         let world = Rc::clone(self);
         self.executor.spawn_at(id, async move {
@@ -265,9 +248,7 @@ impl World {
             };
             *members.get_joint_config() == [present.clone()] && node_ids.iter().all(has_address)
         };
-        present
-            .iter()
-            .all(|id| self.node(*id).is_some_and(is_current))
+        present.iter().all(|id| self.node(*id).is_some_and(is_current))
     }
 
     /// Gives a position an address that no node has had. Its node must be down.
@@ -281,9 +262,7 @@ impl World {
     /// The running node at this address.
     pub(super) fn node_at(&self, at: &str) -> Option<u64> {
         let (node_ids, addresses) = (self.node_ids.borrow(), self.addresses.borrow());
-        let (_, id) = node_ids
-            .iter()
-            .find(|(position, _)| addresses[*position] == at)?;
+        let (_, id) = node_ids.iter().find(|(position, _)| addresses[*position] == at)?;
         self.node(*id).map(|_| *id)
     }
 
@@ -302,14 +281,9 @@ impl World {
             };
             let (incoming, outgoing) = (decode(&request), decode(&answer));
             let (incoming, outgoing) = (incoming.expect("a request"), outgoing.expect("a reply"));
-            world
-                .invariants
-                .borrow_mut()
-                .on_response(to, &incoming, &outgoing);
+            world.invariants.borrow_mut().on_response(to, &incoming, &outgoing);
             let (incoming, outgoing) = (request.len(), answer.len());
-            world.note(format_args!(
-                "{from} asks {to}: {incoming}, {outgoing} bytes"
-            ));
+            world.note(format_args!("{from} asks {to}: {incoming}, {outgoing} bytes"));
             // The requester may be gone.
             let _ = done.send(answer);
         });
@@ -329,14 +303,9 @@ impl World {
 
     /// Proposes this command at a node.
     pub(super) fn propose_command(&self, at: u64, command: ClusterCommand) -> ProposalId {
-        let proposal = ProposalId(
-            self.proposed
-                .replace(self.proposed.get() + 1)
-                .unsigned_abs(),
-        );
+        let proposal = ProposalId(self.proposed.replace(self.proposed.get() + 1).unsigned_abs());
         if let Some(member) = self.member(at) {
-            self.executor
-                .spawn_at(at, async move { member.propose(proposal, command) });
+            self.executor.spawn_at(at, async move { member.propose(proposal, command) });
         }
         proposal
     }

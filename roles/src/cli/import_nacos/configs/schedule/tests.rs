@@ -15,10 +15,7 @@ struct ModelEntry {
 
 impl ModelEntry {
     fn hashes(self) -> ContentHashes {
-        ContentHashes {
-            md5: self.content.to_string(),
-            fingerprint: self.content,
-        }
+        ContentHashes { md5: self.content.to_string(), fingerprint: self.content }
     }
 }
 
@@ -47,9 +44,7 @@ impl CopyModel {
             random: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
             fault_percent: 0,
             now: Instant::now(),
-            nacos: (0..count)
-                .map(|it| (name(it), ModelEntry::default()))
-                .collect(),
+            nacos: (0..count).map(|it| (name(it), ModelEntry::default())).collect(),
             copies: BTreeMap::new(),
             lasting: BTreeSet::new(),
             schedule: EntrySchedule::default(),
@@ -97,16 +92,9 @@ impl CopyModel {
             listing.entries = self.schedule.listing.entries.clone();
             listing.unread.insert("prod".to_owned());
         } else {
-            let row = ListedEntry {
-                tenant: "prod".to_owned(),
-                stamp: 0,
-            };
+            let row = ListedEntry { tenant: "prod".to_owned(), stamp: 0 };
             self.lasting = self.nacos.keys().cloned().collect();
-            listing.entries = self
-                .nacos
-                .keys()
-                .map(|it| (it.clone(), row.clone()))
-                .collect();
+            listing.entries = self.nacos.keys().map(|it| (it.clone(), row.clone())).collect();
         }
         self.schedule.on_listing(listing);
     }
@@ -137,11 +125,7 @@ impl CopyModel {
                     self.copies.insert(name.clone(), entry);
                 }
                 None => {
-                    assert!(
-                        !self.lasting.contains(&name),
-                        "seed {}: {name} is deleted",
-                        self.seed
-                    );
+                    assert!(!self.lasting.contains(&name), "seed {}: {name} is deleted", self.seed);
                     self.copies.remove(&name);
                 }
             }
@@ -149,8 +133,7 @@ impl CopyModel {
             if self.fails() {
                 return;
             }
-            self.schedule
-                .on_compared(self.now, &name, entry.map(ModelEntry::hashes), has_failed);
+            self.schedule.on_compared(self.now, &name, entry.map(ModelEntry::hashes), has_failed);
         }
         assert!(
             self.schedule.due(self.now).is_empty(),
@@ -193,10 +176,7 @@ fn slow_failing_and_repeated_rounds_delete_no_living_entry_and_miss_no_change() 
         model.run(12);
 
         assert_eq!(model.copies, model.nacos, "seed {seed}");
-        assert!(
-            model.schedule.reviews.keys().eq(model.nacos.keys()),
-            "seed {seed}"
-        );
+        assert!(model.schedule.reviews.keys().eq(model.nacos.keys()), "seed {seed}");
         assert!(model.run(5) <= 10, "seed {seed}");
     }
 }
@@ -243,11 +223,7 @@ fn an_entry_that_is_reported_without_a_change_is_rarely_probed() {
 
 #[test]
 fn a_refused_entry_is_tried_again_at_growing_intervals() {
-    let CopyModel {
-        mut schedule,
-        mut now,
-        ..
-    } = CopyModel::new(0, 1);
+    let CopyModel { mut schedule, mut now, .. } = CopyModel::new(0, 1);
     for seconds in [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 512] {
         schedule.on_compared(now, &name(0), None, true);
         now += Duration::from_secs(seconds);
