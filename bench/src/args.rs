@@ -74,7 +74,7 @@ pub(crate) enum Scenario {
     Nacos(Nacos),
     /// Latency from a change of a configuration entry to its listeners, compared with a naming push
     /// and a commit, on one node and on three.
-    Config(Config),
+    Config(ConfigStoreArgs),
     /// Run a baseline server; started by the scenarios.
     #[command(hide = true)]
     Yardstick {
@@ -202,7 +202,7 @@ pub(crate) struct Nacos {
 
 /// Options of `config`.
 #[derive(Debug, Group)]
-pub(crate) struct Config {
+pub(crate) struct ConfigStoreArgs {
     /// Number of listeners; each has its own gRPC connection.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) listeners: usize,

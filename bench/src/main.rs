@@ -103,7 +103,7 @@ fn run(
         Scenario::Mixed(options) => scenarios::workloads::mixed(common, options, layout, report),
         Scenario::Idle(options) => scenarios::idle::run(common, options, layout, report),
         Scenario::Nacos(options) => scenarios::nacos::run(common, options, layout, report),
-        Scenario::Config(options) => scenarios::config::run(common, options, layout, report),
+        Scenario::Config(options) => scenarios::config_store::run(common, options, layout, report),
         Scenario::Followers(options) => scenarios::followers::run(common, options, layout, report),
         Scenario::Full(options) => scenarios::full::run(common, options, layout, report),
         Scenario::Neighbours(options) => {

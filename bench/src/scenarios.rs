@@ -3,7 +3,7 @@
 pub(crate) mod apart;
 pub(crate) mod burst;
 pub(crate) mod cluster;
-pub(crate) mod config;
+pub(crate) mod config_store;
 pub(crate) mod cores;
 pub(crate) mod curious;
 pub(crate) mod deaf;

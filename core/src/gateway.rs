@@ -9,7 +9,7 @@
 //! allows.
 
 pub mod answers;
-pub mod config;
+pub mod config_store;
 pub mod dns;
 mod fair_queue;
 mod grants;
@@ -34,3 +34,7 @@ pub use refusal::{Refusal, RefusalKind};
 pub use refusal_limiter::RefusalLimiter;
 pub use revocation::{KeyChange, Revocation};
 pub use throttle::{Attempt, EstablishedKeys, GuessTarget, Throttle, Verdict};
+
+// The old path of an internal module.
+#[doc(hidden)]
+pub use config_store as config;

@@ -19,7 +19,7 @@
 pub mod migration;
 
 // The clients that do not speak Bolt.
-pub mod gateway_table;
+pub mod virtual_connections;
 
 pub mod engine;
 
@@ -78,6 +78,7 @@ pub use {
     model::{clients, names, publisher, version},
     protocol::{dns, json as plain},
     support::{budget, sets, tables},
+    virtual_connections as gateway_table,
 };
 
 #[doc(hidden)]

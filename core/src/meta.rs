@@ -10,7 +10,7 @@ pub mod bootstrap;
 pub mod centers;
 pub mod cluster;
 pub mod cluster_settings;
-pub mod config;
+pub mod config_store;
 pub mod consensus;
 mod difference;
 pub mod drained;
@@ -37,11 +37,11 @@ pub use difference::SettingsDifference;
 pub use state::MetaState;
 // The old paths of internal modules.
 #[doc(hidden)]
-pub use bootstrap as founding;
+pub use {bootstrap as founding, config_store as config};
 
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
-use config::{
+use config_store::{
     BatchContext, CONFIG_PROTOCOL, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal,
     ConfigResult, HistoryCursor,
 };

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::slots::Slot;
-use crate::meta::config::ConfigKey;
+use crate::meta::config_store::ConfigKey;
 use crate::model::clients::ClientSelector;
 use crate::model::listeners::ListenerList;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};

@@ -8,7 +8,7 @@ pub mod certificates;
 pub mod check_config;
 pub mod client;
 pub mod completion;
-mod configs;
+mod config_store;
 pub mod connect;
 pub mod demo;
 pub mod error;

@@ -17,21 +17,23 @@ pub mod node;
 
 use std::sync::OnceLock;
 
-use rollcall_base::runtime::release::Release;
+use rollcall_base::process::release::Release;
 
 pub use rollcall_admin as admin;
 pub use rollcall_base::config;
 pub use rollcall_meta as meta;
 pub use rollcall_session as session;
 
-/// Process-wide services.
+/// The old paths of modules of `rollcall-base`.
+#[doc(hidden)]
 pub mod runtime {
-    pub use rollcall_base::runtime::{exit, host, log, systemd};
+    pub use rollcall_base::process::{exit, systemd};
+    pub use rollcall_base::{host, log};
 
     /// The old path of the client that commands use.
     #[doc(hidden)]
     pub mod admin_client {
-        pub use rollcall_base::runtime::admin_client::Error;
+        pub use rollcall_base::admin_client::Error;
 
         pub use crate::cli::client::CommandClient as AdminClient;
     }

@@ -21,8 +21,8 @@ use rollcall::cli::{
     status, top,
 };
 use rollcall::node;
-use rollcall_base::runtime::exit::Exit;
-use rollcall_base::runtime::{host, log};
+use rollcall_base::process::exit::Exit;
+use rollcall_base::{host, log};
 use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 

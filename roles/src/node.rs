@@ -22,18 +22,18 @@ use std::time::Duration;
 
 use rollcall_admin::console;
 use rollcall_admin::{self as admin, AdminServer, Role};
+use rollcall_base::auth::keys;
 use rollcall_base::config::{Config, Cores, JournalMode};
+use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::data::recovery::{Journals, RecoveryError};
+use rollcall_base::host;
+use rollcall_base::host::memory_shares::MemoryShares;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::is_v1_path;
-use rollcall_base::runtime::config_feed::ConfigFeed;
-use rollcall_base::runtime::exit::Exit;
-use rollcall_base::runtime::host;
-use rollcall_base::runtime::keys;
-use rollcall_base::runtime::memory_shares::MemoryShares;
-use rollcall_base::runtime::messages::MeshMessage;
-use rollcall_base::runtime::tls::NodeTls;
+use rollcall_base::messages::MeshMessage;
+use rollcall_base::process::exit::Exit;
+use rollcall_base::tls::NodeTls;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::gateway::stored::ListingOptions;
@@ -395,7 +395,7 @@ impl CorePlan {
                 zone: Name::from(config.node.zone.as_str()),
                 visibility: config.nacos.visibility(),
                 config_feeds: (0..cores)
-                    .map(|_| Arc::new(ConfigFeed::new(Arc::clone(&configs))))
+                    .map(|_| Arc::new(ConfigStoreFeed::new(Arc::clone(&configs))))
                     .collect(),
                 transfer_memory: TransferMemory::new(&session_options.memory),
                 traced_clients: config.nacos.traced.0.clone().into(),
@@ -491,7 +491,7 @@ struct ControlInputs {
     admin_state: Arc<MetaState>,
     tls: NodeTls,
     access: AccessPolicy,
-    config_feeds: Vec<Arc<ConfigFeed>>,
+    config_feeds: Vec<Arc<ConfigStoreFeed>>,
     budget: Arc<MemoryBudget>,
     pressure: control::PressureWatch,
 }

@@ -26,6 +26,13 @@ use rollcall::{
     look as _, meta as _, metrics as _, node as _, orders as _, runtime as _, session as _,
     shell as _, status as _, systemd as _, top as _, version as _,
 };
+use rollcall_admin::configs as _;
+use rollcall_base::runtime::{
+    admin_client as _, change_trace as _, client_move as _, config_feed as _, exit as _, host as _,
+    keys as _, log as _, memory_shares as _, messages as _, near_matches as _, node_guard as _,
+    passwords as _, port_hint as _, printable as _, release as _, systemd as _, tls as _,
+};
+use rollcall_base::{config_archive as _, config_kind as _};
 use rollcall_core::data::journal::{manifest as _, record as _, replay as _, segment as _};
 use rollcall_core::data::{datum as _, journal as _};
 use rollcall_core::dns::{
@@ -56,6 +63,9 @@ use rollcall_core::{
     limits as _, link as _, machine as _, message as _, meta as _, nacos as _, names as _,
     parcel as _, plain as _, publisher as _, query as _, session as _, sets as _, slots as _,
     stats as _, tables as _, version as _,
+};
+use rollcall_core::{
+    gateway::config as _, gateway_table as _, meta::config as _, nacos::config as _,
 };
 use rollcall_io::executor::rt as _;
 use rollcall_io::{

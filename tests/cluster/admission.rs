@@ -9,7 +9,7 @@ use rollcall_tests::frame::Frame;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::stall::StalledCore;
-use rollcall_tests::{Options, RawClient, Registration, Rollcall, config, eventually, http};
+use rollcall_tests::{Options, RawClient, Registration, Rollcall, config_store, eventually, http};
 use serde_json::json;
 
 /// Nearly as many calls as one connection may have open.
@@ -26,18 +26,17 @@ fn connect(node: &Rollcall, sdk: &str) -> NacosGrpcClient {
 #[test]
 fn writes_behind_a_stalled_disk_are_refused_without_effect_while_other_calls_are_served() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
-    config::publish(&node, "entry", "saved");
+    config_store::publish(&node, "entry", "saved");
     let [mut writer, mut other] = [(); 2].map(|()| connect(&node, "Nacos-Java-Client:v2.5.1"));
     let disk = StalledCore::of_thread(&node, "control-io");
 
     for number in 0..CALLS {
         let name = number.to_string();
-        let write =
-            json!({"requestId": name, "dataId": name, "group": config::GROUP, "content": "new"});
+        let write = json!({"requestId": name, "dataId": name, "group": config_store::GROUP, "content": "new"});
         writer.start_call("ConfigPublishRequest", &write);
     }
     assert_eq!(other.call("HealthCheckRequest", &json!({}))["resultCode"], 200);
-    assert_eq!(other.call("ConfigQueryRequest", &config::name("entry"))["content"], "saved");
+    assert_eq!(other.call("ConfigQueryRequest", &config_store::name("entry"))["content"], "saved");
     // No write can succeed yet, so this is a refusal.
     let mut responses = vec![writer.typed_response()];
     drop(disk);
@@ -46,7 +45,7 @@ fn writes_behind_a_stalled_disk_are_refused_without_effect_while_other_calls_are
     let mut refused = 0;
     for (kind, response) in responses {
         assert_eq!(kind, "ConfigPublishResponse", "{response}");
-        let entry = config::get(&node, response["requestId"].as_str().expect("an id"));
+        let entry = config_store::get(&node, response["requestId"].as_str().expect("an id"));
         if response["resultCode"] == 200 {
             assert_eq!(entry.body, "new");
             continue;

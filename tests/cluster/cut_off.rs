@@ -1,6 +1,6 @@
 //! A node whose peers are silent, and may be serving without it.
 
-use rollcall_tests::config::{self, LongPoll, poll_form};
+use rollcall_tests::config_store::{self, LongPoll, poll_form};
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::is_ready;
 use rollcall_tests::program::freeze;
@@ -16,15 +16,15 @@ fn isolate_first(nodes: &mut [Rollcall], fault: impl FnMut(&mut Rollcall)) {
 fn listeners_and_backups_get_nothing_from_a_node_without_a_leader() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    config::publish(&nodes[0], "entry", "saved content");
+    config_store::publish(&nodes[0], "entry", "saved content");
     isolate_first(&mut nodes, Rollcall::kill_now);
 
     // These clients may have seen the entry's removal.
     let mut client = NacosGrpcClient::connect(nodes[0].nacos_grpc());
-    assert_eq!(config::listen(&mut client, &["entry"])["changedConfigs"], json!([]));
+    assert_eq!(config_store::listen(&mut client, &["entry"])["changedConfigs"], json!([]));
     let poll = LongPoll::begin(nodes[0].nacos(), &poll_form(&["entry"]));
     eventually("the poll waits", || nodes[0].metric("rollcall_config_long_polls") == 1);
-    assert_eq!(config::get(&nodes[0], "entry").body, "saved content");
+    assert_eq!(config_store::get(&nodes[0], "entry").body, "saved content");
     let backup = |line| Cli::line(line).at(nodes[0].addresses.meta).result();
     assert!(backup("backup").expect_err("it may be stale").contains("--allow-stale"));
     assert!(backup("backup --allow-stale").expect("a backup").contains("saved content"));

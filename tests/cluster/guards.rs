@@ -1,7 +1,7 @@
 //! Every protocol against every action, identity and limit. `clients.rs` has the table of protocols.
 
 mod clients;
-mod config;
+mod config_store;
 mod tunnel;
 
 use std::net::{Ipv4Addr, TcpListener};

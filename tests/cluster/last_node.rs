@@ -14,7 +14,7 @@ use rollcall_tests::health::{is_ready, named_servers};
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::program::freeze;
 use rollcall_tests::{
-    Cluster, List, RawClient, Registration, Rollcall, Text, config, eventually, http,
+    Cluster, List, RawClient, Registration, Rollcall, Text, config_store, eventually, http,
 };
 use serde_json::json;
 
@@ -102,7 +102,7 @@ fn the_last_node_serves_its_saved_lists_and_entries_after_a_restart() {
     let mut nodes = cluster.start_all_with_nacos();
     let all = services();
     let _remote = publisher(&nodes[1], "saved");
-    config::publish(&nodes[0], "entry", "saved content");
+    config_store::publish(&nodes[0], "entry", "saved content");
     eventually("the last node has every publisher", || {
         nodes[0].metric("rollcall_stored_publishers") == all.len() as u64
     });
@@ -116,7 +116,7 @@ fn the_last_node_serves_its_saved_lists_and_entries_after_a_restart() {
     nodes[0].restart();
 
     assert!(!is_ready(&nodes[0]));
-    assert_eq!(config::get(&nodes[0], "entry").body, "saved content");
+    assert_eq!(config_store::get(&nodes[0], "entry").body, "saved content");
     let local = publisher(&nodes[0], "local");
     let _heartbeats = Heartbeats::start(&local);
     let lease = "/v1/services/leased/10.0.0.7:80?ttl=600";

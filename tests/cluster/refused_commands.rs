@@ -180,7 +180,7 @@ fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
         std::fs::write(directory.path().join(name), text).expect("a writable file");
     }
     if line.contains("EXPORT") {
-        let export = crate::config_admin::zipped(&[("G/a", b"1")]);
+        let export = crate::config_store_admin::zipped(&[("G/a", b"1")]);
         std::fs::write(directory.path().join("EXPORT"), export).expect("a writable file");
     }
     let mut command = command(line, at);

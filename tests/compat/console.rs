@@ -1,7 +1,7 @@
 //! The console in a real browser.
 
 use rollcall_tests::browser::Browser;
-use rollcall_tests::config;
+use rollcall_tests::config_store;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{ClientKind, Options, Registration, Rollcall, SimClient, Text, http};
@@ -334,7 +334,7 @@ fn restore_a_deleted_entry_and_see_its_listener(browser: &mut Browser, node: &Ro
     browser.wait_for("h1", "Roll back to");
     browser.click("Roll back");
     let mut client = NacosGrpcClient::connect(node.nacos_grpc());
-    config::listen(&mut client, &["shop.yml"]);
+    config_store::listen(&mut client, &["shop.yml"]);
     browser.click("Listeners");
     browser.wait_for("#listeners", "gRPC");
     browser.screenshot("config-listeners");

@@ -1,7 +1,7 @@
 //! Third-party Nacos clients, among themselves and together with SOFARegistry clients.
 
 mod applications;
-mod config_clients;
+mod config_store_clients;
 mod connections;
 mod lookups;
 mod migration;

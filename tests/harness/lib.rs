@@ -14,7 +14,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod cluster_checks;
-pub mod config;
+pub mod config_store;
 pub mod container;
 mod context;
 pub mod cpu;

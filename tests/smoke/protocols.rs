@@ -5,7 +5,7 @@ use rollcall_tests::cluster_checks::{publisher, services};
 use rollcall_tests::dns::{DnsPort, RecordType, sorted_answers};
 use rollcall_tests::events::SseStream;
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::{Options, Rollcall, WAIT_TIMEOUT, config, eventually, http};
+use rollcall_tests::{Options, Rollcall, WAIT_TIMEOUT, config_store, eventually, http};
 use serde_json::json;
 
 fn bolt_subscribers_see_publishers_arrive_and_leave(cores: usize) {
@@ -58,13 +58,13 @@ fn nacos_http_lists_an_instance_until_it_is_deregistered() {
 fn a_config_change_reaches_its_listener() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let mut listener = NacosGrpcClient::connect(node.nacos_grpc());
-    assert_eq!(config::listen(&mut listener, &["app"])["resultCode"], 200);
+    assert_eq!(config_store::listen(&mut listener, &["app"])["resultCode"], 200);
 
-    config::publish(&node, "app", "color=blue");
+    config_store::publish(&node, "app", "color=blue");
 
     let notification = listener.next_notification().expect("a notification");
     assert_eq!(notification["dataId"], "app");
-    assert_eq!(config::get(&node, "app").body, "color=blue");
+    assert_eq!(config_store::get(&node, "app").body, "color=blue");
 }
 
 #[test]

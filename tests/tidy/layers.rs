@@ -10,7 +10,7 @@ const ORDER: [(&str, &[&str]); 4] = [
         "core/src",
         &[
             "migration",
-            "gateway_table",
+            "virtual_connections",
             "engine",
             "client",
             "session",
@@ -33,7 +33,23 @@ const ORDER: [(&str, &[&str]); 4] = [
         ],
     ),
     ("roles/src", &["cli", "node"]),
-    ("roles/base/src", &["http", "data", "runtime", "config", "config_archive", "config_kind"]),
+    (
+        "roles/base/src",
+        &[
+            "http",
+            "data",
+            "admin_client",
+            "auth",
+            "tls",
+            "host",
+            "log",
+            "messages",
+            "process",
+            "text",
+            "config",
+            "config_store",
+        ],
+    ),
     ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),
 ];
 const SOURCE_ROOTS: [&str; 9] = [

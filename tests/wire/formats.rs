@@ -23,7 +23,7 @@ use rollcall_core::gateway::leases::{
 };
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
     ConfigPart, ConfigRefusal, ConfigVersion, HistoryCursor, VersionSummary,
 };

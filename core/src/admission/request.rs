@@ -2,7 +2,7 @@
 
 use crate::model::names::ConnectId;
 use crate::protocol::bolt::Frame;
-use crate::protocol::nacos::config::response::ConfigResponseKind;
+use crate::protocol::nacos::config_store::response::ConfigResponseKind;
 use crate::protocol::nacos::failure::CallType;
 use crate::protocol::nacos::preview::CallPreview;
 use crate::protocol::sofa::{configurator_register, publisher_register, subscriber_register};

@@ -3,7 +3,7 @@
 //!
 //! An answer depends on the SDK only where no single answer suits all of them.
 
-use crate::protocol::nacos::config::response::ConfigResponseKind;
+use crate::protocol::nacos::config_store::response::ConfigResponseKind;
 use crate::protocol::nacos::failure::{CallType, Failure, FailureForm};
 use crate::protocol::nacos::request::NacosRequestError;
 use crate::protocol::nacos::sdk::{Sdk, SdkVersion};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Pattern, Permission};
 use crate::limits;
 use crate::meta::MetaState;
-use crate::meta::config::{ConfigKey, DEFAULT_NAMESPACE};
+use crate::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE};
 use crate::model::names::{
     DEFAULT_INSTANCE_ID, DataInfoId, OwnerTag, RegisterId, RegistrationOwner,
 };

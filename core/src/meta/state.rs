@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::config::{ConfigStore, ConfigVersion};
+use super::config_store::{ConfigStore, ConfigVersion};
 use super::{
     AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
     RegistrationSide, Switch, replicas_id,
@@ -142,7 +142,7 @@ impl MetaState {
     pub fn protocol(&self) -> u8 {
         match (self.is_upgraded, self.configs.is_used()) {
             (true, _) => super::UPGRADE_PROTOCOL,
-            (false, true) => super::config::CONFIG_PROTOCOL,
+            (false, true) => super::config_store::CONFIG_PROTOCOL,
             (false, false) => 1,
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::auth::Pattern;
-use crate::meta::config::DEFAULT_NAMESPACE;
+use crate::meta::config_store::DEFAULT_NAMESPACE;
 use crate::model::names::DEFAULT_INSTANCE_ID;
 
 /// The patterns of one key, under their names in the admin API.

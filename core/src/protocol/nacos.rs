@@ -5,7 +5,7 @@
 //! same names, and the rest of the registry does not distinguish them.
 
 pub mod batch;
-pub mod config;
+pub mod config_store;
 pub mod context_path;
 pub mod credentials;
 pub mod datagram;
@@ -43,6 +43,10 @@ pub use payload::GrpcMessage;
 pub use persistent::PersistentInstance;
 pub use service_info::InstanceFilter;
 pub use settings::ServiceSettings;
+
+// The old path of an internal module.
+#[doc(hidden)]
+pub use config_store as config;
 
 /// The default Nacos namespace. It corresponds to the default instance id of SOFARegistry.
 pub const PUBLIC_NAMESPACE: &str = "public";

@@ -7,7 +7,7 @@ pub(super) mod centers;
 mod chunked;
 pub(super) mod clients;
 pub(super) mod cluster;
-pub(super) mod configs;
+pub(super) mod config_store;
 pub(super) mod data;
 pub(super) mod discovery;
 mod format;
@@ -38,13 +38,13 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::meta::centers::Center;
-use rollcall_core::meta::config::ConfigAuthor;
+use rollcall_core::meta::config_store::ConfigAuthor;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_io::http::HttpRequest;
 
 use crate::auth::access::permission_denied;
-use crate::auth::config_rights::ConfigRights;
-use crate::configs::ConfigEditor;
+use crate::auth::config_store_rights::ConfigRights;
+use crate::config_store::ConfigEditor;
 use crate::node::AdminNode;
 use discovery::DiscoveryWarnings;
 

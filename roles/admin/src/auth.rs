@@ -2,5 +2,5 @@
 
 pub(crate) mod access;
 pub(super) mod audit;
-pub(super) mod config_rights;
+pub(super) mod config_store_rights;
 pub(super) mod tickets;

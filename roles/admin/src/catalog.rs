@@ -18,10 +18,8 @@ mod services;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use rollcall_base::runtime::messages::GroupNames;
-use rollcall_base::runtime::messages::catalog::{
-    CatalogBody, CatalogQuery, CatalogRequest, ToolError,
-};
+use rollcall_base::messages::GroupNames;
+use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
 use rollcall_core::meta::nacos_switches;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::switches;

@@ -9,7 +9,7 @@ mod actions;
 mod address;
 mod choice;
 mod cluster;
-pub(super) mod configs;
+pub(super) mod config_store;
 mod connections;
 pub mod figures;
 mod history;
@@ -38,7 +38,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, typed};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
-use crate::auth::config_rights::ConfigRights;
+use crate::auth::config_store_rights::ConfigRights;
 use crate::endpoint::{ConsoleAsset, ConsolePage, console_path};
 use crate::node::AdminNode;
 
@@ -124,7 +124,7 @@ pub(super) async fn render(
         ConsolePage::Instance => ("Edit instance", MENU[1].0, instances::edit_page(context).await?),
         ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
         ConsolePage::Config(page) => {
-            (configs::TITLE, MENU[2].0, configs::page(context, page).await?)
+            (config_store::TITLE, MENU[2].0, config_store::page(context, page).await?)
         }
         ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
         ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),

@@ -13,7 +13,7 @@
 pub mod api;
 mod auth;
 pub mod catalog;
-pub mod configs;
+pub mod config_store;
 pub mod console;
 mod copies;
 mod endpoint;
@@ -38,9 +38,9 @@ mod tests;
 
 pub use late_peers::LatePeers;
 pub use node::{
-    AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
-    NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
-    RaftFacts, Roles, SlotFacts,
+    AdminNode, AdvertisedBolt, ClusterFacts, ConfigStoreFacts, DiscoveryPreference,
+    LargeResponsePermit, NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome,
+    QueryError, RaftFacts, Roles, SlotFacts,
 };
 pub use peer_query::{AdminPeerQuery, PeerError};
 pub use rollcall_base::http::access::AccessPolicy;
@@ -57,6 +57,10 @@ pub use routes::is_nacos_admin_path;
 pub use survey::listing::ServiceEntry;
 pub use survey::load::NodeLoad;
 pub use survey::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
+
+// The old paths of internal items.
+#[doc(hidden)]
+pub use {config_store as configs, node::ConfigStoreFacts as ConfigFacts};
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -14,7 +14,7 @@ mod reference;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use rollcall_base::runtime::node_guard::NodeGuard;
+use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, Stats};
 use rollcall_io::host;
 
@@ -242,7 +242,7 @@ impl Exposition {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rollcall_base::runtime::release::Release;
+    use rollcall_base::process::release::Release;
 
     use super::*;
     use crate::{DiscoveryPreference, Roles};

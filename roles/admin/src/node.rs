@@ -11,12 +11,12 @@ use std::sync::Arc;
 use rollcall_base::config::SofaFormat;
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::http::reply::ApiError;
-use rollcall_base::runtime::client_move::ClientMove;
-use rollcall_base::runtime::release::Release;
+use rollcall_base::messages::client_move::ClientMove;
+use rollcall_base::process::release::Release;
 pub use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::config::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
 
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
@@ -202,7 +202,7 @@ pub struct NodeFacts {
     /// How the node verifies other data centers, if it has a certificate authority.
     pub trust: Option<Arc<TlsClientFiles>>,
     /// The configuration entries.
-    pub configs: ConfigFacts,
+    pub configs: ConfigStoreFacts,
     /// The history of changes, unless it is off.
     pub history: Option<HistoryStore>,
     /// The memory for responses that list much of the registry.
@@ -213,7 +213,7 @@ pub struct NodeFacts {
 
 /// The size of the configuration store, and the writes through this node by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ConfigFacts {
+pub struct ConfigStoreFacts {
     /// The number of entries.
     pub entries: usize,
     /// The size of their content.

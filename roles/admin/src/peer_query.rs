@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
-use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;

@@ -1,7 +1,7 @@
 //! The route tables of the three ports: method, path pattern, content type, priority and handler.
 
 mod common;
-mod configs;
+mod config_store;
 mod console;
 mod inspection;
 mod nacos;
@@ -119,13 +119,17 @@ fn table(role: Role) -> [&'static [Route]; 7] {
             sofa::SESSION,
             common::SESSION,
             searches,
-            configs::ROUTES,
+            config_store::ROUTES,
             nacos::ROUTES,
             pages,
             actions,
         ],
-        Role::Meta => [sofa::META, common::META, searches, configs::ROUTES, &[], pages, actions],
-        Role::Data => [sofa::DATA, common::DATA, searches, configs::ROUTES, &[], pages, actions],
+        Role::Meta => {
+            [sofa::META, common::META, searches, config_store::ROUTES, &[], pages, actions]
+        }
+        Role::Data => {
+            [sofa::DATA, common::DATA, searches, config_store::ROUTES, &[], pages, actions]
+        }
     }
 }
 

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::{fmt, io};
 
 use hyper::Method;
+use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_base::runtime::port_hint::PortHint;
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_io::http::{
@@ -82,8 +82,8 @@ impl AdminServer {
             to_clients: to_clients.clone(),
             is_client_path,
         };
-        let limits = HttpLimits::default()
-            .with_connections(rollcall_base::runtime::host::http_connections());
+        let limits =
+            HttpLimits::default().with_connections(rollcall_base::host::http_connections());
         let server = HttpServer::start(listeners, limits, port.clone())?;
         if let Some(to_clients) = to_clients {
             // A connection that was handed over comes back if it then requests an admin path.
@@ -237,9 +237,9 @@ impl AdminServer {
             Endpoint::Busiest => Ok(api::busiest::show(&**node, call).await),
             Endpoint::Search(listing) => api::search::list(node, call, listing).await,
             Endpoint::Backup => api::backup::show(&**node, call).await,
-            Endpoint::Config(what) => api::configs::read(&**node, call, what).await,
+            Endpoint::Config(what) => api::config_store::read(&**node, call, what).await,
             Endpoint::ConfigReview => {
-                console::configs::review(&self.page_context(call), call).await
+                console::config_store::review(&self.page_context(call), call).await
             }
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::TimeScale => Ok(api::time_scale::show(&**node)),
@@ -404,15 +404,15 @@ impl AdminServer {
     ) -> Result<HttpResponse, ApiError> {
         let node = &*self.node;
         match action {
-            ConfigAction::Set => api::configs::set(node, call).await,
-            ConfigAction::Delete => api::configs::delete(node, call).await,
-            ConfigAction::Import => api::configs::import(node, call).await,
+            ConfigAction::Set => api::config_store::set(node, call).await,
+            ConfigAction::Delete => api::config_store::delete(node, call).await,
+            ConfigAction::Import => api::config_store::import(node, call).await,
             ConfigAction::SetFromForm => {
-                console::configs::save(&self.page_context(call), call).await
+                console::config_store::save(&self.page_context(call), call).await
             }
-            ConfigAction::DeleteFromForm => console::configs::delete(node, call).await,
-            ConfigAction::Rollback => api::configs::history::roll_back(node, call).await,
-            ConfigAction::RollbackFromForm => console::configs::roll_back(node, call).await,
+            ConfigAction::DeleteFromForm => console::config_store::delete(node, call).await,
+            ConfigAction::Rollback => api::config_store::history::roll_back(node, call).await,
+            ConfigAction::RollbackFromForm => console::config_store::roll_back(node, call).await,
         }
     }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
 use rollcall_core::meta::UPGRADE_PROTOCOL;
-use rollcall_core::meta::config::CONFIG_PROTOCOL;
+use rollcall_core::meta::config_store::CONFIG_PROTOCOL;
 use rollcall_io::file::check_regular_file;
 use serde::de::DeserializeOwned;
 

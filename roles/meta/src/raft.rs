@@ -7,7 +7,7 @@ mod acknowledgements;
 mod ballot;
 mod bootstrap;
 mod compaction;
-mod config_writes;
+mod config_store_writes;
 mod disk;
 mod election;
 mod event_queue;

@@ -4,14 +4,14 @@
 //! One file holds a state and a log of the commands after it. When the log outgrows the state, the
 //! resulting state replaces both. Configuration entries are in neither, but in their own table, and so are their earlier versions.
 
-mod configs;
+mod config_store;
 mod history;
 
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config::{ConfigStore, ConfigVersion};
+use rollcall_core::meta::config_store::{ConfigStore, ConfigVersion};
 use rollcall_core::meta::{MetaCommand, MetaState};
 
 use crate::database::{
@@ -241,7 +241,7 @@ impl SettingsStore {
     /// Opens the file after a failed write, which may or may not be in it.
     fn reopen(&mut self) -> Result<Database, redb::Error> {
         let database = SPEC.reopen(&self.path)?;
-        self.configs = configs::read(&database)?;
+        self.configs = config_store::read(&database)?;
         Ok(database)
     }
 
@@ -266,7 +266,7 @@ impl SettingsStore {
         {
             history::write(write, state.configs().cursor(), versions, retention)?;
         }
-        configs::write(write, &self.configs, state.configs())
+        config_store::write(write, &self.configs, state.configs())
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -383,7 +383,7 @@ fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
         state: read_metadata(database, STATE_KEY)?,
         cluster: read_metadata(database, CLUSTER_KEY)?,
         commands,
-        configs: configs::read(database)?,
+        configs: config_store::read(database)?,
     })
 }
 

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
@@ -33,7 +33,7 @@ pub use super::http_port::HttpSources;
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
     /// The source of configuration entries of each core.
-    pub config_feeds: Vec<Arc<ConfigFeed>>,
+    pub config_feeds: Vec<Arc<ConfigStoreFeed>>,
     /// The node's memory for large requests and responses.
     pub transfer_memory: Arc<TransferMemory>,
     /// The zone of publishers whose protocol has no zones.

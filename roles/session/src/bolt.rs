@@ -9,11 +9,10 @@ mod trace;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_base::runtime::change_trace::ChangeTracer;
+use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_core::admission::WorkClass;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
-use rollcall_core::gateway_table::ConnectionChange;
 use rollcall_core::machine::Now;
 use rollcall_core::model::names::{ConnectId, Interner, Name};
 use rollcall_core::protocol::bolt::{
@@ -26,6 +25,7 @@ use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, RefusedRegistration};
 use rollcall_core::stats::Stats;
+use rollcall_core::virtual_connections::ConnectionChange;
 use rollcall_io::clock::Clock;
 use rollcall_io::net::{
     CloseReason, Flow, FrameLen, FrameService, Framing, Net, Outgoing, SocketEndedBy,

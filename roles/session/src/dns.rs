@@ -13,12 +13,12 @@ use rollcall_base::config::Config;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
-use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
+use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::udp_server::{

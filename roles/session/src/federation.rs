@@ -15,8 +15,8 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rollcall_base::admin_client::AdminClient;
 use rollcall_base::config::Advertise;
-use rollcall_base::runtime::admin_client::AdminClient;
 use rollcall_core::client::{
     ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };

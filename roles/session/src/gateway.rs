@@ -7,7 +7,7 @@
 pub(crate) mod access;
 mod admission;
 mod calls;
-mod config;
+mod config_store;
 mod control;
 mod credentials;
 mod grpc_client;
@@ -30,13 +30,12 @@ use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::runtime::change_trace::ChangeTracer;
-use rollcall_base::runtime::config_feed::ConfigFeed;
-use rollcall_base::runtime::messages::PollMessage;
+use rollcall_base::log::change_trace::ChangeTracer;
+use rollcall_base::messages::PollMessage;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{EstablishedKeys, Guard};
-use rollcall_core::gateway_table::{ConnectionChange, GatewayEffect, GatewayTable, TableOptions};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
@@ -46,6 +45,9 @@ use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
+use rollcall_core::virtual_connections::{
+    ConnectionChange, GatewayEffect, GatewayTable, TableOptions,
+};
 use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::log_limit::LogLimiter;
@@ -54,7 +56,7 @@ use slab::Slab;
 
 use crate::permissions::SharedGuard;
 use calls::Waiter;
-use config::ServedConfigs;
+use config_store::ServedConfigs;
 use control::ControlClient;
 use outlets::Outlets;
 use service_lists::ServiceScans;
@@ -62,12 +64,12 @@ use service_lists::ServiceScans;
 pub(crate) use admission::HttpWork;
 pub use admission::{HeldCall, HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
-pub(crate) use config::{ImportFailure, ImportOutcome, ImportUpload};
+pub(crate) use config_store::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet};
-pub use rollcall_core::gateway_table::LeaseRoute;
-pub(crate) use rollcall_core::gateway_table::ListUpdate;
+pub use rollcall_core::virtual_connections::LeaseRoute;
+pub(crate) use rollcall_core::virtual_connections::ListUpdate;
 pub use stored::StoredInstances;
 pub(crate) use transfers::{no_memory, off_core, off_core_if_large};
 pub(crate) use watcher::ListWatcher;
@@ -76,7 +78,7 @@ pub(crate) type Table = GatewayTable<Outlets>;
 
 /// What a gateway is created with.
 pub(crate) struct GatewayOptions {
-    pub(crate) config_feed: Arc<ConfigFeed>,
+    pub(crate) config_feed: Arc<ConfigStoreFeed>,
     pub(crate) transfer_memory: Arc<TransferMemory>,
     /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,

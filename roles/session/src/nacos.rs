@@ -9,7 +9,7 @@
 //! instances are leases or stored instances of the gateway.
 
 mod admission;
-mod config;
+mod config_store;
 mod grpc_calls;
 mod home;
 mod http;
@@ -34,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rollcall_base::runtime::messages::ClusterTopology;
+use rollcall_base::messages::ClusterTopology;
 use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
@@ -42,7 +42,7 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::model::traffic::ClientTraffic;
-use rollcall_core::protocol::nacos::config::response::notification_number;
+use rollcall_core::protocol::nacos::config_store::response::notification_number;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
 use rollcall_core::protocol::nacos::sdk::Sdk;
@@ -57,7 +57,7 @@ use rollcall_io::tls::PeerCertificate;
 use crate::gateway::{Gateway, GrpcClient};
 use polls::Pollers;
 
-pub(crate) use config::body_bytes_max;
+pub(crate) use config_store::body_bytes_max;
 pub(crate) use http::error_response;
 pub(crate) use operation::NacosOperation;
 pub(crate) use router::allowed_methods;
@@ -79,7 +79,7 @@ pub struct Nacos {
     peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
     pollers: Pollers,
-    config_queries: config::QueryCache,
+    config_queries: config_store::QueryCache,
     overload_responses: admission::OverloadResponses,
 }
 
@@ -100,7 +100,7 @@ impl Nacos {
             peers: RefCell::default(),
             server: RefCell::default(),
             pollers: Pollers::default(),
-            config_queries: config::QueryCache::default(),
+            config_queries: config_store::QueryCache::default(),
             overload_responses: admission::OverloadResponses::default(),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::runtime::node_guard::NodeGuard;
+use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
 use rollcall_core::history::Cause;

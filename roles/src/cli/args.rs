@@ -3,7 +3,7 @@
 //! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
 mod backup;
-mod configs;
+mod config_store;
 mod flags;
 mod groups;
 mod guesses;
@@ -31,7 +31,7 @@ use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
 pub use backup::BackupArgs;
-pub use configs::{
+pub use config_store::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,
 };

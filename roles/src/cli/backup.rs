@@ -5,7 +5,7 @@ mod file;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use rollcall_admin::configs::import::ImportAction;
+use rollcall_admin::config_store::import::ImportAction;
 use rollcall_core::auth::{ANONYMOUS, AccessKey};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
-use crate::cli::configs::upload;
+use crate::cli::config_store::upload;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};

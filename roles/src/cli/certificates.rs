@@ -15,8 +15,8 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
-use rollcall_base::runtime::near_matches;
-use rollcall_base::runtime::printable::printable;
+use rollcall_base::text::near_matches;
+use rollcall_base::text::printable::printable;
 use rollcall_core::encoding::pem;
 use rollcall_io::clock::Clock;
 use rollcall_io::tls::{IssuedCertificate, organization};

@@ -2,8 +2,8 @@
 
 use std::ops::{Deref, DerefMut};
 
+use rollcall_base::admin_client::AdminClient;
 use rollcall_base::config::Config;
-use rollcall_base::runtime::admin_client::AdminClient;
 use rollcall_io::tls::TlsClientFiles;
 
 /// An [`AdminClient`] with the operations of the command line.

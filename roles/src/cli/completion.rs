@@ -16,16 +16,16 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
-use rollcall_admin::configs::record::DEFAULT_GROUP;
+use rollcall_admin::config_store::record::DEFAULT_GROUP;
 use rollcall_base::config::{Config, HTTP_VARIABLE};
-use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use serde_json::Value;
 
 use crate::cli::args::{ServiceName, help};
 use crate::cli::client::CommandClient;
 use crate::cli::connect::{self, Listener};
 use crate::cli::status::{self, StatusError};
-use crate::cli::{configs, instance};
+use crate::cli::{config_store, instance};
 
 /// The environment variable that names the shell requesting a completion.
 pub const VARIABLE: &str = "ROLLCALL_COMPLETE";
@@ -238,7 +238,7 @@ impl NameQuery {
             NameKind::Configs => {
                 let namespace = self.service.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
                 let group = Some(&*self.service.group).filter(|it| !it.is_empty());
-                configs::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
+                config_store::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
                     .map(BTreeSet::from_iter)
             }
             NameKind::Keys => client.names_in("/api/access", "", "accessKey"),

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_base::admin_client::HTTPS;
 use rollcall_base::config::{Config, ConfigError, ConfigErrors, TlsMode};
-use rollcall_base::runtime::admin_client::HTTPS;
 use rollcall_core::encoding::saved_text::{trim, unquote};
 
 use crate::cli::args::Flags;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use rollcall_base::config::ConfigErrors;
-use rollcall_base::runtime::host::HostError;
+use rollcall_base::host::HostError;
 
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
@@ -11,7 +11,7 @@ use crate::cli::output::WriteError;
 use crate::cli::status::StatusError;
 use crate::node::StartError;
 #[doc(hidden)]
-pub use rollcall_base::runtime::exit::Exit;
+pub use rollcall_base::process::exit::Exit;
 
 /// Why the program failed.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! `rollcall history`: prints when instances joined and left lists, and why.
 
-use rollcall_base::runtime::near_matches;
+use rollcall_base::text::near_matches;
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 

@@ -2,7 +2,7 @@
 
 mod catalog;
 mod comparison;
-mod configs;
+mod config_store;
 mod fields;
 mod follow;
 mod job;
@@ -33,7 +33,7 @@ use crate::cli::output::{Output, report, warn};
 use crate::cli::status::StatusError;
 
 use catalog::{CatalogReader, NacosCatalog};
-use configs::ConfigCopier;
+use config_store::ConfigCopier;
 use job::ImportJob;
 use offline::OfflineCopier;
 use source::NacosSource;

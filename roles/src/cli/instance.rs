@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_base::runtime::admin_client::AdminResponse;
-use rollcall_base::runtime::near_matches;
+use rollcall_base::admin_client::AdminResponse;
+use rollcall_base::text::near_matches;
 use rollcall_core::meta::overrides::OverrideRefusal;
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;

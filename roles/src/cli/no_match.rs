@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_admin::{RegistrationList, ServiceEntry};
-use rollcall_base::runtime::near_matches::{Likeness, among, hint};
+use rollcall_base::text::near_matches::{Likeness, among, hint};
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -6,8 +6,8 @@
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
 use rollcall_base::config::redaction::redact;
-use rollcall_base::runtime::log;
-use rollcall_base::runtime::printable::{printable, printable_json};
+use rollcall_base::log;
+use rollcall_base::text::printable::{printable, printable_json};
 
 /// Standard output cannot be written.
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_base::runtime::release::Release;
+use rollcall_base::process::release::Release;
 use serde::Deserialize;
 
 use crate::cli::client::CommandClient;
 use crate::cli::output::Output;
 use crate::cli::table::table;
 
-pub use rollcall_base::runtime::admin_client::Error as StatusError;
+pub use rollcall_base::admin_client::Error as StatusError;
 
 /// The response of `/api/cluster`.
 #[derive(Debug, Deserialize)]

@@ -1,6 +1,6 @@
 //! Text tables for command output.
 
-use rollcall_base::runtime::printable::printable;
+use rollcall_base::text::printable::printable;
 
 use crate::cli::output::Output;
 

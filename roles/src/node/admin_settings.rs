@@ -6,9 +6,9 @@
 //! replicas apply the same commands in the same order. A standalone node validates a command and
 //! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
 
-mod config_audit;
-mod config_history;
-mod config_writer;
+mod config_store_audit;
+mod config_store_history;
+mod config_store_writer;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -18,14 +18,14 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::{Pending, ProposalError, ProposalOutcome, QueryError};
 use rollcall_base::config::Config;
-use rollcall_base::runtime::config_feed::ConfigFeed;
-use rollcall_base::runtime::messages::ToCore;
+use rollcall_base::config_store::feed::ConfigStoreFeed;
+use rollcall_base::messages::ToCore;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::gateway::stored::StoredWriter;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
+use rollcall_core::meta::config_store::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_core::meta::memory::ConfigMemory;
 use rollcall_core::meta::state::InstanceMemory;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
@@ -36,9 +36,9 @@ use rollcall_io::host;
 use rollcall_meta::store::{HistoryError, HistoryReader, SettingsStore};
 
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
-use config_history::ConfigHistory;
-pub(crate) use config_writer::Commit;
-use config_writer::ConfigWriter;
+use config_store_history::ConfigHistory;
+pub(crate) use config_store_writer::Commit;
+use config_store_writer::ConfigWriter;
 
 /// How long a stopping node waits for its settings to be saved.
 pub(crate) const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ const FINAL_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct AdminSettings {
     cores: Rc<CoreClient>,
     /// The feed of each core.
-    config_feeds: Vec<Arc<ConfigFeed>>,
+    config_feeds: Vec<Arc<ConfigStoreFeed>>,
     /// The state that every core has or is about to receive.
     state: RefCell<MetaState>,
     /// The state as of the last write. The writer brings it up to date, because a copy of `state`
@@ -93,7 +93,7 @@ impl AdminSettings {
     /// `state` is the content of `store`.
     pub(crate) fn new(
         cores: Rc<CoreClient>,
-        config_feeds: Vec<Arc<ConfigFeed>>,
+        config_feeds: Vec<Arc<ConfigStoreFeed>>,
         store: SettingsStore,
         state: MetaState,
         budget: Arc<MemoryBudget>,
@@ -401,7 +401,7 @@ impl AdminSettings {
     fn send_configs(
         &self,
         written: Option<&Arc<[ConfigKey]>>,
-        leave: impl Fn(&ConfigFeed, &Arc<ConfigStore>) -> bool,
+        leave: impl Fn(&ConfigStoreFeed, &Arc<ConfigStore>) -> bool,
     ) -> CoreReplies {
         let store = Arc::new(self.state().configs().clone());
         self.config_memory.borrow_mut().set_used(store.memory_bytes());

@@ -6,7 +6,7 @@
 
 mod admin_node;
 mod cluster_ports;
-mod config_writes;
+mod config_store_writes;
 mod core_health;
 mod core_requests;
 mod logins;
@@ -19,10 +19,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase, overrides};
-use rollcall_base::runtime::log;
-use rollcall_base::runtime::messages::{ToControl, ToCore};
-use rollcall_base::runtime::systemd;
-use rollcall_base::runtime::tls::NodeTls;
+use rollcall_base::log;
+use rollcall_base::messages::{ToControl, ToCore};
+use rollcall_base::process::systemd;
+use rollcall_base::tls::NodeTls;
 use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;

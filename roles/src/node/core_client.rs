@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_admin::QueryError;
-use rollcall_base::runtime::messages::{MeshMessage, Ticket, ToControl, ToCore};
+use rollcall_base::messages::{MeshMessage, Ticket, ToControl, ToCore};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::clock::Clock;

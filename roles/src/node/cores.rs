@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use rollcall_base::runtime::messages::MeshMessage;
-use rollcall_base::runtime::systemd;
+use rollcall_base::messages::MeshMessage;
+use rollcall_base::process::systemd;
 use rollcall_core::admission::AdmissionControl;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;

@@ -3,8 +3,8 @@
 mod actions;
 mod change_signal;
 mod client_balance;
-mod config_support;
-mod config_sync;
+mod config_store_support;
+mod config_store_sync;
 mod downtime;
 mod exits;
 mod follower;

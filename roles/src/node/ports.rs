@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use rollcall_admin::Role;
 use rollcall_base::config::{Config, Listen, ListenOrOff};
-use rollcall_base::runtime::memory_shares::MemoryShares;
-use rollcall_base::runtime::tls::NodeTls;
+use rollcall_base::host::memory_shares::MemoryShares;
+use rollcall_base::tls::NodeTls;
 use rollcall_core::limits;
 use rollcall_io::host::memory_bytes;
 use rollcall_io::http::{HandoffChannel, HttpCapacity, HttpLimits, HttpListener};

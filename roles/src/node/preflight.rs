@@ -4,9 +4,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use rollcall_base::auth::keys;
 use rollcall_base::config::Config;
-use rollcall_base::runtime::tls::NodeTls;
-use rollcall_base::runtime::{host, keys};
+use rollcall_base::host;
+use rollcall_base::tls::NodeTls;
 use rollcall_io::file::{DataDirectory, LockError};
 use rollcall_io::listener::{self, ListenError};
 use rollcall_meta::raft::RaftFile;

@@ -18,7 +18,7 @@ pub(crate) mod setup;
 use std::rc::Rc;
 
 use rollcall_base::data::history::HistoryStore;
-use rollcall_base::runtime::messages::{MeshMessage, ToControl};
+use rollcall_base::messages::{MeshMessage, ToControl};
 use rollcall_core::cluster::load::CoreLoadMeter;
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::{Cli, Cluster, Options, Rollcall, config, eventually, http};
+use rollcall_tests::{Cli, Cluster, Options, Rollcall, config_store, eventually, http};
 use serde_json::json;
 
 use super::passwords::{PASSWORD, import, user, with_file};
@@ -41,7 +41,7 @@ fn start_application(
     let mut grpc = grpc_client(node, key);
     assert_eq!(grpc.register("shop", &json!({"ip": ip, "port": 1}))["resultCode"], 200);
     grpc.subscribe("later");
-    config::listen(&mut grpc, &["entry"]);
+    config_store::listen(&mut grpc, &["entry"]);
     let persistent = probed.local_addr().expect("an address").port();
     for (port, node) in [2, 3, 4, persistent].into_iter().zip(nodes.iter().chain([node])) {
         let form = format!(
@@ -78,7 +78,7 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
         });
     }
     assert_eq!(shop.register("later", &json!({"ip": "127.0.0.1", "port": 7}))["resultCode"], 200);
-    let path = format!("{}?dataId=entry&group={}&content=1", config::V1, config::GROUP);
+    let path = format!("{}?dataId=entry&group={}&content=1", config_store::V1, config_store::GROUP);
     assert_eq!(send(first, &users[0], "POST", &path).status, 200);
     for (client, status) in [(shop, 200), (pay, 200), (wrong, 403)] {
         let path =

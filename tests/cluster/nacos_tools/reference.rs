@@ -14,7 +14,7 @@ const REFERENCE: &str = "docs/reference/nacos-api.md";
 /// The files that have the route tables.
 const ROUTE_FILES: [&str; 4] = [
     "roles/admin/src/routes/nacos.rs",
-    "roles/session/src/nacos/config.rs",
+    "roles/session/src/nacos/config_store.rs",
     "roles/session/src/nacos/naming.rs",
     "roles/session/src/nacos/tools/routes.rs",
 ];

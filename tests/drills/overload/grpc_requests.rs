@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rollcall_tests::config;
+use rollcall_tests::config_store;
 use rollcall_tests::grpc::{
     self, ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PUSH_STREAM, RST_STREAM, SETTINGS,
     WINDOW_UPDATE, frame,
@@ -83,14 +83,14 @@ fn call(client: usize, step: usize) -> Vec<u8> {
     let (kind, body) = match step % 32 {
         0 => (
             "ConfigPublishRequest",
-            json!({"dataId": format!("flood-{client}"), "group": config::GROUP, "content": step.to_string()}),
+            json!({"dataId": format!("flood-{client}"), "group": config_store::GROUP, "content": step.to_string()}),
         ),
         16 => (
             "SubscribeServiceRequest",
             json!({"serviceName": OPEN_SERVICES[0], "subscribe": true, "clusters": ""}),
         ),
         2 | 10 | 18 | 26 => ("ServiceQueryRequest", json!({"serviceName": OPEN_SERVICES[0]})),
-        5 | 13 | 21 | 29 => ("ConfigQueryRequest", config::name(catalog::SETTINGS)),
+        5 | 13 | 21 | 29 => ("ConfigQueryRequest", config_store::name(catalog::SETTINGS)),
         other => {
             let service = format!("flood-{}", client + step % INSTANCES);
             let change = if other == 7 { "deregisterInstance" } else { "registerInstance" };

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::cluster::concurrently;
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::{ClientKind, Registration, Rollcall, config};
+use rollcall_tests::{ClientKind, Registration, Rollcall, config_store};
 use serde_json::{Value as Json, json};
 
 use crate::fleet::application::Application;
@@ -55,7 +55,7 @@ impl Writers {
         for (index, node) in nodes.iter().enumerate() {
             let mut client = NacosGrpcClient::connect(node.nacos_grpc());
             let configs = writers.spawn(WriteKind::ConfigWrite, index, move |name| {
-                let entry = json!({"dataId": name, "group": config::GROUP, "content": name});
+                let entry = json!({"dataId": name, "group": config_store::GROUP, "content": name});
                 is_success(&client.call("ConfigPublishRequest", &entry))
             });
             if index == victim {
@@ -170,7 +170,7 @@ fn unreadable(
     writes: &[(WriteKind, String)],
 ) -> Vec<(WriteKind, String)> {
     let reads = writes.iter().map(|(kind, name)| match kind {
-        WriteKind::ConfigWrite => ("ConfigQueryRequest", config::name(name)),
+        WriteKind::ConfigWrite => ("ConfigQueryRequest", config_store::name(name)),
         _ => ("ServiceQueryRequest", json!({"serviceName": name})),
     });
     let responses = client.call_at_once(&Vec::from_iter(reads));

@@ -17,12 +17,12 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_core::gateway_table::CallResult;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
+use rollcall_core::virtual_connections::CallResult;
 
 use super::nodes::ClusterWorld;
 use super::omissions::OmittedRule;

@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use super::ClusterState;
 use super::encoding::{WithStore, protocol_of};
-use crate::meta::config::{ConfigEntry, shared};
+use crate::meta::config_store::{ConfigEntry, shared};
 
 /// The marker and the number of entries.
 const HEAD_BYTES: usize = 1 + 8;
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
     use crate::meta::MetaCommand;
     use crate::meta::cluster::{ClusterCommand, CommandPiece};
-    use crate::meta::config::tests::{UPGRADE, put};
+    use crate::meta::config_store::tests::{UPGRADE, put};
 
     #[test]
     fn pieces_of_any_size_are_the_plain_encoding_and_share_the_live_entries() {

@@ -11,7 +11,7 @@ use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{ClusterState, Uploads};
-use crate::meta::config::{CONFIG_PROTOCOL, ConfigStore};
+use crate::meta::config_store::{CONFIG_PROTOCOL, ConfigStore};
 use crate::meta::{MetaState, UPGRADE_PROTOCOL};
 
 const NONE: u8 = 0;

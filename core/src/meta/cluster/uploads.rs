@@ -144,7 +144,7 @@ impl Uploads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::config::tests::put;
+    use crate::meta::config_store::tests::put;
 
     fn command(pieces: usize) -> MetaCommand {
         MetaCommand::Config(put("a", &"x".repeat((pieces - 1) * limits::COMMAND_PIECE_BYTES)))

@@ -10,7 +10,7 @@ use crate::cluster::load::LoadSigns;
 use crate::cluster::slots::{OwnerReport, SlotTable, StoredAmount};
 use crate::meta::MetaCommand;
 use crate::meta::cluster::{ClusterCommand, ClusterParameters, ClusterRefusal, NodeRecord};
-use crate::meta::config::ConfigVersion;
+use crate::meta::config_store::ConfigVersion;
 use crate::meta::consensus::{ConsensusEvent, LogIndex, ProposalId};
 use crate::model::names::{CoreId, NodeId};
 

@@ -12,7 +12,7 @@ use super::event::{Action, Notice};
 use super::proposals::{Proposals, Purpose};
 use crate::meta::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
 use crate::meta::cluster_settings::{importer_id, is_record};
-use crate::meta::config::ConfigRefusal;
+use crate::meta::config_store::ConfigRefusal;
 use crate::meta::{MetaCommand, MetaRefusal, MetaState};
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 
 use super::{MetaState, ON, OffSince, Provided, is_reserved};
 use crate::limits;
-use crate::meta::config::ConfigCommand;
+use crate::meta::config_store::ConfigCommand;
 use crate::meta::{Blacklist, MetaCommand, OffApp, Switch};
 use crate::model::names::{DataInfoId, Name};
 
@@ -73,7 +73,7 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     use super::*;
-    use crate::meta::config;
+    use crate::meta::config_store;
     use crate::meta::{OffClient, RegistrationSide};
 
     fn id(name: &str) -> DataInfoId {
@@ -124,8 +124,8 @@ mod tests {
                 version: 5,
             },
             MetaCommand::AppsOff(clients.clone()),
-            MetaCommand::Config(config::tests::put("a", &"1".repeat(600_000))),
-            MetaCommand::Config(config::tests::put("b", &"2".repeat(600_000))),
+            MetaCommand::Config(config_store::tests::put("a", &"1".repeat(600_000))),
+            MetaCommand::Config(config_store::tests::put("b", &"2".repeat(600_000))),
         ];
         let standalone = after(MetaState::default(), commands);
         let all = standalone.commands_to_import(&MetaState::default());

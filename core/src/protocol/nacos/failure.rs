@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::GrpcMessage;
-use super::config::response::ConfigResponseKind;
+use super::config_store::response::ConfigResponseKind;
 use super::request::NacosRequest;
 use super::response::failure;
 

@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use crate::limits;
 
 use super::batch::InstanceBatch;
-use super::config::ConfigRequest;
+use super::config_store::ConfigRequest;
 use super::credentials::PresentedCredentials;
 use super::failure::CallType;
 use super::payload::{Metadata, Payload};

@@ -8,7 +8,7 @@ use rollcall_core::auth::{AccessKey, AdminRole, public_value};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster_settings::is_record;
-use rollcall_core::meta::config::{ConfigCommand, ConfigStore, ConfigWrite};
+use rollcall_core::meta::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
 use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, chunked, keys, meta, openness};
 use crate::auth::audit::with_detail;
-use crate::configs::import::audit_detail;
-use crate::configs::record::{self, ConfigRecord};
+use crate::config_store::import::audit_detail;
+use crate::config_store::record::{self, ConfigRecord};
 use crate::node::AdminNode;
 use crate::settings;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollcall_base::config::center_server;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::{params, reply};
-use rollcall_base::runtime::near_matches;
+use rollcall_base::text::near_matches;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;

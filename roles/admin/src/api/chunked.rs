@@ -9,13 +9,13 @@ use hyper::header::{CACHE_CONTROL, HeaderValue};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::config::{ConfigKey, ConfigStore};
+use rollcall_core::meta::config_store::{ConfigKey, ConfigStore};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
 
-use crate::configs::record::ConfigRecord;
+use crate::config_store::record::ConfigRecord;
 
 /// How much of a content is encoded at a time. A byte may take six.
 const PIECE_BYTES: usize = 8 << 10;

@@ -11,7 +11,7 @@ use std::cell::Cell;
 
 use hyper::StatusCode;
 use rollcall_base::http::reply::{CommonResponse, json_with, text};
-use rollcall_base::runtime::messages::NodeReadiness;
+use rollcall_base::messages::NodeReadiness;
 use rollcall_io::http::HttpResponse;
 
 use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};

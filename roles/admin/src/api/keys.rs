@@ -9,7 +9,7 @@ use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
-use rollcall_base::runtime::near_matches;
+use rollcall_base::text::near_matches;
 use rollcall_core::auth::{
     ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Pattern, Permission,
 };

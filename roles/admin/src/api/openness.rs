@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, Permission};
-use rollcall_core::meta::config::ConfigWrite;
+use rollcall_core::meta::config_store::ConfigWrite;
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;

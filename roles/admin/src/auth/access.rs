@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::HeaderMap;
+use rollcall_base::auth::node_guard::PasswordDelay;
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
-use rollcall_base::runtime::node_guard::PasswordDelay;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
 use rollcall_core::gateway::{GuessTarget, Principal};
 use rollcall_core::meta::MetaState;
@@ -19,7 +19,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
-use super::config_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
+use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
 use crate::routes::Route;
 
 /// How a request was authenticated, and the admin role that this grants.

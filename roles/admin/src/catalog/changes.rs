@@ -1,6 +1,6 @@
 //! Commits and audits the changes of namespaces and switches.
 
-use rollcall_base::runtime::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
+use rollcall_base::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::stored::WriteStep;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::meta::{MetaCommand, MetaState, nacos_switches, namespaces};

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
-use rollcall_base::runtime::messages::catalog::{CatalogBody, CatalogRequest};
+use rollcall_base::messages::catalog::{CatalogBody, CatalogRequest};
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;

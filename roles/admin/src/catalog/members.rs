@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use rollcall_base::runtime::messages::catalog::MemberSelection;
-use rollcall_base::runtime::release::Release;
+use rollcall_base::messages::catalog::MemberSelection;
+use rollcall_base::process::release::Release;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::nodes::{NacosMember, infer_ports};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_base::runtime::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode};
+use rollcall_base::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::meta::namespaces;

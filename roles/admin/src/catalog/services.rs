@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rollcall_base::runtime::messages::catalog::{
-    InstanceSearch, ServiceSearch, ToolError, ToolErrorCode,
-};
+use rollcall_base::messages::catalog::{InstanceSearch, ServiceSearch, ToolError, ToolErrorCode};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;

@@ -1,9 +1,9 @@
 //! The metrics of the configuration entries.
 
 use super::Exposition;
-use crate::ConfigFacts;
+use crate::ConfigStoreFacts;
 
-pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
+pub(super) fn write(text: &mut Exposition, facts: ConfigStoreFacts) {
     text.family("config_entries", "Config entries in this node's replica.", "gauge");
     text.sample("config_entries", "", facts.entries);
     text.family("config_bytes", "Total size of the content of the config entries.", "gauge");

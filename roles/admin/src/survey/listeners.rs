@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::model::listeners::ListenerList;
 use rollcall_core::model::names::Name;
 use rollcall_core::query::{Query, QueryResult};

@@ -1,6 +1,6 @@
 //! The Nacos admin endpoints.
 
-use rollcall_base::runtime::client_move::{ClientMove, Redirect};
+use rollcall_base::messages::client_move::{ClientMove, Redirect};
 use rollcall_core::query::ClientInfo;
 
 use super::*;

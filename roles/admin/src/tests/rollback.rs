@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigVersion, HistoryCursor,
 };
 
 use super::*;
-use crate::configs::record::{self, ConfigRecord};
+use crate::config_store::record::{self, ConfigRecord};
 
 const UNDO: &str = "/api/config/rollback?dataId=a";
 

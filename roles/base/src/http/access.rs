@@ -24,8 +24,8 @@ use rollcall_io::tls::PeerCertificate;
 
 use super::browser::is_from_browser;
 use super::reply::ApiError;
+use crate::auth::node_guard::NodeGuard;
 use crate::config::{Config, MaskedString, TlsMode};
-use crate::runtime::node_guard::NodeGuard;
 
 /// The certificate role that grants full admin access.
 const OPERATOR: &str = "operator";

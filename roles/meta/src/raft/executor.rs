@@ -17,7 +17,7 @@ use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config::NodeSupport;
+use rollcall_core::meta::config_store::NodeSupport;
 use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};

@@ -20,7 +20,7 @@ use rollcall_core::cluster::link::{PieceSize, ProtocolRange};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapStatus;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::config::NodeSupport;
+use rollcall_core::meta::config_store::NodeSupport;
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 

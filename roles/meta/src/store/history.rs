@@ -11,7 +11,7 @@ use redb::{
     TableDefinition, WriteTransaction,
 };
 use rollcall_core::limits;
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::Arc;
 
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, HistoryCursor,
 };
 use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};

@@ -1,6 +1,6 @@
 //! Counts and reports the connections of the gateway together with those of Bolt.
 
-use rollcall_core::gateway_table::ConnectionChange;
+use rollcall_core::virtual_connections::ConnectionChange;
 
 use super::ClientHandler;
 

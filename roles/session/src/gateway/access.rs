@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
-use rollcall_base::runtime::node_guard::NodeGuard;
+use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::model::names::{DataInfoId, OwnerTag};

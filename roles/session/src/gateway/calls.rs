@@ -5,9 +5,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use rollcall_base::runtime::messages::PollMessage;
-use rollcall_core::gateway_table::{CallResult, Reply};
+use rollcall_base::messages::PollMessage;
 use rollcall_core::model::names::CoreId;
+use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::grpc_client::GrpcCall;
 use super::{Gateway, Table};

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, ToControl};
+use rollcall_base::messages::{ControlRequest, ControlResponse, ToControl};
 use rollcall_core::admission::WorkProgress;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;

@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_core::gateway::{ConnectionIdentity, Protocol, Refusal, answers};
-use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
@@ -15,6 +14,7 @@ use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::sdk::Sdk;
 use rollcall_core::protocol::nacos::{InstanceFilter, service_info};
 use rollcall_core::query::ClientInfo;
+use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{AppPermit, CloseReason, SocketEndedBy};
 

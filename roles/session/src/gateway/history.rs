@@ -1,6 +1,6 @@
 //! The history of one service for a client that may subscribe to it.
 
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
+use rollcall_base::messages::{ControlRequest, ControlResponse};
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
 use rollcall_core::history::HistoryFilter;
 

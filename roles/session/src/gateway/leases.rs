@@ -3,9 +3,9 @@
 use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{LeaseEvent, LeaseMessage, LeaseReply, LeaseRequest};
 use rollcall_core::gateway::{Caller, Refusal};
-use rollcall_core::gateway_table::{LeaseRoute, Reply};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::virtual_connections::{LeaseRoute, Reply};
 
 use super::Gateway;
 

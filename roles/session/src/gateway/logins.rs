@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_base::runtime::messages::{LoginLink, ToControl};
+use rollcall_base::messages::{LoginLink, ToControl};
 use rollcall_core::auth::AccessKeys;
 use rollcall_core::gateway::{Credential, Guard, Principal, Refusal, RefusalKind};
 use rollcall_core::limits;

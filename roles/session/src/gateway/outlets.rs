@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
-use rollcall_core::gateway_table::{GatewayHost, ListUpdate};
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::{response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
+use rollcall_core::virtual_connections::{GatewayHost, ListUpdate};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::http::{HttpRequest, ViaProxy};
 use rollcall_io::net::{Admission, ConnectionlessPermit};

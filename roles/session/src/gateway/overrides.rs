@@ -1,7 +1,7 @@
 //! Instance overrides for the client protocols. The control executor carries them out, because they
 //! need the owner of the service and the admin settings.
 
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
+use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};

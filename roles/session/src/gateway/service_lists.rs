@@ -6,10 +6,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_base::runtime::messages::catalog::{
-    CatalogBody, CatalogQuery, CatalogRequest, ToolError,
-};
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, GroupNames};
+use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
+use rollcall_base::messages::{ControlRequest, ControlResponse, GroupNames};
 use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::runtime::messages::{ClusterTopology, ControlRequest, ControlResponse};
+use rollcall_base::messages::{ClusterTopology, ControlRequest, ControlResponse};
 use rollcall_core::engine::{Observer, StoredHandler};
 use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, ProbeResult, SkipReason};
 use rollcall_core::gateway::stored::{ListingEffect, Probe};

@@ -4,11 +4,11 @@
 use std::net::SocketAddr;
 
 use hyper::HeaderMap;
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
+use rollcall_base::messages::{ControlRequest, ControlResponse, StoreRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
-use rollcall_core::gateway_table::Reply;
+use rollcall_core::virtual_connections::Reply;
 
 use super::Gateway;
 use super::control::no_response;

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use rollcall_core::gateway::{Grant, Refusal};
-use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
 use rollcall_core::model::traffic::ClientTraffic;
+use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::net::SocketEndedBy;
 
 use super::{Call, Endpoints, Gateway, ListSink, Outlet};

@@ -7,8 +7,8 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use rollcall_core::gateway::Grant;
-use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::model::traffic::ClientTraffic;
+use rollcall_core::virtual_connections::ClientKind;
 use rollcall_io::http::Sink;
 
 use super::unavailable;

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use hyper::StatusCode;
-use rollcall_base::runtime::messages::{
+use rollcall_base::messages::{
     ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
 };
 use rollcall_core::auth::Permission;

@@ -9,7 +9,7 @@ use rollcall_io::http::{HttpRequest, RequestHead};
 
 use crate::gateway::HttpWork;
 
-use super::config::{self, ConfigOperation};
+use super::config_store::{self, ConfigOperation};
 use super::naming::{self, InstanceWrite, NamingOperation};
 use super::route_table::find;
 use super::tools::{self, ToolOperation};
@@ -35,7 +35,7 @@ impl NacosOperation {
         let area = find(naming::ROUTES, method, &path)
             .map(AreaOperation::Naming)
             .or_else(|| find(tools::ROUTES, method, &path).map(AreaOperation::Tool))
-            .or_else(|| find(config::ROUTES, method, &path).map(AreaOperation::Config));
+            .or_else(|| find(config_store::ROUTES, method, &path).map(AreaOperation::Config));
         Self { path, area }
     }
 

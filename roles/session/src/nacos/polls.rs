@@ -14,12 +14,12 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use rollcall_base::runtime::messages::{NacosPoll, PollMessage};
+use rollcall_base::messages::{NacosPoll, PollMessage};
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
-use rollcall_core::gateway_table::{ClientKind, Reply};
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::protocol::nacos::{InstanceFilter, datagram};
+use rollcall_core::virtual_connections::{ClientKind, Reply};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::executor::rt;
 use rollcall_io::net::SocketEndedBy;

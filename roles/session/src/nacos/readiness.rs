@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, NodeReadiness};
+use rollcall_base::messages::{ControlRequest, ControlResponse, NodeReadiness};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use serde_json::json;

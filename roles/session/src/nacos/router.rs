@@ -12,7 +12,7 @@ use super::http::RoutedRequest;
 use super::operation::{AreaOperation, NacosOperation};
 use super::route_table;
 use super::versions::NacosHttpCall;
-use super::{Nacos, config, naming, tools};
+use super::{Nacos, config_store, naming, tools};
 
 const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this path of the Nacos API, or it is outside [nacos] context_path";
 
@@ -20,7 +20,7 @@ const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this pat
 pub(crate) fn allowed_methods(path: &str) -> Option<String> {
     route_table::allowed_methods(naming::ROUTES, path)
         .or_else(|| route_table::allowed_methods(tools::ROUTES, path))
-        .or_else(|| route_table::allowed_methods(config::ROUTES, path))
+        .or_else(|| route_table::allowed_methods(config_store::ROUTES, path))
 }
 
 impl Nacos {

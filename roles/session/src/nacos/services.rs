@@ -1,6 +1,6 @@
 //! The HTTP requests that list the names of services, and that create, change and remove a service.
 
-use rollcall_base::runtime::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
+use rollcall_base::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};

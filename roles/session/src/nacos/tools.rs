@@ -12,9 +12,7 @@ use std::rc::Rc;
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
-use rollcall_base::runtime::messages::catalog::{
-    CatalogBody, CatalogQuery, MemberSelection, ToolError,
-};
+use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::{MetaState, nacos_switches};
 use rollcall_core::protocol::nacos::tools::{ToolApi, services, switches};

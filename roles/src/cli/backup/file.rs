@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_admin::configs::record::{self, ConfigRecord};
+use rollcall_admin::config_store::record::{self, ConfigRecord};
 use serde_json::{Map, Value, json};
 
 /// The section of the stored values, which every backup has.

@@ -12,7 +12,7 @@ use rollcall_core::limits;
 
 use super::Fallible;
 use super::catalog::{CatalogReader, NacosCatalog};
-use super::configs::ConfigCopier;
+use super::config_store::ConfigCopier;
 use super::job::ImportJob;
 use super::lock::locked;
 use super::offline::OfflineCopier;

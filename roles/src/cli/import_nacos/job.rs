@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_base::runtime::exit::Exit;
+use rollcall_base::process::exit::Exit;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::{CopyMark, ImportLedger, STORAGE_GROUP, fingerprint};
 use rollcall_core::model::names::DataInfoId;

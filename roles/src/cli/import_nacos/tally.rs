@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use rollcall_admin::configs::import::ImportReport;
+use rollcall_admin::config_store::import::ImportReport;
 use rollcall_core::limits;
 use serde::Deserialize;
 use serde_json::{Value, json};

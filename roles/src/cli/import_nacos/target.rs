@@ -56,7 +56,7 @@ impl ImportTarget {
         let body = if body.is_null() {
             String::new()
         } else {
-            rollcall_admin::configs::content::request_json(body)
+            rollcall_admin::config_store::content::request_json(body)
         };
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let response: Value = node.request_json("POST", path, &body)?;

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rollcall_core::auth;
-use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::protocol::nacos::placeholder;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! The name of a service or a configuration entry, as messages and hints write it.
 
-use rollcall_base::runtime::near_matches::{Likeness, hint};
+use rollcall_base::text::near_matches::{Likeness, hint};
 use rollcall_core::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
-use rollcall_base::runtime::printable::printable;
+use rollcall_base::text::printable::printable;
 
 use super::view::{SortOrder, TopView};
 use crate::cli::output::Output;

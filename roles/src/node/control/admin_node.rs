@@ -12,12 +12,12 @@ use rollcall_admin::{
     PeerError, Pending, ProposalError, ProposalOutcome, QueryError,
 };
 use rollcall_base::data::history::HistoryStore;
-use rollcall_base::runtime::client_move::ClientMove;
-use rollcall_base::runtime::messages::{ToControl, ToCore};
+use rollcall_base::messages::client_move::ClientMove;
+use rollcall_base::messages::{ToControl, ToCore};
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
 
@@ -284,7 +284,7 @@ pub(crate) fn initial_facts(
         refused_settings: 0,
         sofa_format: config.admin.sofaregistry_format,
         trust: config.tls.trust().map(Arc::new),
-        configs: admin::ConfigFacts::default(),
+        configs: admin::ConfigStoreFacts::default(),
         tls_expires_ms: None,
         history,
         listings,

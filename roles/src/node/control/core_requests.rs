@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use rollcall_admin as admin;
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
+use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 use super::Control;
 

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use rollcall_admin::{AdminNode, settings};
-use rollcall_base::runtime::messages::LoginLink;
+use rollcall_base::messages::LoginLink;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::meta::{MetaCommand, MetaState};
 

@@ -3,13 +3,13 @@
 use std::cell::{Cell, RefCell, RefMut};
 
 use rollcall_admin::{audit_change, overrides, settings};
-use rollcall_base::runtime::messages::StoreRequest;
+use rollcall_base::messages::StoreRequest;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 
 use super::Control;
-use super::config_writes::audited_name;
+use super::config_store_writes::audited_name;
 
 /// The writer, and the version of the access keys that it has loaded.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::runtime::messages::{ClusterTopology, ToCore};
+use rollcall_base::messages::{ClusterTopology, ToCore};
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::meta::membership::{Action, Event, HealthReport, HealthSummary};

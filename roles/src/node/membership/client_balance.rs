@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_base::runtime::client_move::ClientMove;
+use rollcall_base::messages::client_move::ClientMove;
 use rollcall_core::limits;
 use rollcall_core::meta::balance::{ClientBalancer, SessionLoads, ShedRound};
 use rollcall_core::meta::cluster::NodeRecord;

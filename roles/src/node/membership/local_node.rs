@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
 use rollcall_admin as admin;
-use rollcall_base::runtime::messages::{ForwardedRequest, ToControl, ToCore};
+use rollcall_base::messages::{ForwardedRequest, ToControl, ToCore};
 use rollcall_core::model::names::CoreId;
 
 use crate::node::admin_settings::AdminSettings;

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use rollcall_admin::SlotFacts;
-use rollcall_base::runtime::systemd;
+use rollcall_base::process::systemd;
 use rollcall_core::cluster::slots::TableVersion;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};

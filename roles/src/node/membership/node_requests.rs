@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::api::peer_queries;
 use rollcall_admin::{AdminPeerQuery, LatePeers, PeerError, Pending};
-use rollcall_base::runtime::messages::ForwardedRequest;
+use rollcall_base::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::gateway::stored::OWNER_LISTING_PROTOCOL;
 use rollcall_core::limits;
@@ -26,7 +26,7 @@ use rollcall_meta::database::{decode, encode};
 use rollcall_meta::store::VersionBytes;
 use serde::{Deserialize, Serialize};
 
-use super::config_sync::VersionsRequest;
+use super::config_store_sync::VersionsRequest;
 use super::member::ClusterMember;
 use super::messages::NODE_REQUEST;
 use crate::node::core_client::total_affected;

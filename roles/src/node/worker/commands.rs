@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use rollcall_base::runtime::client_move::{ClientMove, MovableClient};
-use rollcall_base::runtime::messages::{Ticket, ToControl, ToCore};
+use rollcall_base::messages::client_move::{ClientMove, MovableClient};
+use rollcall_base::messages::{Ticket, ToControl, ToCore};
 use rollcall_core::gateway::answers::{self, MoveMethod};
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::ConnectId;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_base::runtime::client_move::MoveTarget;
+use rollcall_base::messages::client_move::MoveTarget;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::runtime::messages::MeshMessage;
+use rollcall_base::messages::MeshMessage;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::Revocation;
 use rollcall_core::meta::centers::Center;

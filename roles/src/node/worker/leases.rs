@@ -1,6 +1,6 @@
 //! Carries a core's lease messages, and keeps its view of the nodes that can hold leases current.
 
-use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage};
+use rollcall_base::messages::{ClusterTopology, MeshMessage};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
 use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::model::names::NodeId;

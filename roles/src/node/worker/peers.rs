@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::vec;
 
-use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
+use rollcall_base::messages::{ClusterTopology, MeshMessage, ToControl};
 use rollcall_core::admission::WorkClass;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::load::LoadSigns;

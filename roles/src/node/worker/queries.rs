@@ -1,6 +1,6 @@
 //! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
 
-use rollcall_base::runtime::messages::ToControl;
+use rollcall_base::messages::ToControl;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::query::{Query, QueryResult};

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use rollcall_base::runtime::messages::Ticket;
+use rollcall_base::messages::Ticket;
 use rollcall_core::limits;
 use rollcall_core::query::Query;
 

@@ -1,7 +1,7 @@
 //! Logs the conditions that the data shard reports, and sends the core's health to the control
 //! executor.
 
-use rollcall_base::runtime::messages::ToControl;
+use rollcall_base::messages::ToControl;
 use rollcall_core::data::DataReport;
 
 use super::Worker;

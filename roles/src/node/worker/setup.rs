@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::data::recovery::{CLUSTER, Journals, RecoveryError};
-use rollcall_base::runtime::change_trace::ChangeTracer;
+use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::engine::{Engine, EngineOptions};

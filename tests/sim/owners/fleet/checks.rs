@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rollcall_core::gateway::leases::LeaseReply;
-use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::history::{Cause, Change, entries_in};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::Ending;
 use rollcall_core::model::names::CoreId;
+use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::http::POLL_INTERVAL;
 use super::lists::InstanceList;

@@ -8,23 +8,23 @@ use std::time::Duration;
 use rollcall_core::auth::Permission;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::config::{ConfigListeners, ListenRequest, ListenerId};
+use rollcall_core::gateway::config_store::{ConfigListeners, ListenRequest, ListenerId};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
 use rollcall_core::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use rollcall_core::gateway::{Caller, Guard, Protocol};
-use rollcall_core::gateway_table::{
-    ClientKind, GatewayEffect, GatewayHost, GatewayTable, LeaseRoute, Reply, TableOptions,
-};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaCommand, MetaState, drained};
 use rollcall_core::model::closing::{CloseReason, SocketEndedBy};
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::nacos::config::ListenedConfig;
+use rollcall_core::protocol::nacos::config_store::ListenedConfig;
 use rollcall_core::protocol::nacos::{Instance, InstanceFilter, Visibility};
 use rollcall_core::session::{self, Session};
 use rollcall_core::support::tables::Seed;
+use rollcall_core::virtual_connections::{
+    ClientKind, GatewayEffect, GatewayHost, GatewayTable, LeaseRoute, Reply, TableOptions,
+};
 
 use super::lists::InstanceList;
 use super::settings::{config_name, config_of};

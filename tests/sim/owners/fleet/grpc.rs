@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use rollcall_core::gateway::RefusalKind;
-use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::version::DatumVersion;
+use rollcall_core::virtual_connections::ClientKind;
 
 use super::gateway::{GatewayInput, Request};
 use super::go::GoState;

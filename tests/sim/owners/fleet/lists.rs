@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
+use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::SERVICES;
 use crate::owners::nodes::ClusterWorld;

@@ -1,13 +1,13 @@
 //! What the fleet keeps in the Raft log: persistent instances, an override and a config entry. Each is
 //! committed as soon as there is a leader.
 
-use rollcall_core::gateway::config::{key_of, put_command};
+use rollcall_core::gateway::config_store::{key_of, put_command};
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
-use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::meta::{MetaCommand, MetaState, overrides, time_scale};
-use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
+use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::meta::MetaCommand;
-use crate::meta::config::HistoryCursor;
+use crate::meta::config_store::HistoryCursor;
 
 /// A group of each quota, in the order of `Quota::ALL`.
 const GROUPS: [&str; 7] = [

@@ -5,7 +5,7 @@
 //! with that spelling. Every release therefore reads a stored key in the same way.
 
 use rollcall_core::auth::{AccessKey, Pattern, Permission};
-use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::model::names::DEFAULT_INSTANCE_ID;
 
 /// The patterns to store for a list that is separated by commas. A pattern that the `existing` key

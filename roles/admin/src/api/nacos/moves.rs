@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_base::runtime::client_move::{ClientMove, MoveTarget, Redirect};
+use rollcall_base::messages::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_core::gateway::answers::MoveCause;
 use rollcall_core::meta::balance::{Transfers, plan_transfers};
 use rollcall_core::meta::cluster::NodeRecord;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_channel::oneshot;
-use rollcall_base::runtime::admin_client::AdminClient;
+use rollcall_base::admin_client::AdminClient;
 use rollcall_core::limits;
 use rollcall_core::meta::centers::{Center, DISCOVERY, is_discovery};
 use rollcall_io::executor::rt;

@@ -8,7 +8,7 @@ use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::ClusterState;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
-use rollcall_core::meta::config::ConfigBatch;
+use rollcall_core::meta::config_store::ConfigBatch;
 use tempfile::TempDir;
 
 use super::*;

@@ -6,7 +6,7 @@
 //! --workspace --lib a_fresh_seed` replays one, and `ROLLCALL_SIM_SEEDS=1000` sets how many seeds
 //! run.
 
-mod configs;
+mod config_store;
 mod disk;
 pub(super) mod executor;
 mod faults;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rollcall_core::meta::MetaState;
-use rollcall_core::meta::config::{
+use rollcall_core::meta::config_store::{
     ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore,
 };
 

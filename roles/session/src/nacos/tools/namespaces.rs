@@ -1,8 +1,6 @@
 //! The requests about namespaces. v1 has one path for all of them, and its own parameter names.
 
-use rollcall_base::runtime::messages::catalog::{
-    CatalogQuery, NamespaceChange, ToolError, ToolErrorCode,
-};
+use rollcall_base::messages::catalog::{CatalogQuery, NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::check_name;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::protocol::nacos::tools::ToolApi;

@@ -1,7 +1,7 @@
 //! Parses the requests that read the catalog.
 
 use percent_encoding::percent_decode_str;
-use rollcall_base::runtime::messages::catalog::{
+use rollcall_base::messages::catalog::{
     CatalogQuery, InstanceSearch, MemberSelection, ServiceSearch, ToolError, ToolErrorCode,
 };
 use rollcall_core::gateway::{Refusal, check_name, check_service};

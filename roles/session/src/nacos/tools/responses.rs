@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::reply;
-use rollcall_base::runtime::messages::catalog::{CatalogBody, ToolErrorCode};
+use rollcall_base::messages::catalog::{CatalogBody, ToolErrorCode};
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::ToolApi;

@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 
 use crate::model::names::DataInfoId;
 use crate::model::publisher::Publisher;
-use crate::protocol::nacos::config::ConfigName;
-use crate::protocol::nacos::config::response::{self as config, ConfigResponseKind, QueriedConfig};
+use crate::protocol::nacos::config_store::ConfigName;
+use crate::protocol::nacos::config_store::response::{
+    self as config_store, ConfigResponseKind, QueriedConfig,
+};
 use crate::protocol::nacos::payload::Payload;
 use crate::protocol::nacos::response::{NacosResponse, abilities, liveness_probe, notify};
 use crate::protocol::nacos::sdk::Sdk;
@@ -149,17 +151,17 @@ fn configuration_messages_have_the_fields_of_nacos() {
         "requestId": "config-7", "module": "config", "dataId": "d", "group": "G", "tenant": "dev",
     });
 
-    assert_request(&config::notification(7, &name), "ConfigChangeNotifyRequest", &notified);
+    assert_request(&config_store::notification(7, &name), "ConfigChangeNotifyRequest", &notified);
     for (message, kind, own) in [
-        (config::queried(ID, entry.encode(0).into()), "ConfigQueryResponse", found),
+        (config_store::queried(ID, entry.encode(0).into()), "ConfigQueryResponse", found),
         (ConfigResponseKind::Publish.written(ID), "ConfigPublishResponse", json!({})),
         (ConfigResponseKind::Remove.written(ID), "ConfigRemoveResponse", json!({})),
         (
-            config::listened(ID, &[]),
+            config_store::listened(ID, &[]),
             "ConfigChangeBatchListenResponse",
             json!({"changedConfigs": []}),
         ),
-        (config::listened(ID, &[name]), "ConfigChangeBatchListenResponse", changed),
+        (config_store::listened(ID, &[name]), "ConfigChangeBatchListenResponse", changed),
     ] {
         assert_response(&message, kind, &own);
     }

@@ -1,0 +1,124 @@
+//! The decisions about clients of configuration entries: which requests are valid, what a search
+//! finds, and who is notified of a change.
+
+mod import;
+mod listen;
+mod listeners;
+mod search;
+
+use std::sync::Arc;
+
+use crate::meta::config_store::{
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
+    ConfigStore, DEFAULT_NAMESPACE, InvalidConfigKey, KeptAttributes,
+};
+use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish};
+
+use super::refusal::{Refusal, RefusalKind};
+
+pub use import::{ImportPlan, ImportPolicy};
+pub use listen::{ListenKey, ListenRequest};
+pub use listeners::{ConfigListeners, ListenerId, Notification};
+pub use search::{ConfigFilter, ConfigSearch};
+
+/// The formats that Nacos knows. It stores any other as the first.
+const KINDS: [&str; 8] = ["text", "properties", "xml", "json", "html", "yaml", "toml", "unset"];
+/// The names that Nacos takes for the default namespace, in upper or lower case.
+const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
+
+/// The result of a write that was not refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigOutcome {
+    /// The entry is as requested.
+    Written,
+    /// The entry has another MD5 than the request expects, and stays as it is.
+    Conflict,
+}
+
+/// The refusal of a feature of Nacos, such as "beta releases".
+pub fn unsupported(feature: &str) -> Refusal {
+    let message = format!("Rollcall does not support {feature} for configuration entries");
+    Refusal::new(RefusalKind::Malformed, message)
+}
+
+/// Checks the name that a client gives an entry, and takes its namespace literally.
+pub fn key_of(name: &ConfigName) -> Result<ConfigKey, Refusal> {
+    Ok(ConfigKey::new(&name.tenant, &name.group, &name.data_id)?)
+}
+
+/// The entry that a client means by a name.
+pub fn key_in(store: &ConfigStore, name: &ConfigName) -> Result<ConfigKey, Refusal> {
+    Ok(ConfigKey::new(namespace_in(store, &name.tenant), &name.group, &name.data_id)?)
+}
+
+/// The namespace that a client means. One such as `Public` that has entries of its own stays reachable.
+pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
+    let given = given.trim();
+    let is_alias = given != DEFAULT_NAMESPACE
+        && DEFAULT_ALIASES.iter().any(|it| it.eq_ignore_ascii_case(given));
+    if given.is_empty() || is_alias && store.count_in(given) == 0 {
+        DEFAULT_NAMESPACE
+    } else {
+        given
+    }
+}
+
+/// What a request leaves as it is. Nacos resets the other attributes if they are omitted.
+pub fn kept_by(publish: &ConfigPublish) -> KeptAttributes {
+    KeptAttributes { app: publish.omits_app, tags: publish.omits_tags, ..KeptAttributes::default() }
+}
+
+/// The format that clients see for an entry.
+pub fn kind_of(entry: &ConfigEntry) -> &str {
+    match entry.kind() {
+        "" => KINDS[0],
+        kind => kind,
+    }
+}
+
+/// Checks a client's request to publish the entry `key`, and returns its command.
+pub fn put_command(
+    key: ConfigKey,
+    publish: ConfigPublish,
+    now_ms: u64,
+) -> Result<ConfigCommand, Refusal> {
+    // Java's definition of a blank string excludes the no-break spaces.
+    let is_blank = |it: char| it.is_whitespace() && !"\u{85}\u{a0}\u{2007}\u{202f}".contains(it);
+    if publish.content.chars().all(is_blank) {
+        return Err(Refusal::new(RefusalKind::Malformed, "content is blank"));
+    }
+    let kind = KINDS.into_iter().find(|it| *it == publish.kind);
+    let attributes = ConfigAttributes {
+        kind: kind.unwrap_or(KINDS[0]).into(),
+        app: publish.app.into(),
+        description: publish.description.into(),
+    };
+    let entry = ConfigEntry::new(key, publish.content.into(), attributes, now_ms)?;
+    let entry = entry.with_tags(publish.tags.trim())?.with_data_key(&publish.data_key)?;
+    Ok(ConfigCommand::Put {
+        entry: Arc::new(entry),
+        expected: ConfigCondition::from_cas_md5(&publish.cas_md5),
+    })
+}
+
+impl From<InvalidConfigKey> for Refusal {
+    fn from(error: InvalidConfigKey) -> Self {
+        Self::new(RefusalKind::Malformed, error.to_string())
+    }
+}
+
+impl From<ConfigRefusal> for Refusal {
+    fn from(refusal: ConfigRefusal) -> Self {
+        let kind = match refusal {
+            ConfigRefusal::TooLarge { .. } => RefusalKind::TooLarge,
+            ConfigRefusal::TooManyEntries { .. }
+            | ConfigRefusal::TooManyBytes { .. }
+            | ConfigRefusal::OutOfMemory { .. } => RefusalKind::Busy,
+            _ => RefusalKind::Unavailable,
+        };
+        Self::new(kind, refusal.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests;

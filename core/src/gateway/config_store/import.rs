@@ -1,0 +1,100 @@
+//! Decides which entries of an uploaded export are stored, with the policies of Nacos.
+
+use std::sync::Arc;
+
+use crate::meta::config_store::{
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes,
+};
+
+/// What an import does with an entry that exists, even with the same content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportPolicy {
+    /// It stops there. The entries before that one are stored.
+    Abort,
+    /// It leaves the entry as it is.
+    Skip,
+    /// It replaces the entry.
+    Overwrite,
+}
+
+impl ImportPolicy {
+    /// The policy with this name, in upper or lower case.
+    pub fn parse(name: &str) -> Option<Self> {
+        let all = [("abort", Self::Abort), ("skip", Self::Skip), ("overwrite", Self::Overwrite)];
+        all.into_iter().find_map(|(it, policy)| it.eq_ignore_ascii_case(name).then_some(policy))
+    }
+}
+
+/// The writes of an import, and the entries that it leaves out.
+#[derive(Debug, Default)]
+pub struct ImportPlan {
+    /// Each command, with the attributes that its entries omit.
+    pub writes: Vec<(ConfigCommand, KeptAttributes)>,
+    /// The entry at which the import is aborted.
+    pub failed: Option<ConfigKey>,
+    /// The other entries that are not written.
+    pub skipped: Vec<ConfigKey>,
+}
+
+impl ImportPlan {
+    /// Compares the entries of an export, in its order, with the store.
+    pub fn new(
+        store: &ConfigStore,
+        entries: Vec<ConfigEntry>,
+        policy: ImportPolicy,
+        now_ms: u64,
+    ) -> Self {
+        let (mut plan, mut written) = (Self::default(), Vec::new());
+        for entry in entries {
+            let exists = store.get(entry.key()).is_some();
+            if plan.failed.is_some() || exists && policy == ImportPolicy::Skip {
+                plan.skipped.push(entry.key().clone());
+            } else if exists && policy == ImportPolicy::Abort {
+                plan.failed = Some(entry.key().clone());
+            } else {
+                written.push(Arc::new(entry.with_times(now_ms, now_ms)));
+            }
+        }
+        for (app, tags) in [(true, true), (true, false), (false, true), (false, false)] {
+            let kept = KeptAttributes { app, tags, ..KeptAttributes::default() };
+            let alike = written
+                .iter()
+                .filter(|it| (it.app().is_empty(), it.tags().is_empty()) == (app, tags));
+            let commands =
+                ConfigCommand::put_all(alike.cloned(), policy == ImportPolicy::Overwrite);
+            plan.writes.extend(commands.into_iter().map(|it| (it, kept)));
+        }
+        plan
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::config_store::tests::entry;
+
+    #[test]
+    fn the_policy_decides_about_an_existing_entry_and_those_after_it() {
+        let store: ConfigStore = [entry("b", "old")].into_iter().collect();
+
+        for (policy, expected) in
+            [("ABORT", ["a", "b", "c"]), ("skip", ["ac", "", "b"]), ("Overwrite", ["abc", "", ""])]
+        {
+            let entries = ["a", "b", "c"].map(|it| Arc::unwrap_or_clone(entry(it, "new")));
+            let plan = ImportPlan::new(
+                &store,
+                entries.into(),
+                ImportPolicy::parse(policy).expect(policy),
+                1,
+            );
+
+            let written = plan.writes.iter().flat_map(|(it, _)| it.keys());
+            let names: [String; 3] = [
+                written.map(ConfigKey::data_id).collect(),
+                plan.failed.iter().map(ConfigKey::data_id).collect(),
+                plan.skipped.iter().map(ConfigKey::data_id).collect(),
+            ];
+            assert_eq!(names, expected, "{policy}");
+        }
+    }
+}

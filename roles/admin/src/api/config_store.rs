@@ -1,0 +1,303 @@
+//! The admin API for configuration entries.
+
+pub(crate) mod history;
+
+use std::sync::Arc;
+
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, GenericResponse};
+use rollcall_core::gateway::Protocol;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_io::http::{HttpResponse, Interrupted};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::ApiCall;
+use super::chunked::{self, ChunkedJson};
+use crate::auth::audit::with_detail;
+use crate::config_store::import::{self, ImportAction};
+use crate::config_store::record::{self, ConfigRecord};
+use crate::config_store::search::ConfigSearch;
+use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
+use crate::endpoint::ConfigRead;
+use crate::node::AdminNode;
+use crate::settings;
+use crate::survey::listeners::cluster_listeners;
+
+const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
+/// The command that marks its writes in the history, with the parameter `via`.
+const IMPORT_COMMAND: &str = "import-nacos";
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EntryJson<'a> {
+    namespace: &'a str,
+    group: &'a str,
+    data_id: &'a str,
+    #[serde(rename = "type")]
+    kind: &'a str,
+    app: &'a str,
+    description: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tags: &'a str,
+    bytes: usize,
+    created_ms: u64,
+    modified_ms: u64,
+    /// Only for those who may read the content, because a short one can be found from its MD5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    md5: Option<&'a str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    encrypted_data_key: &'a str,
+}
+
+impl<'a> EntryJson<'a> {
+    fn without_content(entry: &'a ConfigEntry, may_read: bool) -> Self {
+        let key = entry.key();
+        Self {
+            namespace: key.namespace(),
+            group: key.group(),
+            data_id: key.data_id(),
+            kind: entry.kind(),
+            app: entry.app(),
+            description: entry.description(),
+            bytes: entry.content().len(),
+            created_ms: entry.created_ms(),
+            modified_ms: entry.modified_ms(),
+            md5: may_read.then(|| entry.md5()),
+            tags: entry.tags(),
+            encrypted_data_key: "",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DeleteRequest {
+    if_md5: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct SetRequest {
+    #[serde(deserialize_with = "content::deserialize")]
+    content: Arc<str>,
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    app: Option<String>,
+    description: Option<String>,
+    tags: Option<String>,
+    encrypted_data_key: Option<String>,
+    if_md5: Option<String>,
+    #[serde(default)]
+    if_absent: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ImportRequest {
+    configs: Vec<ConfigRecord>,
+}
+
+/// Calls the handler of a read.
+pub(crate) async fn read(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    what: ConfigRead,
+) -> Result<HttpResponse, ApiError> {
+    match what {
+        ConfigRead::Entry => show(node, call).await,
+        ConfigRead::List => list(node, call).await,
+        ConfigRead::Export => export(node, call).await,
+        ConfigRead::History => history::list(node, call).await,
+        ConfigRead::Version => history::show(node, call).await,
+        ConfigRead::Listeners => listeners(node, call).await,
+    }
+}
+
+/// `GET /api/config?namespace=&group=&dataId=`.
+async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
+    let key = config_store::key_in(&call.params)?;
+    call.configs.check_read(&key)?;
+    let entry = config_store::find(node, &key)?;
+    chunked::respond(async move |out| write_entry(out, &entry).await).await
+}
+
+async fn write_entry(out: &mut ChunkedJson, entry: &ConfigEntry) -> Result<(), Interrupted> {
+    let fields = EntryJson {
+        encrypted_data_key: entry.data_key(),
+        ..EntryJson::without_content(entry, true)
+    };
+    out.write_with_content(&fields, entry.content()).await
+}
+
+/// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
+async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
+    let limit = limit_in(&call.params, most, most)?;
+    let search = ConfigSearch::from_params(&call.params)?;
+    let found = search.run(node, &call.configs, limit).await;
+    let rights = call.configs.clone();
+    chunked::respond(async move |out| {
+        let entries = found.entries.iter();
+        let entries = entries.map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
+        out.write_list("{\"configs\":[", entries).await?;
+        out.push("],\"next\":");
+        out.push_value(&found.next);
+        out.push("}");
+        Ok(())
+    })
+    .await
+}
+
+/// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
+async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &["namespace", "group"])?;
+    let search = ConfigSearch::from_params(&call.params)?;
+    let namespace = Some(search.namespace).filter(|it| !it.is_empty());
+    let [namespace, group] =
+        [namespace.unwrap_or(DEFAULT_NAMESPACE), search.group].map(str::to_owned);
+    let is_stale = config_store::may_be_stale(node).await;
+    let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
+    chunked::respond(async move |out| {
+        let (mut unreadable, mut elsewhere) = (0, 0);
+        out.push("{\"configs\":[");
+        let records = out.write_records(&store, |key| {
+            if !(group.is_empty() || key.group() == group) || !rights.may_list(key) {
+                return false;
+            }
+            let (is_here, may_read) = (key.namespace() == namespace, rights.may_read(key));
+            elsewhere += usize::from(!is_here);
+            unreadable += usize::from(is_here && !may_read);
+            is_here && may_read
+        });
+        records.await?;
+        out.push(&format!(
+            "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"stale\":{is_stale}}}"
+        ));
+        Ok(())
+    })
+    .await
+}
+
+/// `GET /api/config/listeners?namespace=&group=&dataId=`.
+async fn listeners(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
+    let key = config_store::key_in(&call.params)?;
+    if !call.configs.may_list(&key) {
+        call.configs.check_read(&key)?;
+    }
+    Ok(reply::json(&cluster_listeners(node, &key).await))
+}
+
+/// `POST /api/config/set?namespace=&group=&dataId=`.
+pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &["via"])?;
+    let key = config_store::key_in(&call.params)?;
+    let request: SetRequest = body(call)?;
+    let edit = ConfigEdit {
+        content: request.content,
+        kind: request.kind,
+        app: request.app,
+        description: request.description,
+        tags: request.tags,
+        data_key: request.encrypted_data_key,
+        expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,
+    };
+    let stored = editor(node, call)?.put(&key, edit).await?;
+    let data = json!({ "md5": stored.entry.md5(), "changed": stored.is_changed });
+    let detail = format!("bytes={}", stored.entry.content().len());
+    Ok(with_detail(success(data), detail))
+}
+
+/// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
+pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &["ifMd5", "via"])?;
+    let key = config_store::key_in(&call.params)?;
+    // Any other body is ignored.
+    let in_body = match str::from_utf8(&call.request.body) {
+        Ok(text) if text.contains("ifMd5") => body::<DeleteRequest>(call)?.if_md5,
+        _ => None,
+    };
+    let md5 = call.params.raw("ifMd5").or(in_body.as_deref());
+    editor(node, call)?.remove(&key, md5).await?;
+    Ok(reply::success())
+}
+
+/// `POST /api/configs/import?onConflict=&dryRun=`.
+pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &["onConflict", "dryRun", "via"])?;
+    let on_conflict = match call.params.value("onConflict") {
+        None | Some("abort") => ImportAction::Abort,
+        Some("skip") => ImportAction::Skip,
+        Some("overwrite") => ImportAction::Overwrite,
+        Some(_) => {
+            let (name, why) = ("onConflict", "must be abort, skip or overwrite".to_owned());
+            return Err(ApiError::Parameter { name, why });
+        }
+    };
+    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    let ImportRequest { configs: records } = body(call)?;
+    let (count, most) = (records.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);
+    if count > most {
+        let why = format!("has {count} entries: limit is {most}");
+        return Err(ApiError::Body { why });
+    }
+    let entries = record::to_entries(&records, node.wall_ms());
+    let entries = entries.map_err(|why| ApiError::Invalid { why })?;
+    let detail = import::audit_detail(&entries);
+    // The report compares the entries with those of this node.
+    settings::require_current(node).await?;
+    let report = if is_dry_run {
+        import::check(node, &call.configs, &entries, on_conflict)?
+    } else {
+        import::store(&editor(node, call)?, entries, on_conflict).await?
+    };
+    Ok(with_detail(success(report), detail))
+}
+
+fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {
+    match call.params.value("via") {
+        None => Ok(call.config_editor(node, Protocol::Admin.as_str())),
+        Some(IMPORT_COMMAND) => Ok(call.config_editor(node, IMPORT_COMMAND)),
+        Some(_) => {
+            Err(ApiError::Parameter { name: "via", why: format!("must be {IMPORT_COMMAND}") })
+        }
+    }
+}
+
+fn limit_in(params: &Params, default: usize, most: usize) -> Result<usize, ApiError> {
+    let limit = params.value("limit").map_or(Ok(default), str::parse);
+    let limit = limit.ok().filter(|limit| (1..=most).contains(limit));
+    limit.ok_or_else(|| ApiError::Parameter {
+        name: "limit",
+        why: format!("must be from 1 to {most}"),
+    })
+}
+
+fn check_key_parameters(call: &ApiCall, others: &[&str]) -> Result<(), ApiError> {
+    check_parameters(call, &[&KEY_PARAMETERS[..], others].concat())
+}
+
+/// Refuses other parameters. Ignoring Nacos's `tenant` or `casMd5` would act on the wrong entry, or
+/// without the condition.
+fn check_parameters(call: &ApiCall, known: &[&str]) -> Result<(), ApiError> {
+    if call.params.pairs().all(|(name, _)| known.contains(&name)) {
+        return Ok(());
+    }
+    let why = format!("unknown parameter; this path takes {}", known.join(", "));
+    Err(ApiError::Invalid { why })
+}
+
+fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {
+    reply::check_type(call.headers(), reply::JSON)?;
+    serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
+        why: format!("is not valid: {}", record::without_value(&error)),
+    })
+}
+
+fn success(data: impl Serialize) -> HttpResponse {
+    reply::json(&GenericResponse { success: true, message: None, data })
+}

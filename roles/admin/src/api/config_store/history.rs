@@ -1,0 +1,96 @@
+//! The admin API for the versions of configuration entries.
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::VersionSummary;
+use rollcall_io::http::HttpResponse;
+use serde_json::{Value, json};
+
+use super::{check_key_parameters, editor, limit_in, success, write_entry};
+use crate::api::{ApiCall, chunked};
+use crate::auth::audit::with_detail;
+use crate::config_store;
+use crate::config_store::rollback::Rollback;
+use crate::config_store::versions::{self, VersionSearch};
+use crate::node::AdminNode;
+
+const DEFAULT_LIMIT: usize = 100;
+
+/// `GET /api/config/history?namespace=&group=&dataId=&named=&deleted=&below=&limit=`.
+pub(super) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &["named", "deleted", "below", "limit"])?;
+    let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
+    let search = VersionSearch::from_params(&call.params)?;
+    search.check(&call.configs)?;
+    let is_stale = search.below.is_none() && config_store::may_be_stale(node).await;
+    let found = search.run(node, &call.configs, limit).await?;
+    chunked::respond(async move |out| {
+        let rows = found.versions.iter().map(|version| {
+            let mut row = describe(version);
+            for (name, side) in [("before", &version.before), ("after", &version.after)] {
+                row[name] =
+                    side.as_ref().map(|it| json!({ "md5": it.md5, "bytes": it.bytes })).into();
+            }
+            row
+        });
+        out.write_list("{\"versions\":[", rows).await?;
+        out.push(&format!("],\"next\":{},\"stale\":{is_stale}}}", json!(found.next)));
+        Ok(())
+    })
+    .await
+}
+
+/// `GET /api/config/version?namespace=&group=&dataId=&version=`.
+pub(super) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &["version"])?;
+    let key = config_store::key_in(&call.params)?;
+    let id = versions::id_in(&call.params, "version")?;
+    call.configs.check_read(&key)?;
+    let is_applied = id.is_some_and(|id| id <= versions::last_id(node));
+    let is_stale = !is_applied && config_store::may_be_stale(node).await;
+    let loaded = versions::load(node, &call.configs, &key, id).await?;
+    chunked::respond(async move |out| {
+        let version = &loaded.version;
+        out.push_open(&describe(&version.summary()));
+        for (name, side) in [("before", &version.before), ("after", &version.after)] {
+            out.push(&format!(",\"{name}\":"));
+            match side {
+                Some(entry) => write_entry(out, entry).await?,
+                None => out.push("null"),
+            }
+        }
+        out.push(&format!(",\"stale\":{is_stale}}}"));
+        // The response holds the permit until here.
+        drop(loaded);
+        Ok(())
+    })
+    .await
+}
+
+/// `POST /api/config/rollback?namespace=&group=&dataId=&version=&before=&ifMd5=&ifAbsent=`.
+pub(crate) async fn roll_back(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &["version", "before", "ifMd5", "ifAbsent"])?;
+    // Ignoring a version in the body would restore another one.
+    if !matches!(call.request.body.trim_ascii(), b"" | b"{}") {
+        let why = "must be empty; this path takes parameters in the URL".to_owned();
+        return Err(ApiError::Body { why });
+    }
+    let rollback = Rollback::from_params(&call.params)?;
+    let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
+    let data = json!({
+        "version": target.id, "before": target.is_before, "md5": target.entry.md5(), "changed": is_changed,
+    });
+    Ok(with_detail(success(data), format!("to {target}")))
+}
+
+fn describe(version: &VersionSummary) -> Value {
+    let VersionSummary { key, author, .. } = version;
+    json!({
+        "version": version.id, "namespace": key.namespace(), "group": key.group(), "dataId": key.data_id(),
+        "timeMs": version.at_ms, "action": versions::action(version),
+        "key": author.name, "address": author.address, "protocol": author.protocol,
+    })
+}

@@ -1,0 +1,89 @@
+//! What the caller of an admin port may do with configuration entries.
+//!
+//! Entries often hold passwords, so an admin role below the highest grants only their names.
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
+use rollcall_core::meta::MetaState;
+use rollcall_core::meta::config_store::ConfigKey;
+
+const EVERYTHING: &str = "*";
+
+/// The entries that a caller may read and write.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ConfigRights {
+    read: Vec<Pattern>,
+    write: Vec<Pattern>,
+    /// Whether lists also show the entries that the caller may not read.
+    pub(super) lists_all: bool,
+}
+
+impl ConfigRights {
+    pub(super) fn all() -> Self {
+        Self { read: vec![EVERYTHING.into()], write: vec![EVERYTHING.into()], lists_all: true }
+    }
+
+    /// The rights of an access key, which include those of the anonymous key.
+    pub(super) fn of_key(name: &str, meta_state: &MetaState) -> Self {
+        let mut rights = Self::default();
+        let keys = [name, ANONYMOUS].map(|name| AccessKey::find(meta_state, name));
+        for key in keys.into_iter().flatten() {
+            rights.read.extend(key.read_config);
+            rights.write.extend(key.write_config);
+        }
+        rights
+    }
+
+    pub(super) fn without_writing(mut self) -> Self {
+        self.write.clear();
+        self
+    }
+
+    /// Whether the caller has the permission for any entry.
+    pub(crate) fn has_any(&self, permission: Permission) -> bool {
+        match permission {
+            Permission::ReadConfig => !self.read.is_empty(),
+            Permission::WriteConfig => !self.write.is_empty(),
+            Permission::Publish | Permission::Subscribe => false,
+        }
+    }
+
+    pub(crate) fn may_list(&self, key: &ConfigKey) -> bool {
+        self.lists_all || self.may_read(key)
+    }
+
+    pub(crate) fn may_read(&self, key: &ConfigKey) -> bool {
+        covers(&self.read, key)
+    }
+
+    pub(crate) fn may_write(&self, key: &ConfigKey) -> bool {
+        covers(&self.write, key)
+    }
+
+    /// Whether one pattern matches every possible entry. Only a `*` can match a `*`.
+    pub(crate) fn may_read_all(&self) -> bool {
+        self.read.iter().any(|it| it.covers_names([EVERYTHING; 3]))
+    }
+
+    pub(crate) fn check_read(&self, key: &ConfigKey) -> Result<(), ApiError> {
+        self.may_read(key).then_some(()).ok_or(READ_DENIED)
+    }
+
+    pub(crate) fn check_write(&self, key: &ConfigKey) -> Result<(), ApiError> {
+        self.may_write(key).then_some(()).ok_or(WRITE_DENIED)
+    }
+}
+
+/// The refusal to show the content of an entry.
+pub(crate) const READ_DENIED: ApiError = ApiError::Forbidden {
+    why: "reading a configuration entry needs the admin token, the role administer, or a key whose --read-config matches it",
+};
+/// The refusal of a change of configuration entries.
+pub(super) const WRITE_DENIED: ApiError = ApiError::Forbidden {
+    why: "changing configuration entries needs the admin token, the role administer, or a key whose --write-config matches them all",
+};
+
+fn covers(patterns: &[Pattern], key: &ConfigKey) -> bool {
+    let names = [key.data_id(), key.namespace(), key.group()];
+    patterns.iter().any(|pattern| pattern.covers_names(names))
+}

@@ -1,0 +1,189 @@
+//! A configuration entry as backups and imports carry it, and the checks that it must pass.
+
+use std::sync::Arc;
+
+pub(crate) use rollcall_base::config_store::kind::KINDS;
+use rollcall_base::config_store::kind::inferred_kind;
+pub use rollcall_base::config_store::kind::known_kind;
+use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
+use serde::{Deserialize, Serialize};
+
+/// The group of an entry that names none.
+pub const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
+/// The prefix of a dataId that makes Nacos encrypt the entry.
+const ENCRYPTED_PREFIX: &str = "cipher-";
+
+/// An entry with its content. It has no `Debug`, so that it cannot be logged.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ConfigRecord {
+    /// The namespace of the entry.
+    #[serde(default)]
+    pub namespace: String,
+    /// The group within the namespace.
+    #[serde(default)]
+    pub group: String,
+    /// The name within the group.
+    pub data_id: String,
+    /// If absent, it follows from the extension of the dataId.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// The application that the entry belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
+    /// A description for operators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The search labels, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tags: Option<String>,
+    /// The key with which a client has encrypted the content, itself encrypted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted_data_key: Option<String>,
+    /// The creation time, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_ms: Option<u64>,
+    /// The time of the last change, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub modified_ms: Option<u64>,
+    /// The text that clients receive.
+    #[serde(
+        deserialize_with = "super::content::deserialize",
+        skip_serializing_if = "str::is_empty"
+    )]
+    pub content: Arc<str>,
+}
+
+impl ConfigRecord {
+    /// A record without attributes.
+    pub fn new(key: &ConfigKey, content: Arc<str>) -> Self {
+        Self {
+            namespace: key.namespace().to_owned(),
+            group: key.group().to_owned(),
+            data_id: key.data_id().to_owned(),
+            kind: None,
+            app: None,
+            description: None,
+            tags: None,
+            encrypted_data_key: None,
+            created_ms: None,
+            modified_ms: None,
+            content,
+        }
+    }
+
+    /// The record from which [`Self::to_entry`] makes the same entry.
+    pub fn of(entry: &ConfigEntry) -> Self {
+        let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Self {
+            kind: Some(entry.kind().to_owned()),
+            app: unless_empty(entry.app()),
+            description: unless_empty(entry.description()),
+            tags: unless_empty(entry.tags()),
+            encrypted_data_key: unless_empty(entry.data_key()),
+            created_ms: Some(entry.created_ms()),
+            modified_ms: Some(entry.modified_ms()),
+            ..Self::new(entry.key(), Arc::clone(entry.content()))
+        }
+    }
+
+    /// The entry, or why the store cannot take it.
+    pub fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
+        let key = key(&self.namespace, &self.group, &self.data_id)?;
+        if self.content.trim_ascii().is_empty() {
+            return Err(
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
+            );
+        }
+        let kind = self.kind.as_deref();
+        let attributes = ConfigAttributes {
+            kind: kind.unwrap_or_else(|| inferred_kind(&self.data_id)).into(),
+            app: self.app.as_deref().unwrap_or_default().into(),
+            description: self.description.as_deref().unwrap_or_default().into(),
+        };
+        let entry = ConfigEntry::new(key, Arc::clone(&self.content), attributes, now_ms);
+        let entry = entry
+            .and_then(|it| it.with_tags(self.tags.as_deref().unwrap_or_default()))
+            .and_then(|it| it.with_data_key(self.encrypted_data_key.as_deref().unwrap_or_default()))
+            .map_err(|refusal| refusal.to_string())?;
+        let [created_ms, modified_ms] = [self.created_ms, self.modified_ms];
+        Ok(entry.with_times(created_ms.unwrap_or(now_ms), modified_ms.unwrap_or(now_ms)))
+    }
+}
+
+/// The entries of all records. The error names the first invalid record by its position.
+pub(crate) fn to_entries(
+    records: &[ConfigRecord],
+    now_ms: u64,
+) -> Result<Vec<Arc<ConfigEntry>>, String> {
+    let entries = records.iter().zip(1_usize..).map(|(record, number)| {
+        let entry = record.to_entry(now_ms).map(Arc::new);
+        entry.map_err(|why| format!("configuration entry number {number}: {why}"))
+    });
+    entries.collect()
+}
+
+/// The key with these parts. An empty namespace or group is the default one.
+pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
+    let group = if group.is_empty() { DEFAULT_GROUP } else { group };
+    ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_string())
+}
+
+/// Whether clients with an encryption plugin expect the entry to be encrypted.
+pub fn is_encrypted_name(data_id: &str) -> bool {
+    data_id.strip_prefix(ENCRYPTED_PREFIX).is_some_and(|it| !it.is_empty())
+}
+
+/// Describes a JSON error without the value that it quotes.
+pub fn without_value(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    match text.rsplit_once(", expected ") {
+        Some((_, expected)) if text.starts_with("invalid ") => {
+            format!("a value has the wrong type: expected {expected}")
+        }
+        _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_follows_from_the_last_extension() {
+        for (data_id, kind) in [
+            ("shop.YML", "yaml"),
+            ("shop.json.properties", "properties"),
+            ("com.example.Shop", "text"),
+            ("yaml", "text"),
+        ] {
+            assert_eq!(inferred_kind(data_id), kind, "{data_id}");
+        }
+    }
+
+    #[test]
+    fn an_entry_survives_its_record() {
+        let json = r#"{"namespace":"dev","group":"G","dataId":"a.yml","type":"","app":"shop","description":"d","tags":"a,b","encryptedDataKey":"k","createdMs":1,"modifiedMs":2,"content":"a\r\n"}"#;
+        let record: ConfigRecord = serde_json::from_str(json).expect("a record");
+
+        let entry = record.to_entry(9).expect("an entry");
+
+        let again = serde_json::to_string(&ConfigRecord::of(&entry));
+        assert_eq!(again.expect("JSON"), json);
+    }
+
+    #[test]
+    fn a_json_error_does_not_quote_a_value() {
+        for json in [
+            r#""31337, expected 1""#,
+            r#"{"dataId":"a","content":31337}"#,
+            r#"{"dataId":"a","createdMs":"31337"}"#,
+            r#"{"dataId":"a","createdMs":-31337}"#,
+        ] {
+            let error = serde_json::from_str::<ConfigRecord>(json).err();
+
+            let text = without_value(&error.expect("not a record"));
+            assert!(!text.contains("31337") && text.contains("expected"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Writes an earlier state of an entry as a new version. A rollback never deletes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::meta::config_store::{
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, KeptAttributes,
+};
+
+use super::versions::{self, LoadedVersion};
+use super::{ConfigEditor, condition, find, key_in};
+use crate::auth::config_store_rights::ConfigRights;
+use crate::node::{AdminNode, LargeResponsePermit};
+use crate::settings;
+
+/// A request to roll an entry back.
+pub(crate) struct Rollback {
+    pub(crate) key: ConfigKey,
+    /// `None` undoes the last change.
+    id: Option<u64>,
+    wants_before: bool,
+    expected: ConfigCondition,
+}
+
+/// The state that a rollback restores.
+pub(crate) struct RollbackTarget {
+    pub(crate) id: u64,
+    /// It is what that version replaced, not what it wrote.
+    pub(crate) is_before: bool,
+    pub(crate) entry: Arc<ConfigEntry>,
+    _permit: Option<LargeResponsePermit>,
+}
+
+impl Rollback {
+    /// The request in the parameters of a key, `version`, `before`, `ifMd5` and `ifAbsent`.
+    pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
+        let if_absent = params.boolean("ifAbsent")?.unwrap_or_default();
+        Ok(Self {
+            key: key_in(params)?,
+            id: versions::id_in(params, "version")?,
+            wants_before: params.boolean("before")?.unwrap_or_default(),
+            expected: condition(params.raw("ifMd5"), if_absent)?,
+        })
+    }
+
+    pub(crate) async fn target(
+        &self,
+        node: &dyn AdminNode,
+        rights: &ConfigRights,
+    ) -> Result<RollbackTarget, ApiError> {
+        let LoadedVersion { version, permit } =
+            versions::load(node, rights, &self.key, self.id).await?;
+        let is_before = self.wants_before || self.id.is_none() || version.after.is_none();
+        let (id, key) = (version.id, &self.key);
+        let entry = if is_before { version.before } else { version.after };
+        let entry = entry.ok_or_else(|| ApiError::Conflict {
+            why: format!("version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`"),
+        })?;
+        Ok(RollbackTarget { id, is_before, entry, _permit: permit })
+    }
+
+    /// Returns what was restored, and whether that changed the entry.
+    pub(crate) async fn perform(
+        &self,
+        editor: &ConfigEditor<'_>,
+    ) -> Result<(RollbackTarget, bool), ApiError> {
+        let (node, key) = (editor.node, &self.key);
+        editor.rights.check_write(key)?;
+        editor.rights.check_read(key)?;
+        settings::require_current(node).await?;
+        let current = find(node, key).ok();
+        let target = self.target(node, editor.rights).await?;
+        let expected = condition(current.as_ref().map(|it| it.md5()), current.is_none())?;
+        let why = format!(
+            "configuration entry {key} has changed meanwhile, so it was not rolled back; check its history"
+        );
+        let is_expected = self.expected == ConfigCondition::Any || self.expected == expected;
+        if !is_expected || find(node, key).ok() != current {
+            return Err(ApiError::Conflict { why });
+        }
+        // The condition covers only the content, so attributes are written only where they differ.
+        let is_same = |field: fn(&ConfigEntry) -> &str| {
+            current.as_deref().map(field) == Some(field(&target.entry))
+        };
+        let kept = KeptAttributes {
+            kind: is_same(ConfigEntry::kind),
+            app: is_same(ConfigEntry::app),
+            description: is_same(ConfigEntry::description),
+            tags: is_same(ConfigEntry::tags),
+            data_key: false,
+        };
+        let entry = ConfigEntry::clone(&target.entry);
+        let entry = Arc::new(entry.with_times(target.entry.created_ms(), node.wall_ms()));
+        let changed = editor.commit(ConfigCommand::Put { entry, expected }, kept, &why).await?;
+        Ok((target, changed > 0))
+    }
+}
+
+impl fmt::Display for RollbackTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let side = if self.is_before { "the state before " } else { "" };
+        write!(f, "{side}version {}", self.id)
+    }
+}

@@ -1,0 +1,229 @@
+//! The pages that list, show and delete configuration entries.
+
+mod comparison;
+mod editor;
+mod listeners;
+mod textarea;
+mod versions;
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::Permission;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
+use rollcall_io::http::HttpResponse;
+
+use super::namespaces::Namespace;
+use super::{PageContext, figures, link, parts, redirect};
+use crate::api::ApiCall;
+use crate::config_store;
+use crate::config_store::search::ConfigSearch;
+use crate::endpoint::{ConfigPage, console_path};
+use crate::node::AdminNode;
+
+pub(crate) use editor::{review, save};
+pub(crate) use versions::roll_back;
+
+/// The title of all these pages.
+pub(super) const TITLE: &str = "Configuration";
+/// How the history and the audit log name changes that are made here.
+const PROTOCOL: &str = "console";
+
+/// Renders one of the pages.
+pub(super) async fn page(context: &PageContext<'_>, page: ConfigPage) -> Result<Markup, ApiError> {
+    match page {
+        ConfigPage::List => list(context).await,
+        ConfigPage::Show => show(context).await,
+        ConfigPage::History => versions::list_page(context).await,
+        ConfigPage::Version => versions::version_page(context).await,
+        ConfigPage::Rollback => versions::confirm_rollback(context).await,
+        ConfigPage::Listeners => listeners::page(context).await,
+        ConfigPage::Edit => editor::page(context),
+        ConfigPage::Delete => confirm_deletion(context),
+    }
+}
+
+/// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
+pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let key = config_store::key_in(&call.params)?;
+    call.config_editor(node, PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
+    Ok(redirect(&link(console_path::CONFIGS, &[("done", "true")])))
+}
+
+/// `/console/configs?namespace=&group=&named=&after=`.
+async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let search = ConfigSearch::from_params(context.params)?;
+    let rows = limits::CONSOLE_ROWS_MAX;
+    let found = search.run(context.node, context.configs, rows).await;
+    let page_after = |after: &str| {
+        let filters = [
+            ("namespace", search.namespace),
+            ("group", search.group),
+            ("named", search.named),
+            ("after", after),
+        ];
+        link(console_path::CONFIGS, &filters)
+    };
+    let meta_state = context.node.meta();
+    let store = meta_state.configs();
+    let namespaces = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
+    Ok(html! {
+        h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
+        @if context.configs.has_any(Permission::ReadConfig) { p.controls {
+            a href=(console_path::CONFIG_HISTORY) { "Recent changes" }
+            a href=(link(console_path::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
+        } }
+        form.search role="search" {
+            (Namespace::OfConfig.field(context, search.namespace, namespaces))
+            label { span { "Group" } input name="group" value=(search.group); }
+            label { span { "Name contains" } input type="search" name="named" value=(search.named); }
+            button { "Search" }
+            @if context.configs.has_any(Permission::WriteConfig) {
+                a.button.quiet href=(link(console_path::CONFIG_EDIT, &[("namespace", search.namespace)])) { "New entry…" }
+            }
+        }
+        @if found.entries.is_empty() {
+            p.none { @if store.is_empty() { "No configuration entries are stored." } @else { "No entry matches." } }
+        } @else { div.wide { table {
+            thead { tr {
+                th scope="col" { "Name" } th scope="col" { "Group" } th scope="col" { "Namespace" } th scope="col" { "Type" }
+                th.number scope="col" { "Size" } th scope="col" { "Last change" }
+            } }
+            tbody { @for entry in &found.entries { (row(context, entry)) } }
+        } } }
+        (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
+        @if !context.configs.has_any(Permission::WriteConfig) { (permission_notice(context, Permission::WriteConfig)) }
+    })
+}
+
+fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
+    let key = entry.key();
+    html! { tr {
+        th scope="row" { a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) } }
+        td { (key.group()) }
+        td { (Namespace::OfConfig.show(context, key.namespace())) }
+        td { (entry.kind()) }
+        td.number { (figures::bytes(entry.content().len() as u64)) }
+        td.soft { (figures::ago(context.now_ms, entry.modified_ms())) }
+    } }
+}
+
+/// `/console/config?namespace=&group=&dataId=`.
+async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let key = config_store::key_in(context.params)?;
+    let versions = versions::latest(context, &key).await;
+    let entry = match (config_store::find(context.node, &key), &versions) {
+        (Err(_), Some(versions)) => {
+            return Ok(
+                html! { (heading(key.data_id())) p.notice { "This entry does not exist." } (versions) },
+            );
+        }
+        (entry, _) => entry?,
+    };
+    let (may_read, may_write) = (context.configs.may_read(&key), context.configs.may_write(&key));
+    let namespace = Namespace::OfConfig.name(context, key.namespace());
+    let facts = [
+        ("Namespace", &*namespace),
+        ("Namespace id", if namespace == key.namespace() { "" } else { key.namespace() }),
+        ("Group", key.group()),
+        ("Type", entry.kind()),
+        ("Application", entry.app()),
+        ("Tags", entry.tags()),
+        ("Size", &figures::bytes(entry.content().len() as u64)),
+        ("Last change", &figures::ago(context.now_ms, entry.modified_ms())),
+        ("MD5", if may_read { entry.md5() } else { "" }),
+    ];
+    Ok(html! {
+        (heading(key.data_id()))
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
+        (fact_list(&facts))
+        @if !entry.description().is_empty() { p.description { (entry.description()) } }
+        p.buttons {
+            @if may_write && may_read { a.button href=(entry_link(console_path::CONFIG_EDIT, &key)) { "Edit…" } }
+            @if may_read { a.button.quiet href=(entry_link(console_path::CONFIG_HISTORY, &key)) { "Versions" } }
+            a.button.quiet href=(entry_link(console_path::CONFIG_LISTENERS, &key)) { "Listeners" }
+            @if may_write { a.button.quiet href=(entry_link(console_path::CONFIG_DELETE, &key)) { "Delete…" } }
+        }
+        @if may_read {
+            (content(&entry, false))
+            @if !may_write { (permission_notice(context, Permission::WriteConfig)) }
+        } @else { (permission_notice(context, Permission::ReadConfig)) }
+        (versions.unwrap_or_default())
+    })
+}
+
+/// The content, as far as a page has room. If it `is_theirs`, it takes little height.
+fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
+    let (text, limit) = (entry.content(), limits::CONSOLE_CONFIG_BYTES_MAX);
+    html! {
+        @if text.len() > limit { p.notice {
+            "Only the first " (figures::bytes(limit as u64)) " are shown. Use " code { "rollcall config get" } "."
+        } }
+        pre.content.theirs[is_theirs] { (textarea::with_guard(&text[..text.floor_char_boundary(limit)])) }
+    }
+}
+
+fn fact_list(facts: &[(&str, &str)]) -> Markup {
+    html! { dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } } }
+}
+
+fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let key = config_store::key_in(context.params)?;
+    let entry = config_store::find(context.node, &key)?;
+    let mut target = entry_link(console_path::CONFIG_DELETE, &key);
+    if context.configs.may_read(&key) {
+        target += &format!("&ifMd5={}", entry.md5());
+    }
+    let has_history = context.node.meta().is_upgraded();
+    Ok(html! { section.ask {
+        h1 { "Delete entry?" }
+        p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
+        p { "Listeners are notified at once. " @if has_history {
+            "You can restore the entry as long as the history keeps it."
+        } @else { "The history is not being recorded yet, so you may be unable to undo this." } }
+        @if context.configs.may_write(&key) {
+            form method="post" action=(target) {
+                button.grave { "Delete entry" }
+                a.button.quiet href=(entry_link(console_path::CONFIG, &key)) { "Cancel" }
+            }
+        } @else { (permission_notice(context, Permission::WriteConfig)) }
+    } })
+}
+
+fn heading(title: &str) -> Markup {
+    html! {
+        p.path { a href=(console_path::CONFIGS) { (TITLE) } }
+        h1.name { (title) }
+    }
+}
+
+/// The heading of a page that belongs to an entry.
+fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: &str) -> Markup {
+    html! {
+        p.path {
+            a href=(console_path::CONFIGS) { (TITLE) }
+            span.soft { " / " (Namespace::OfConfig.show(context, key.namespace())) " / " (key.group()) " / " }
+            a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) }
+        }
+        h1.name { (title) }
+    }
+}
+
+fn entry_link(path: &str, key: &ConfigKey) -> String {
+    let parts = [("namespace", key.namespace()), ("group", key.group()), ("dataId", key.data_id())];
+    link(path, &parts)
+}
+
+/// Explains how to get a permission that the user lacks.
+fn permission_notice(context: &PageContext<'_>, permission: Permission) -> Markup {
+    let (action, flag) = match permission {
+        Permission::ReadConfig => ("see the content", "--read-config"),
+        _ => ("make changes", "--write-config"),
+    };
+    html! { p.soft {
+        @if context.user.is_signed_in { "To " (action) ", your access key needs a matching " code { (flag) } "." }
+        @else if context.user.can_sign_in { a href=(context.sign_in_link()) { "Sign in" } " to " (action) "." }
+        @else { "To " (action) " in the console, set " code { "[admin] token" } " and sign in." }
+    } }
+}

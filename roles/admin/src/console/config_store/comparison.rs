@@ -1,0 +1,109 @@
+//! Shows how one state of an entry differs from another, and warns of broken syntax.
+//!
+//! This can take seconds, so it runs on another thread, for one request at a time.
+
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+use maud::{Markup, html};
+use rollcall_base::text::printable::printable;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_io::executor::rt;
+
+use crate::config_store::{diff, record, syntax, wait_for_permit};
+use crate::node::LargeResponsePermit;
+
+thread_local! {
+    /// The control executor serves all pages.
+    static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
+}
+
+/// The warnings and the differences.
+pub(super) struct Comparison {
+    pub(super) markup: Markup,
+    pub(super) has_warning: bool,
+}
+
+/// Compares two states. `None` stands for no entry.
+pub(super) async fn compare(
+    old: Option<Arc<ConfigEntry>>,
+    new: Option<Arc<ConfigEntry>>,
+) -> Comparison {
+    let compared = async {
+        let permit = wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await?;
+        let (sender, result) = oneshot::channel();
+        // The task keeps the permit until the thread ends, even if the browser has left.
+        rt::spawn(async move {
+            let comparison = rt::on_thread(move || render(old.as_deref(), new.as_deref())).await;
+            drop((sender.send(comparison), permit));
+        });
+        result.await.ok()?
+    };
+    compared.await.unwrap_or_else(|| Comparison {
+        markup: html! { p.notice role="alert" { "The node is too busy to compare and check the content. Try again." } },
+        has_warning: true,
+    })
+}
+
+fn render(old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Comparison {
+    let is_plain = |it: &ConfigEntry| {
+        record::is_encrypted_name(it.key().data_id()) && it.data_key().is_empty()
+    };
+    let mut warnings = Vec::from_iter(new.and_then(syntax::warning));
+    if new.is_some_and(is_plain) {
+        warnings.push(
+            "Rollcall does not encrypt: this content is stored as shown, without a data key."
+                .to_owned(),
+        );
+    }
+    let both = |field: fn(&ConfigEntry) -> &str| [old, new].map(|it| it.map_or("", field));
+    let attributes = [
+        ("Type", both(ConfigEntry::kind)),
+        ("Application", both(ConfigEntry::app)),
+        ("Description", both(ConfigEntry::description)),
+        ("Tags", both(ConfigEntry::tags)),
+        ("Data key", both(ConfigEntry::data_key)),
+    ];
+    let [old, new] = both(|it| it.content());
+    let markup = html! {
+        @for warning in &warnings { p.notice role="alert" { (warning) } }
+        @for (name, [old, new]) in attributes { @if old != new { p.description {
+            span.soft { (name) ": " } del.went { (old) } " " ins.came { (new) }
+        } } }
+        @if old == new { p.none { "The content is the same." } } @else { (differences(old, new)) }
+    };
+    Comparison { markup, has_warning: !warnings.is_empty() }
+}
+
+fn differences(old: &str, new: &str) -> Markup {
+    let hunks = diff::hunks(old, new, limits::CONSOLE_COMPARED_LINES_MAX);
+    let headers: Vec<_> = hunks.iter().map(diff::Hunk::header).collect();
+    let all = hunks.iter().zip(&headers);
+    let all =
+        all.flat_map(|(hunk, header)| std::iter::once(('@', &header[1..])).chain(hunk.lines()));
+    // Carriage returns are noise where both texts have them.
+    let hides_returns = [old, new].iter().all(|it| it.is_empty() || it.contains('\r'));
+    let (mut lines, mut room, mut is_cut) = (Vec::new(), limits::CONSOLE_DIFF_BYTES_MAX, false);
+    for (sign, line) in all {
+        if lines.len() == limits::CONSOLE_DIFF_LINES_MAX {
+            is_cut = true;
+            break;
+        }
+        let line = line.strip_suffix('\r').filter(|_| hides_returns).unwrap_or(line);
+        // One long line leaves room for the next ones.
+        let (shown, rest) = line.split_at(line.floor_char_boundary(room / 4));
+        room -= shown.len();
+        is_cut |= !rest.is_empty();
+        let shown = shown.split('\t').map(printable).collect::<Vec<_>>().join("\t");
+        lines.push((sign, shown + if rest.is_empty() { "" } else { "…" }));
+    }
+    html! {
+        @if is_cut { p.notice { "Only a part of the differences is shown. " code { "rollcall config diff" } " prints all." } }
+        pre.diff { @for (sign, line) in lines { @match sign {
+            '-' => { del { (sign) (line) } }
+            '+' => { ins { (sign) (line) } }
+            _ => { span.soft[sign != ' '] { (sign) (line) } }
+        } } }
+    }
+}

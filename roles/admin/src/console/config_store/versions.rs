@@ -1,0 +1,203 @@
+//! The pages that list the versions of entries, show one, and roll an entry back.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::time::utc;
+use rollcall_core::auth::Permission;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigKey, VersionQuery, VersionSummary};
+use rollcall_io::http::HttpResponse;
+
+use super::comparison::compare;
+use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, heading, permission_notice};
+use crate::api::ApiCall;
+use crate::config_store;
+use crate::config_store::rollback::Rollback;
+use crate::config_store::versions::{self, VersionSearch};
+use crate::console::namespaces::Namespace;
+use crate::console::{PageContext, figures, link, parts, redirect};
+use crate::endpoint::console_path::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
+use crate::node::AdminNode;
+
+/// The number of versions on the page of an entry.
+const LATEST_ROWS: usize = 5;
+
+/// The section on the page of an entry, if it has versions that the user may read.
+pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
+    context.configs.check_read(key).ok()?;
+    let query =
+        VersionQuery { key: Some(key.clone()), limit: LATEST_ROWS, ..VersionQuery::default() };
+    match context.node.config_versions(query).await {
+        Ok(page) => (page.total > 0).then(|| html! {
+            h2 { "Versions " span.soft { (figures::count(page.total as u64)) } }
+            (table(context, &page.versions, false, true))
+            @if page.total > LATEST_ROWS { p { a href=(entry_link(CONFIG_HISTORY, key)) { "All versions" } } }
+        }),
+        Err(error) => Some(html! { h2 { "Versions" } p.notice { (error) } }),
+    }
+}
+
+/// `/console/config/history?namespace=&group=&dataId=&named=&deleted=&below=`.
+pub(super) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let search = VersionSearch::from_params(context.params)?;
+    let title = match &search.key {
+        Some(key) => entry_heading(context, key, "Versions"),
+        None => heading("Recent changes"),
+    };
+    if search.check(context.configs).is_err() {
+        return Ok(html! { (title) (permission_notice(context, Permission::ReadConfig)) });
+    }
+    let found = search.run(context.node, context.configs, limits::CONSOLE_ROWS_MAX).await?;
+    let page_below = |below: &str| {
+        let filters = ["namespace", "group", "dataId", "named", "deleted"];
+        let filters = filters.map(|name| (name, context.params.raw(name).unwrap_or_default()));
+        link(CONFIG_HISTORY, &[&filters[..], &[("below", below)]].concat())
+    };
+    let settings = context.node.meta();
+    let stored = settings.configs().namespaces().map(|(id, _)| id);
+    let changed = found.versions.iter().map(|it| it.key.namespace());
+    Ok(html! {
+        (title)
+        @if search.key.is_none() { form.search role="search" {
+            (Namespace::OfConfig.field(context, search.names.namespace, stored.chain(changed).map(|id| (id, None))))
+            label { span { "Name contains" } input type="search" name="named" value=(search.names.named); }
+            label { span { "Changes" } select name="deleted" {
+                option value="" { "All" }
+                option value="true" selected[search.only_deletions] { "Deletions" }
+            } }
+            button { "Search" }
+        } }
+        @if !found.versions.is_empty() { (table(context, &found.versions, search.key.is_none(), search.below.is_none())) }
+        @else if found.next.is_some() { p.none { "No match so far. The next page searches older changes." } }
+        @else { p.none { "No changes found." } }
+        (parts::pagination(search.below.is_some(), page_below(""), found.next.map(|it| page_below(&it.to_string()))))
+    })
+}
+
+fn table(
+    context: &PageContext<'_>,
+    rows: &[VersionSummary],
+    shows_names: bool,
+    is_first_page: bool,
+) -> Markup {
+    html! { div.wide { table #versions {
+        thead { tr {
+            th scope="col" { "Version" }
+            @if shows_names { th scope="col" { "Entry" } }
+            @for name in ["Change", "Time", "Key", "Address", "Through"] { th scope="col" { (name) } }
+            th scope="col" { span.unseen { "Actions" } }
+        } }
+        tbody { @for (number, version) in rows.iter().enumerate() {
+            @let key = &version.key;
+            @let is_latest = is_first_page && rows[..number].iter().all(|it| it.key != *key);
+            tr {
+                th scope="row" { a href=(version_link(CONFIG_VERSION, key, version.id)) { span.unseen { "Show version " } (version.id) } }
+                @if shows_names { td.entry {
+                    span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
+                } }
+                td.went[version.after.is_none()] { (versions::action(version)) }
+                td title=(utc(version.at_ms)) { (figures::ago(context.now_ms, version.at_ms)) }
+                td { (version.author.name) }
+                td { (address(version)) }
+                td.soft { (version.author.protocol) }
+                td.actions { @if context.configs.may_write(key) { (row_action(version, is_latest)) } }
+            }
+        } }
+    } } }
+}
+
+fn row_action(version: &VersionSummary, is_latest: bool) -> Markup {
+    let (label, is_before) = match (&version.before, &version.after) {
+        (_, None) => ("Restore…", true),
+        _ if !is_latest => ("Roll back…", false),
+        (Some(_), _) => ("Undo…", true),
+        (None, _) => return html! {},
+    };
+    html! { a href=(rollback_link(&version.key, version.id, is_before)) { (label) span.unseen { " version " (version.id) } } }
+}
+
+/// `/console/config/version?namespace=&group=&dataId=&version=`.
+pub(super) async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let key = config_store::key_in(context.params)?;
+    if !context.configs.may_read(&key) {
+        return Ok(
+            html! { (entry_heading(context, &key, "Version")) (permission_notice(context, Permission::ReadConfig)) },
+        );
+    }
+    let id = versions::id_in(context.params, "version")?;
+    let loaded = versions::load(context.node, context.configs, &key, id).await?;
+    let (version, summary) = (&loaded.version, loaded.version.summary());
+    let comparison = compare(version.before.clone(), version.after.clone()).await;
+    let facts = fact_list(&[
+        ("Change", versions::action(&summary)),
+        ("Time", &utc(version.at_ms)),
+        ("Key", &version.author.name),
+        ("Address", &address(&summary)),
+        ("Through", &version.author.protocol),
+    ]);
+    Ok(html! {
+        (entry_heading(context, &key, &format!("Version {}", version.id)))
+        (facts)
+        @if context.configs.may_write(&key) { p.buttons {
+            @if version.after.is_some() { a.button href=(rollback_link(&key, version.id, false)) { "Roll back to this version…" } }
+            @if version.before.is_some() { a.button.quiet href=(rollback_link(&key, version.id, true)) { "Roll back to the state before it…" } }
+        } }
+        h2 { "What it changed" }
+        (comparison.markup)
+        @if let Some(entry) = version.after.as_ref().or(version.before.as_ref()) {
+            details { summary { "Whole content" } (content(entry, false)) }
+        }
+    })
+}
+
+/// `GET /console/config/rollback?namespace=&group=&dataId=&version=&before=`.
+pub(super) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let rollback = Rollback::from_params(context.params)?;
+    let key = &rollback.key;
+    if !context.configs.may_read(key) {
+        return Ok(
+            html! { (entry_heading(context, key, "Roll back")) (permission_notice(context, Permission::ReadConfig)) },
+        );
+    }
+    let target = rollback.target(context.node, context.configs).await?;
+    let current = config_store::find(context.node, key).ok();
+    // The rollback replaces only what this page shows.
+    let condition =
+        current.as_ref().map_or("&ifAbsent=true".to_owned(), |it| format!("&ifMd5={}", it.md5()));
+    let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
+    Ok(html! {
+        (entry_heading(context, key, &format!("Roll back to {target}?")))
+        p { "These changes are published as a new version, and listeners are notified at once." }
+        (comparison.markup)
+        @if context.configs.may_write(key) {
+            form.buttons method="post" action={ (rollback_link(key, target.id, target.is_before)) (condition) } {
+                button { "Roll back" }
+                a.button.quiet href=(entry_link(CONFIG, key)) { "Cancel" }
+            }
+        } @else { (permission_notice(context, Permission::WriteConfig)) }
+    })
+}
+
+/// `POST /console/config/rollback`, with the parameters of the admin API.
+pub(crate) async fn roll_back(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let rollback = Rollback::from_params(&call.params)?;
+    rollback.perform(&call.config_editor(node, PROTOCOL)).await?;
+    Ok(redirect(&(entry_link(CONFIG, &rollback.key) + "&done=true")))
+}
+
+fn address(version: &VersionSummary) -> String {
+    version.author.address.map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn version_link(path: &str, key: &ConfigKey, id: u64) -> String {
+    format!("{}&version={id}", entry_link(path, key))
+}
+
+fn rollback_link(key: &ConfigKey, id: u64, is_before: bool) -> String {
+    format!("{}&before={is_before}", version_link(CONFIG_ROLLBACK, key, id))
+}

@@ -1,0 +1,6 @@
+//! Verifies the credentials of clients and operators: access keys, passwords and Nacos tokens.
+
+pub mod keys;
+mod nacos_tokens;
+pub mod node_guard;
+pub mod passwords;

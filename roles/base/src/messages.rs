@@ -1,0 +1,332 @@
+//! The messages between the executors of one process.
+
+pub mod catalog;
+pub mod client_move;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rollcall_core::cluster::link::PeerSilence;
+use rollcall_core::cluster::load::LoadSigns;
+use rollcall_core::cluster::peer_message::PeerMessage;
+use rollcall_core::cluster::slots::{SlotTable, StoredAmount};
+use rollcall_core::data::OwnerReport;
+use rollcall_core::gateway::config_store::ConfigOutcome;
+use rollcall_core::gateway::leases::LeaseMessage;
+use rollcall_core::gateway::probes::ClusterPorts;
+use rollcall_core::gateway::stored::StoredChange;
+use rollcall_core::gateway::{Caller, Grant, Refusal};
+use rollcall_core::history::HistoryFilter;
+use rollcall_core::meta::config_store::{
+    ConfigCommand, ConfigKey, ConfigStore, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
+};
+use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
+use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
+use rollcall_core::protocol::dns::{NameMatch, NameSearch};
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::protocol::nacos::{Form, InstanceFilter};
+use rollcall_core::query::{AdminCommand, Query, QueryResult};
+use rollcall_core::session::core_message::CoreMessage;
+use rollcall_core::support::transfer_memory::TransferReservation;
+use serde::{Deserialize, Serialize};
+
+use client_move::ClientMove;
+
+/// A message between two executors.
+#[derive(Debug)]
+pub enum MeshMessage {
+    /// Between data cores: a message from one session to another.
+    Session(CoreMessage),
+    /// Between data cores: a peer's message about a slot of the receiving core.
+    FromNode(NodeId, Box<PeerMessage>),
+    /// Between data cores: this core of a peer reconnected, so its earlier messages may be lost.
+    LinkedFrom(NodeCore),
+    /// Between data cores: a request or a response about a lease.
+    Lease(Box<LeaseMessage>),
+    /// Between data cores: a poll of a Nacos client with UDP pushes, or its response.
+    Poll(Box<PollMessage>),
+    /// From the control executor to a data core.
+    ToCore(ToCore),
+    /// From a data core to the control executor.
+    ToControl(ToControl),
+}
+
+/// A Nacos HTTP client's request for a list.
+#[derive(Debug)]
+pub struct NacosPoll {
+    /// The permission to read the service.
+    pub grant: Grant,
+    /// Where changes are pushed. The port is 0 if the client wants none.
+    pub udp_address: SocketAddr,
+    /// The address of this node that the client connected to.
+    pub local: SocketAddr,
+    /// Selects the instances of the list.
+    pub filter: InstanceFilter,
+}
+
+/// Takes a poll to the core that pushes to its client, and the list back.
+#[derive(Debug)]
+pub enum PollMessage {
+    /// A poll on its way to the core that answers it.
+    Request {
+        /// The core on which the client waits.
+        from: CoreId,
+        /// What the client asks for.
+        poll: NacosPoll,
+        /// Identifies the waiting task on its core.
+        ticket: usize,
+    },
+    /// The result on its way back.
+    Response {
+        /// The encoded list, or why it is refused.
+        list: Result<Bytes, Refusal>,
+        /// Identifies the waiting task on its core.
+        ticket: usize,
+    },
+}
+
+/// Matches a core's reply to the control executor's request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(pub u64);
+
+/// The slot table and the peers that a core exchanges slot messages with.
+#[derive(Debug)]
+pub struct ClusterTopology {
+    /// The slot table.
+    pub table: Arc<SlotTable>,
+    /// The table is from before the restart, and the node has not joined yet.
+    pub is_saved: bool,
+    /// The id, address and incarnation of each other node.
+    pub peers: Vec<(NodeId, Box<str>, u64)>,
+    /// The nodes that are in an orderly stop, which may include this one.
+    pub stopping: Vec<NodeId>,
+    /// This node's incarnation in the member list.
+    pub incarnation: u64,
+    /// The labels of all nodes, including this one.
+    pub labels: NodeLabels,
+    /// How long the publishers of a session node that is not listed any more stay.
+    pub grace: Duration,
+}
+
+/// `name (address)` of each node, for log messages.
+pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
+
+/// A message from the control executor to a data core.
+#[derive(Debug)]
+pub enum ToCore {
+    /// Answer an admin query.
+    Query(Ticket, Query),
+    /// Apply a command to the admin settings.
+    Apply(Ticket, MetaCommand),
+    /// Replace the admin settings.
+    Replace(Box<MetaState>),
+    /// Serve these configuration entries, after a write of these keys or of any.
+    Configs(Ticket, Arc<ConfigStore>, Option<Arc<[ConfigKey]>>),
+    /// Install a new slot table and peer list.
+    Topology(Arc<ClusterTopology>),
+    /// Execute a one-time admin command.
+    Command(Ticket, AdminCommand),
+    /// Stop accepting clients, and close all connections within this time.
+    Drain(Duration),
+    /// Move some clients to other nodes.
+    MoveClients(ClientMove),
+    /// Ask all clients to move to other nodes within this time. Those that come back are served.
+    Evacuate(Duration),
+    /// Serve in degraded mode whatever needs these nodes. An empty list ends that.
+    Unreachable(Vec<NodeId>),
+    /// Whether the node is isolated while other session nodes may be up.
+    CutOff(bool),
+    /// Whether other nodes may have newer settings.
+    Behind(bool),
+    /// The signs of overload of all nodes together.
+    Load(LoadSigns),
+    /// Reply with [`ToControl::Probed`].
+    Probe,
+    /// The response to the core's request with this number; `None` if it failed.
+    Response(u32, Option<ControlResponse>),
+    /// Execute a Nacos request that a peer forwarded.
+    Forwarded(Ticket, ForwardedRequest),
+    /// Seal the journal and exit.
+    Stop,
+}
+
+/// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the
+/// node that tracks those heartbeats, so the field order is part of the peer protocol.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ForwardedRequest {
+    /// The HTTP method.
+    pub method: String,
+    /// The end of the request path.
+    #[serde(rename = "what")]
+    pub endpoint: String,
+    /// The request parameters.
+    pub form: Form,
+    /// The client's address.
+    pub peer: SocketAddr,
+}
+
+/// A client request that a core cannot serve alone.
+#[derive(Debug)]
+pub enum ControlRequest {
+    /// List at least this many names of the services in this service's group, across the cluster.
+    Services(DataInfoId, usize),
+    /// Answer a Nacos tool or Prometheus.
+    Catalog(Box<catalog::CatalogRequest>),
+    /// Resolve DNS names to services, across the cluster.
+    Resolve(Vec<NameSearch>),
+    /// Forward a Nacos request to this node.
+    Forward(NodeId, ForwardedRequest),
+    /// Change a persistent instance or the settings of a service.
+    Store(Box<StoreRequest>),
+    /// Change a configuration entry for a caller that may write it.
+    Config(Box<ClientConfigWrite>),
+    /// List the versions of a configuration entry.
+    ConfigVersions(Box<VersionQuery>),
+    /// Read the version with this id.
+    ConfigVersion(u64),
+    /// Find the ports of all nodes.
+    ClusterPorts,
+    /// Report which nodes can serve clients.
+    Readiness,
+    /// Pass a Raft barrier.
+    CatchUp,
+    /// Change the override of an instance.
+    Override(Box<OverrideRequest>),
+    /// List the instances of a service, or those at one address, with their overrides applied.
+    Instances(DataInfoId, Option<InstanceAddress>),
+    /// Search the history of one service.
+    History(Box<HistoryFilter>),
+}
+
+/// The response to the [`ControlRequest`] variant of the same name.
+#[derive(Debug)]
+pub enum ControlResponse {
+    /// The first names, and the number of all.
+    Services(GroupNames),
+    /// The JSON of the answer, or why there is none.
+    Catalog(Result<catalog::CatalogBody, catalog::ToolError>),
+    /// One result for each name in the request.
+    Resolve(Vec<NameMatch>),
+    /// The peer's response as it arrived on the link.
+    Forward(Vec<u8>),
+    /// Whether the change was committed, or why not.
+    Store(Result<(), Refusal>),
+    /// Whether the entry was written, or why not.
+    Config(Result<ConfigOutcome, Refusal>),
+    /// One page of versions.
+    ConfigVersions(Result<VersionPage, Refusal>),
+    /// The version, unless it has expired.
+    ConfigVersion(Result<Option<Box<ConfigVersion>>, Refusal>),
+    /// The ports, as far as they are known.
+    ClusterPorts(ClusterPorts),
+    /// The readiness of this node and its peers.
+    Readiness(NodeReadiness),
+    /// The core has been sent every setting that was acknowledged before the request.
+    CaughtUp,
+    /// Whether the override is as requested, or why not.
+    Override(Result<(), Refusal>),
+    /// The instances, including the disabled ones.
+    Instances(Result<Vec<EffectiveInstance>, Refusal>),
+    /// The JSON of the entries, or why there is none.
+    History(Result<String, String>),
+}
+
+/// A change of configuration entries that the guard has allowed.
+#[derive(Debug)]
+pub struct ClientConfigWrite {
+    /// The client that requests the change.
+    pub caller: Caller,
+    /// The change.
+    pub command: ConfigCommand,
+    /// The attributes that the client has omitted.
+    pub kept: KeptAttributes,
+    /// Held until the write has ended, even if the client is gone.
+    pub memory: TransferReservation,
+}
+
+/// The first services of a group.
+#[derive(Debug)]
+pub struct GroupNames {
+    /// The number of all its services.
+    pub count: usize,
+    /// The sorted names, and whether each service has publishers or was only created.
+    pub names: Vec<(String, bool)>,
+}
+
+/// A change of a stored value by a caller that is an operator, or may publish the service.
+#[derive(Debug)]
+pub struct StoreRequest {
+    /// The client that requests the change.
+    pub caller: Caller,
+    /// Whether the caller is on this node's host.
+    pub is_local: bool,
+    /// The change to apply.
+    pub change: StoredChange,
+}
+
+/// A change of an override by a caller that is an operator, or may publish the service.
+#[derive(Debug)]
+pub struct OverrideRequest {
+    /// The client that requests the change.
+    pub caller: Caller,
+    /// The service of the instance.
+    pub service: DataInfoId,
+    /// The address of the instance.
+    pub address: InstanceAddress,
+    /// The change to apply.
+    pub change: OverrideChange,
+}
+
+/// Which nodes can serve clients, as far as this node knows.
+#[derive(Debug)]
+pub struct NodeReadiness {
+    /// Why this node is not ready, if it is not.
+    pub unready_reason: Option<String>,
+    /// Whether this node serves in degraded mode.
+    pub is_isolated: bool,
+    /// The nodes that are known to be unready.
+    pub unready_peers: Vec<NodeId>,
+}
+
+/// A message from a data core to the control executor.
+#[derive(Debug)]
+pub enum ToControl {
+    /// The answer to an admin query.
+    QueryResponse(Ticket, QueryResult),
+    /// A command was executed. The number counts the affected connections, plus the affected
+    /// publishers that await a reconnect.
+    Done(Ticket, u64),
+    /// Why the core is degraded; `None` if it is healthy.
+    Health(CoreId, Option<String>),
+    /// The core makes progress. These are its data links that are up, and what it stores.
+    Probed(CoreId, Vec<PeerSilence>, StoredAmount),
+    /// The signs of overload that a core has had since its last probe.
+    Load(LoadSigns),
+    /// A slot owner's progress report.
+    Owner(OwnerReport),
+    /// A request on behalf of a client, with the number that identifies its response.
+    Request(CoreId, u32, ControlRequest),
+    /// The JSON response to a forwarded Nacos request.
+    ForwardedResponse(Ticket, Vec<u8>),
+    /// Remove an override that has ended.
+    EndOverride(Box<Ending>),
+    /// Record in a key that provisional logins belong to it.
+    LinkLogin(Box<LoginLink>),
+    /// The core has no client connections left.
+    Drained,
+}
+
+/// The finding that the password of provisional logins is a secret of a key.
+#[derive(Debug)]
+pub struct LoginLink {
+    /// The key's name.
+    pub name: String,
+    /// The time of that secret.
+    pub born_ms: u64,
+    /// The id of the password.
+    pub password_id: u64,
+}

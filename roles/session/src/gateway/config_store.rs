@@ -1,0 +1,240 @@
+//! Reads, searches and writes of configuration entries, from any core. Each checks the guard.
+//!
+//! Reads use this node's replica, so they need no leader. The control executor carries out writes.
+
+mod archives;
+mod history;
+mod listeners;
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_base::config_store::feed::ConfigStoreFeed;
+use rollcall_base::messages::{ClientConfigWrite, ControlRequest, ControlResponse};
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::config_store::{self, ConfigOutcome, ConfigSearch};
+use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes,
+};
+use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
+use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+
+use super::control::no_response;
+use super::permit::RequestQueue;
+use super::{Gateway, off_core_if_large};
+use listeners::ListenerDriver;
+
+pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
+
+/// The configuration entries as one core serves them.
+pub(super) struct ServedConfigs {
+    feed: Arc<ConfigStoreFeed>,
+    /// The version that this core has seen last.
+    store: RefCell<Arc<ConfigStore>>,
+    listeners: ListenerDriver,
+    /// The content of the writes that wait or run.
+    write_bytes: Cell<usize>,
+    archives: Rc<RequestQueue>,
+}
+
+impl ServedConfigs {
+    pub(super) fn new(feed: Arc<ConfigStoreFeed>) -> Self {
+        Self {
+            feed,
+            store: RefCell::default(),
+            listeners: ListenerDriver::default(),
+            write_bytes: Cell::default(),
+            archives: RequestQueue::new(
+                "exports and imports",
+                limits::CONFIG_ARCHIVES_PER_CORE_MAX,
+            ),
+        }
+    }
+
+    fn current(&self) -> Ref<'_, Arc<ConfigStore>> {
+        if let Some(store) = self.feed.take() {
+            self.store.replace(store);
+        }
+        self.store.borrow()
+    }
+}
+
+/// One page of the entries that a search found.
+pub(crate) struct FoundConfigs {
+    /// The number of entries on all pages.
+    pub(crate) count: usize,
+    pub(crate) entries: Vec<Arc<ConfigEntry>>,
+}
+
+/// Counts the content of a write until it is dropped.
+struct ReservedBytes<'a> {
+    total: &'a Cell<usize>,
+    bytes: usize,
+}
+
+impl<'a> ReservedBytes<'a> {
+    fn new(total: &'a Cell<usize>, bytes: usize) -> Result<Self, Refusal> {
+        if total.get() + bytes > limits::CONFIG_WRITE_BYTES_PER_CORE_MAX {
+            let message = "too many large configuration writes are waiting; retry";
+            return Err(Refusal::new(RefusalKind::Busy, message));
+        }
+        total.update(|total| total + bytes);
+        Ok(Self { total, bytes })
+    }
+}
+
+impl Drop for ReservedBytes<'_> {
+    fn drop(&mut self) {
+        self.total.update(|total| total - self.bytes);
+    }
+}
+
+impl Gateway {
+    /// A stable view of all entries. The caller must check the guard before it reveals one.
+    pub(crate) fn configs(&self) -> Arc<ConfigStore> {
+        Arc::clone(&self.configs.current())
+    }
+
+    /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
+    /// `None`, and notifies their listeners.
+    pub fn set_configs(&self, store: Arc<ConfigStore>, written: Option<&[ConfigKey]>) {
+        self.configs.feed.on_received(self.configs.listeners.is_used());
+        self.configs.store.replace(Arc::clone(&store));
+        self.update_listeners(|table| match written {
+            Some(keys) => keys.iter().for_each(|key| table.on_change(key, &store)),
+            None => table.on_replaced(&store),
+        });
+    }
+
+    /// The grant of a caller. Call it before any wait, while the keys are those that authenticated
+    /// the caller.
+    pub(crate) fn config_grant(&self, caller: &Caller) -> ConfigGrant {
+        self.guard.borrow().config_grant(caller)
+    }
+
+    fn authorize_config(
+        &self,
+        grant: &ConfigGrant,
+        permission: Permission,
+        name: &ConfigName,
+    ) -> Result<ConfigKey, Refusal> {
+        let key = config_store::key_in(&self.configs.current(), name)?;
+        self.guard.borrow().check_config(grant, permission, &key)?;
+        Ok(key)
+    }
+
+    /// Returns an entry, if it exists. Until the first entry is stored, this needs no permission:
+    /// Dubbo and Spring ask for entries even where nobody uses them, and fail if they are denied.
+    pub(crate) fn read_config(
+        &self,
+        grant: &ConfigGrant,
+        name: &ConfigName,
+    ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
+        let store = self.configs.current();
+        let key = config_store::key_in(&store, name)?;
+        if store.is_used() {
+            self.guard.borrow().check_config(grant, Permission::ReadConfig, &key)?;
+        }
+        Ok(store.get(&key).cloned())
+    }
+
+    /// Finds the entries that the caller may read. Other work runs between its slices.
+    pub(crate) async fn search_configs(
+        &self,
+        caller: &Caller,
+        search: &ConfigSearch<'_>,
+        is_selected: impl Fn(&ConfigKey) -> bool,
+        page: ServicePage,
+    ) -> Result<FoundConfigs, Refusal> {
+        let grant = self.config_grant(caller);
+        self.guard.borrow().check_config_listing(&grant)?;
+        let _permit = self.control.read_permit(caller.peer.ip()).await?;
+        let (guard, store) = (self.guard.borrow().clone(), self.configs());
+        let skipped = page.number.saturating_sub(1).saturating_mul(page.size);
+        let (mut count, mut entries, mut slice_bytes) = (0, Vec::new(), 0);
+        for entry in search.candidates(&store) {
+            let is_visible = guard.covers_config(&grant, Permission::ReadConfig, entry.key());
+            if is_visible && search.matches(entry) && is_selected(entry.key()) {
+                count += 1;
+                if count > skipped && entries.len() < page.size {
+                    entries.push(Arc::clone(entry));
+                }
+            }
+            slice_bytes += search.cost_bytes(entry);
+            if slice_bytes >= limits::CONFIG_SEARCH_SLICE_BYTES {
+                slice_bytes = 0;
+                rt::yield_now().await;
+            }
+        }
+        Ok(FoundConfigs { count, entries })
+    }
+
+    /// Creates or replaces an entry. Returns when that is durable, and visible on this node.
+    /// `checks_names` applies only to a new entry, so that every stored one can be changed.
+    pub(crate) async fn publish_config(
+        &self,
+        caller: &Caller,
+        publish: ConfigPublish,
+        checks_names: bool,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let grant = self.config_grant(caller);
+        let key = self.authorize_config(&grant, Permission::WriteConfig, &publish.name)?;
+        if checks_names
+            && let Err(error) = key.check_strict()
+            && self.configs.current().get(&key).is_none()
+        {
+            let message = format!("{error}, unless [nacos] check_names is false");
+            return Err(Refusal::new(RefusalKind::Malformed, message));
+        }
+        let (bytes, kept) = (publish.content.len(), config_store::kept_by(&publish));
+        let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
+        let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
+        let now_ms = Clock::now().wall_ms;
+        let command =
+            off_core_if_large(bytes, move || config_store::put_command(key, publish, now_ms))
+                .await??;
+        self.write_config(caller, command, kept, memory).await
+    }
+
+    /// Removes an entry, if it exists.
+    pub(crate) async fn remove_config(
+        &self,
+        caller: &Caller,
+        name: &ConfigName,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let grant = self.config_grant(caller);
+        let key = self.authorize_config(&grant, Permission::WriteConfig, name)?;
+        self.write_config(
+            caller,
+            ConfigCommand::Remove { key },
+            KeptAttributes::default(),
+            TransferReservation::default(),
+        )
+        .await
+    }
+
+    async fn write_config(
+        &self,
+        caller: &Caller,
+        command: ConfigCommand,
+        kept: KeptAttributes,
+        memory: TransferReservation,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let request = ControlRequest::Config(Box::new(ClientConfigWrite {
+            caller: caller.clone(),
+            command,
+            kept,
+            memory,
+        }));
+        match self.control.write_config(request).await? {
+            ControlResponse::Config(outcome) => outcome,
+            _ => Err(no_response()),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Reads the versions of an entry for a caller that may read the entry.
+
+use rollcall_base::messages::{ControlRequest, ControlResponse};
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::meta::config_store::{ConfigVersion, VersionPage, VersionQuery};
+use rollcall_core::protocol::nacos::config_store::ConfigName;
+use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
+
+use crate::gateway::Gateway;
+use crate::gateway::control::no_response;
+
+impl Gateway {
+    /// The versions of the entry `name` that `query` selects.
+    pub(crate) async fn config_versions(
+        &self,
+        caller: &Caller,
+        name: &ConfigName,
+        query: VersionQuery,
+    ) -> Result<VersionPage, Refusal> {
+        let grant = self.config_grant(caller);
+        let key = Some(self.authorize_config(&grant, Permission::ReadConfig, name)?);
+        let request = ControlRequest::ConfigVersions(Box::new(VersionQuery { key, ..query }));
+        match self.control.read(caller.peer.ip(), request).await? {
+            ControlResponse::ConfigVersions(page) => page,
+            _ => Err(no_response()),
+        }
+    }
+
+    /// The entry's version with this id, or else its latest one, and the memory that it takes.
+    pub(crate) async fn config_version(
+        &self,
+        caller: &Caller,
+        name: &ConfigName,
+        id: Option<u64>,
+    ) -> Result<Option<(ConfigVersion, TransferReservation)>, Refusal> {
+        let query = VersionQuery {
+            below: id.map(|it| it.saturating_add(1)),
+            limit: 1,
+            ..VersionQuery::default()
+        };
+        let found = self.config_versions(caller, name, query).await?.versions.pop();
+        let Some(found) = found.filter(|it| id.is_none_or(|id| it.id == id)) else {
+            return Ok(None);
+        };
+        let bytes = found.before.iter().chain(&found.after).map(|it| it.bytes).sum();
+        let memory = self.reserve(TransferKind::Response, bytes).await?;
+        match self.control.read(caller.peer.ip(), ControlRequest::ConfigVersion(found.id)).await? {
+            ControlResponse::ConfigVersion(version) => {
+                Ok(version?.filter(|it| it.key == found.key).map(|it| (*it, memory)))
+            }
+            _ => Err(no_response()),
+        }
+    }
+}

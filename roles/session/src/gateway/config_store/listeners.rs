@@ -1,0 +1,319 @@
+//! Drives a core's table of configuration listeners: sends its notifications to gRPC connections,
+//! and wakes its long polls.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::iter;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use rollcall_core::gateway::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
+use rollcall_core::gateway::{Caller, Guard, Principal, Refusal, answers};
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::model::listeners::ListenerList;
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::protocol::nacos::config_store::{ConfigName, ListenedConfig, response};
+use rollcall_core::stats::Stats;
+use rollcall_io::clock::CoreClock;
+use rollcall_io::executor::rt;
+
+use crate::gateway::{Gateway, GrpcClient};
+
+#[derive(Default)]
+pub(super) struct ListenerDriver {
+    table: RefCell<ConfigListeners>,
+    /// The waiting long polls. Dropping a sender wakes its poll.
+    polls: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
+    last_poll: Cell<u64>,
+    /// The last notification by its number. The listeners of a change share it.
+    encoded: RefCell<Option<(u64, GrpcMessage)>>,
+    pushed_count: Cell<u64>,
+    retried_count: Cell<u64>,
+    polled_count: Cell<u64>,
+}
+
+impl ListenerDriver {
+    pub(super) fn is_used(&self) -> bool {
+        self.table.borrow().listen_count() > 0
+    }
+
+    /// Sends the connection's notifications that are due, as far as it has room.
+    fn send_due(&self, connection: &GrpcClient, now: Instant) {
+        let id = ListenerId::Stream(connection.id());
+        let (mut table, mut encoded) = (self.table.borrow_mut(), self.encoded.borrow_mut());
+        while connection.outbox.has_room()
+            && let Some(notification) = table.next_notification(id, now)
+        {
+            let number = notification.number;
+            encoded.take_if(|(known, _)| *known != number);
+            let encode = || (number, response::notification(number, &notification.key.name()));
+            let (_, message) = encoded.get_or_insert_with(encode);
+            connection.outbox.send(message.clone(), None);
+            let counter = match notification.is_retry {
+                true => &self.retried_count,
+                false => &self.pushed_count,
+            };
+            counter.update(|count| count + 1);
+        }
+    }
+}
+
+/// A long poll that waits for a change. It stops listening when it is dropped.
+pub(crate) struct ConfigPoll {
+    gateway: Rc<Gateway>,
+    number: u64,
+    woken: oneshot::Receiver<()>,
+    /// The address of a client that may have newer content than this node.
+    unverified: Option<IpAddr>,
+}
+
+impl ConfigPoll {
+    /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
+    /// Fails if the node asks its clients to move.
+    pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
+        if rt::timeout(timeout, &mut self.woken).await.is_some()
+            && let Some(client) = self.unverified
+        {
+            self.gateway.refuse_if_moving()?;
+            self.gateway.control.catch_up(client).await?;
+        }
+        let driver = &self.gateway.configs.listeners;
+        let (id, now) = (ListenerId::Poll(self.number), CoreClock::monotonic());
+        let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
+        let changed: Vec<_> = due.map(|it| it.key.name()).collect();
+        if changed.is_empty() {
+            self.gateway.refuse_if_moving()?;
+        }
+        driver.polled_count.update(|count| count + changed.len() as u64);
+        Ok(changed)
+    }
+}
+
+impl Drop for ConfigPoll {
+    fn drop(&mut self) {
+        let driver = &self.gateway.configs.listeners;
+        driver.polls.borrow_mut().remove(&self.number);
+        driver.table.borrow_mut().close(ListenerId::Poll(self.number));
+    }
+}
+
+impl Gateway {
+    /// Changes the table, and delivers what becomes due.
+    pub(super) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
+        let driver = &self.configs.listeners;
+        update(&mut driver.table.borrow_mut());
+        let (ready, now) = (driver.table.borrow_mut().take_ready(), CoreClock::monotonic());
+        for id in ready {
+            match id {
+                ListenerId::Stream(id) => {
+                    if let Some(connection) = self.grpc_client(id) {
+                        driver.send_due(&connection, now);
+                    }
+                }
+                ListenerId::Poll(number) => drop(driver.polls.borrow_mut().remove(&number)),
+            }
+        }
+    }
+
+    /// Checks a request to listen, and compares it with the entries. To miss no change, pass it on
+    /// without a wait.
+    fn compare_configs(
+        &self,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let request = self.listen_request(caller, listened)?;
+        if let Some(refusal) = &request.partial_refusal {
+            self.refuse(caller.protocol, caller.peer, refusal);
+        }
+        Ok(request)
+    }
+
+    /// Like [`Self::compare_configs`], but first catches up with the cluster if the client may be ahead.
+    pub(crate) async fn compare_current_configs(
+        &self,
+        id: Option<ConnectId>,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let request = self.compare_configs(caller, listened)?;
+        let needs_barrier = || {
+            self.configs
+                .listeners
+                .table
+                .borrow()
+                .needs_barrier(id.map(ListenerId::Stream), &request)
+        };
+        if !self.table().homes().is_cluster() || !needs_barrier() {
+            return Ok(request);
+        }
+        // A node that has meanwhile noticed that it is behind reports no change.
+        if let Err(refusal) = self.control.catch_up(caller.peer.ip()).await
+            && needs_barrier()
+        {
+            return Err(refusal);
+        }
+        self.listen_request(caller, listened)
+    }
+
+    fn listen_request(
+        &self,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let store = self.configs();
+        let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
+        self.configs.feed.listen(keys.map(|it| it.key));
+        ListenRequest::new(caller, listened, &self.guard.borrow(), &self.configs.current())
+    }
+
+    /// The entries that the response to a request reports as changed.
+    pub(crate) fn changed_configs(&self, request: &ListenRequest) -> Vec<ConfigName> {
+        self.configs.listeners.table.borrow().changes_for(request)
+    }
+
+    /// Records whether other nodes may have newer entries.
+    pub fn set_behind(&self, may_be_behind: bool) {
+        self.update_listeners(|table| table.set_behind(may_be_behind));
+    }
+
+    fn listen(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
+        let mut table = self.configs.listeners.table.borrow_mut();
+        table.listen(id, request, &self.configs.store.borrow())
+    }
+
+    /// Notifies a gRPC connection of changes until it closes.
+    pub(crate) fn listen_to_configs(
+        &self,
+        connection: &GrpcClient,
+        request: &ListenRequest,
+    ) -> Result<(), Refusal> {
+        // A call can outlast its connection.
+        if connection.outbox.is_closed() {
+            return Ok(());
+        }
+        if answers::notifies_before_move(connection.sdk.get()) {
+            self.table().refuse_if_sent_away(connection.id())?;
+        }
+        self.listen(ListenerId::Stream(connection.id()), request)
+    }
+
+    /// Notifies a client of every entry that it listens to, so that it listens again. Returns false if
+    /// there is none.
+    pub(crate) fn notify_all_config_listens(&self, connection: &GrpcClient) -> bool {
+        /// No change has this number, so its acknowledgement is ignored.
+        const NO_CHANGE: u64 = 0;
+        let table = self.configs.listeners.table.borrow();
+        let mut keys = table.listens_of(ListenerId::Stream(connection.id())).peekable();
+        let has_listens = keys.peek().is_some();
+        for key in keys.take_while(|_| connection.outbox.has_room()) {
+            connection.outbox.send(response::notification(NO_CHANGE, &key.name()), None);
+        }
+        has_listens
+    }
+
+    pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {
+        let store = self.configs();
+        let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
+        self.update_listeners(|table| {
+            keys.for_each(|key| table.unlisten(ListenerId::Stream(id), &key));
+        });
+    }
+
+    /// Starts a long poll.
+    pub(crate) fn poll_configs(
+        self: &Rc<Self>,
+        client: IpAddr,
+        request: &ListenRequest,
+    ) -> Result<ConfigPoll, Refusal> {
+        self.refuse_if_moving()?;
+        let driver = &self.configs.listeners;
+        driver.last_poll.update(|last| last + 1);
+        let (number, (sender, woken)) = (driver.last_poll.get(), oneshot::channel());
+        self.listen(ListenerId::Poll(number), request)?;
+        driver.polls.borrow_mut().insert(number, sender);
+        Ok(ConfigPoll {
+            gateway: Rc::clone(self),
+            number,
+            woken,
+            unverified: (!request.changed().is_empty()).then_some(client),
+        })
+    }
+
+    /// Ends all long polls, after the node has begun to ask its clients to move.
+    pub(crate) fn end_config_polls(&self) {
+        self.configs.listeners.polls.take();
+    }
+
+    pub(crate) fn on_config_acknowledged(&self, id: ConnectId, number: u64) {
+        self.update_listeners(|table| table.on_acknowledged(ListenerId::Stream(id), number));
+    }
+
+    /// Records the response to a query. `md5` is empty if the entry is missing.
+    pub(crate) fn on_config_read(&self, connection: &GrpcClient, name: &ConfigName, md5: &str) {
+        if answers::query_confirms_notification(connection.sdk.get()) {
+            let mut table = self.configs.listeners.table.borrow_mut();
+            table.on_read(
+                ListenerId::Stream(connection.id()),
+                name,
+                md5,
+                &self.configs.store.borrow(),
+            );
+        }
+    }
+
+    /// Continues the notifications of a connection that has room again.
+    pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
+        self.configs.listeners.send_due(connection, CoreClock::monotonic());
+    }
+
+    pub(crate) fn close_config_listener(&self, id: ConnectId) {
+        let mut table = self.configs.listeners.table.borrow_mut();
+        table.close(ListenerId::Stream(id));
+    }
+
+    /// Sends the notifications again that their clients have not acted on in time.
+    pub(crate) fn retry_config_notifications(&self, now: Instant) {
+        self.update_listeners(|table| table.handle_timeout(now));
+    }
+
+    /// Applies a change of the access keys to the listeners.
+    pub(in crate::gateway) fn revoke_config_listeners(&self) {
+        self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
+    }
+
+    pub(in crate::gateway) fn set_config_login(
+        &self,
+        id: ConnectId,
+        guard: &Guard,
+        login: &Arc<Principal>,
+    ) {
+        self.update_listeners(|table| table.set_login(ListenerId::Stream(id), guard, login));
+    }
+
+    /// This core's listeners of an entry.
+    pub fn config_listeners(&self, key: &ConfigKey) -> ListenerList {
+        self.configs.listeners.table.borrow().list(key, |id, row| {
+            if let Some(connection) = self.grpc_client(id) {
+                row.client =
+                    connection.client_info.borrow().client_version.clone().unwrap_or_default();
+                row.app = self.table().app(id).into();
+            }
+        })
+    }
+
+    /// Reports this core's config listeners and long polls in `stats`.
+    pub fn add_config_stats(&self, stats: &mut Stats) {
+        let driver = &self.configs.listeners;
+        stats.config_listeners = driver.table.borrow().listen_count() as u64;
+        stats.config_long_polls = driver.polls.borrow().len() as u64;
+        stats.config_notifications_push = driver.pushed_count.get();
+        stats.config_notifications_retry = driver.retried_count.get();
+        stats.config_notifications_long_poll = driver.polled_count.get();
+    }
+}

@@ -1,0 +1,207 @@
+//! The Nacos configuration service: its HTTP routes. `config/grpc.rs` has its gRPC calls.
+
+mod archives;
+mod entries;
+mod grpc;
+mod history;
+mod json_body;
+mod lists;
+mod long_poll;
+mod parameters;
+mod query_cache;
+mod responses;
+
+use std::rc::Rc;
+
+use rollcall_base::config_store::archive::ExportFormat;
+use rollcall_base::http::reply;
+use rollcall_base::messages::{ControlRequest, ControlResponse};
+use rollcall_core::gateway::Refusal;
+use rollcall_core::gateway::config_store::unsupported;
+use rollcall_core::limits;
+use rollcall_io::http::HttpResponse;
+
+use super::Nacos;
+use super::http::RoutedRequest;
+use super::route_table::{self, Route};
+use super::versions::ApiVersion;
+use ConfigOperation as Op;
+
+pub(super) use query_cache::QueryCache;
+
+/// Nacos's message for a failed compare-and-set.
+const CONFLICT: &str = "Cas publish fail, server md5 may have changed.";
+/// Nacos's message for an entry that does not exist.
+const NOT_FOUND: &str = "config data not exist";
+
+/// What an HTTP request to the configuration service asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConfigOperation {
+    /// Reads the content of an entry.
+    Get,
+    /// Reads an entry with all its fields.
+    Describe,
+    /// Reads the attributes of an entry.
+    Catalog,
+    Publish,
+    Remove,
+    /// Lists one page of the entries that match.
+    Search,
+    /// Lists all entries of a namespace, without their content.
+    ListNamespace,
+    /// Lists one page of the versions of an entry.
+    Versions,
+    /// Reads the version with an id.
+    Version,
+    /// Reads the content before and after that version.
+    VersionSides,
+    /// Reads what the last change has replaced.
+    Previous,
+    Export(ExportFormat),
+    Import,
+    Listen,
+    Health,
+    /// Needs this feature, which Rollcall lacks.
+    Unsupported(&'static str),
+}
+
+const EXPORT: Op = Op::Export(ExportFormat::V2);
+const BETA: Op = Op::Unsupported("beta releases");
+const LISTENERS: Op = Op::Unsupported("listing the listeners");
+const CLONE: Op = Op::Unsupported("clone");
+const BY_IDS: Op = Op::Unsupported("removal by id");
+
+#[rustfmt::skip]
+pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
+    Route::new("GET", "/nacos/v1/cs/configs", Op::Get),
+    Route::new("POST", "/nacos/v1/cs/configs", Op::Publish),
+    Route::new("DELETE", "/nacos/v1/cs/configs", Op::Remove),
+    Route::new("GET", "/nacos/v1/cs/configs/catalog", Op::Catalog),
+    Route::new("POST", "/nacos/v1/cs/configs/listener", Op::Listen),
+    Route::new("GET", "/nacos/v1/cs/configs/listener", LISTENERS),
+    Route::new("GET", "/nacos/v1/cs/listener", LISTENERS),
+    Route::new("GET", "/nacos/v1/cs/health", Op::Health),
+    Route::new("GET", "/nacos/v1/cs/history", Op::Version),
+    Route::new("GET", "/nacos/v1/cs/history/previous", Op::Previous),
+    Route::new("GET", "/nacos/v1/cs/history/configs", Op::ListNamespace),
+    Route::new("GET", "/nacos/v2/cs/config", Op::Get),
+    Route::new("POST", "/nacos/v2/cs/config", Op::Publish),
+    Route::new("DELETE", "/nacos/v2/cs/config", Op::Remove),
+    Route::new("GET", "/nacos/v2/cs/config/searchDetail", Op::Search),
+    Route::new("GET", "/nacos/v2/cs/history", Op::Version),
+    Route::new("GET", "/nacos/v2/cs/history/detail", Op::VersionSides),
+    Route::new("GET", "/nacos/v2/cs/history/list", Op::Versions),
+    Route::new("GET", "/nacos/v2/cs/history/previous", Op::Previous),
+    Route::new("GET", "/nacos/v2/cs/history/configs", Op::ListNamespace),
+    Route::new("GET", "/nacos/v3/client/cs/config", Op::Get),
+    Route::new("GET", "/nacos/v3/admin/cs/config", Op::Describe),
+    Route::new("POST", "/nacos/v3/admin/cs/config", Op::Publish),
+    Route::new("DELETE", "/nacos/v3/admin/cs/config", Op::Remove),
+    Route::new("GET", "/nacos/v3/admin/cs/config/list", Op::Search),
+    Route::new("DELETE", "/nacos/v3/admin/cs/config/batch", BY_IDS),
+    Route::new("GET", "/nacos/v3/admin/cs/config/beta", BETA),
+    Route::new("DELETE", "/nacos/v3/admin/cs/config/beta", BETA),
+    Route::new("GET", "/nacos/v3/admin/cs/config/listener", LISTENERS),
+    Route::new("GET", "/nacos/v3/admin/cs/listener", LISTENERS),
+    Route::new("GET", "/nacos/v3/admin/cs/config/export", EXPORT),
+    Route::new("POST", "/nacos/v3/admin/cs/config/import", Op::Import),
+    Route::new("POST", "/nacos/v3/admin/cs/config/clone", CLONE),
+    Route::new("GET", "/nacos/v3/admin/cs/history", Op::Version),
+    Route::new("GET", "/nacos/v3/admin/cs/history/list", Op::Versions),
+    Route::new("GET", "/nacos/v3/admin/cs/history/previous", Op::Previous),
+    Route::new("GET", "/nacos/v3/admin/cs/history/configs", Op::ListNamespace),
+    Route::new("GET", "/nacos/v3/console/cs/config", Op::Describe),
+    Route::new("POST", "/nacos/v3/console/cs/config", Op::Publish),
+    Route::new("DELETE", "/nacos/v3/console/cs/config", Op::Remove),
+    Route::new("GET", "/nacos/v3/console/cs/config/list", Op::Search),
+    Route::new("GET", "/nacos/v3/console/cs/config/searchDetail", Op::Search),
+    Route::new("GET", "/nacos/v3/console/cs/config/export2", EXPORT),
+    Route::new("POST", "/nacos/v3/console/cs/config/import", Op::Import),
+    Route::new("POST", "/nacos/v3/console/cs/config/clone", CLONE),
+    Route::new("DELETE", "/nacos/v3/console/cs/config/batchDelete", BY_IDS),
+    Route::new("GET", "/nacos/v3/console/cs/config/beta", BETA),
+    Route::new("DELETE", "/nacos/v3/console/cs/config/beta", BETA),
+    Route::new("GET", "/nacos/v3/console/cs/config/listener", LISTENERS),
+    Route::new("GET", "/nacos/v3/console/cs/history", Op::Version),
+    Route::new("GET", "/nacos/v3/console/cs/history/list", Op::Versions),
+    Route::new("GET", "/nacos/v3/console/cs/history/previous", Op::Previous),
+    Route::new("GET", "/nacos/v3/console/cs/history/configs", Op::ListNamespace),
+];
+
+/// The v1 API selects further operations on one path by a parameter and its value.
+const V1_VARIANTS: [(Op, &str, &str, Op); 11] = [
+    (Op::Version, "search", "accurate", Op::Versions),
+    (Op::Get, "show", "all", Op::Describe),
+    (Op::Get, "search", "accurate", Op::Search),
+    (Op::Get, "search", "blur", Op::Search),
+    (Op::Get, "beta", "true", BETA),
+    (Op::Get, "export", "true", Op::Export(ExportFormat::V1)),
+    (Op::Get, "exportV2", "true", EXPORT),
+    (Op::Publish, "import", "true", Op::Import),
+    (Op::Publish, "clone", "true", CLONE),
+    (Op::Remove, "beta", "true", BETA),
+    (Op::Remove, "delType", "ids", BY_IDS),
+];
+
+/// The limit for the body of a request, if it is higher than that of the port.
+pub(crate) fn body_bytes_max(method: &str, path: &str) -> Option<usize> {
+    match route_table::find(ROUTES, method, path)? {
+        Op::Publish | Op::Import => Some(limits::CONFIG_FORM_BYTES_MAX),
+        Op::Listen => Some(limits::CONFIG_POLL_BYTES_MAX),
+        _ => None,
+    }
+}
+
+/// The operation that a request's parameters select on the route of `routed`.
+fn select(routed: Op, request: &RoutedRequest<'_>) -> Op {
+    let is_v1 = request.call.version() == ApiVersion::V1;
+    let variant = V1_VARIANTS.into_iter().find(|&(base, name, value, _)| {
+        is_v1 && base == routed && request.form.value(name) == Some(value)
+    });
+    match parameters::unsupported_feature(request) {
+        // A long poll ignores them, so that its client is not refused again and again.
+        Some(feature) if routed != Op::Listen => Op::Unsupported(feature),
+        _ => variant.map_or(routed, |(.., operation)| operation),
+    }
+}
+
+impl Nacos {
+    pub(super) async fn on_config_request(
+        self: &Rc<Self>,
+        routed: ConfigOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let operation = select(routed, request);
+        if let Some(response) = self.refuse_missing_parameter(operation, request) {
+            return Ok(response);
+        }
+        match operation {
+            Op::Get => self.get_config(request).await,
+            Op::Describe => self.describe_config(request).await,
+            Op::Catalog => self.config_catalog(request),
+            Op::Versions => self.list_versions(request).await,
+            Op::Version | Op::VersionSides | Op::Previous => {
+                Box::pin(self.get_version(operation, request)).await
+            }
+            Op::Export(format) => Box::pin(self.export_configs(format, request)).await,
+            Op::Import => Box::pin(self.import_configs(request)).await,
+            Op::Publish | Op::Remove => self.write_config(operation, request).await,
+            Op::Search => self.search_configs(request).await,
+            Op::ListNamespace => self.list_namespace_configs(request).await,
+            Op::Listen => Ok(self.poll_configs(request).await),
+            Op::Health => Ok(reply::typed(reply::TEXT, self.config_health().await)),
+            Op::Unsupported(feature) => Err(unsupported(feature)),
+        }
+    }
+
+    /// An isolated node is up, because it serves reads.
+    async fn config_health(&self) -> String {
+        match self.gateway.control.request(ControlRequest::Readiness).await {
+            Some(ControlResponse::Readiness(readiness)) => match readiness.unready_reason {
+                Some(reason) if !readiness.is_isolated => format!("DOWN:{reason}"),
+                _ => "UP".to_owned(),
+            },
+            _ => "DOWN:the node is too busy to respond".to_owned(),
+        }
+    }
+}

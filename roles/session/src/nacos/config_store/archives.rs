@@ -1,0 +1,152 @@
+//! The HTTP requests that export and import entries as a zip file.
+
+use std::collections::BTreeSet;
+
+use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::config_store::archive::ExportFormat;
+use rollcall_base::http::reply;
+use rollcall_base::http::time::utc;
+use rollcall_core::gateway::config_store::{
+    ConfigFilter, ConfigSearch, ImportPolicy, namespace_in,
+};
+use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::protocol::http::parameters::number;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::HttpResponse;
+use serde_json::{Value, json};
+
+use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
+use crate::nacos::Nacos;
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
+
+use super::lists::ALL;
+use super::parameters::{group_parameter, header, namespace, text};
+use super::responses::{id_of, uncached};
+
+/// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
+const INVALID_METADATA: u32 = 100_002;
+const UNPARSABLE: u32 = 100_004;
+const EMPTY: u32 = 100_005;
+
+impl Nacos {
+    pub(super) async fn export_configs(
+        &self,
+        format: ExportFormat,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let ids = text(request, "ids").split(',').filter(|it| !it.trim().is_empty());
+        let ids: BTreeSet<u64> =
+            ids.map(|it| number("ids", it)).collect::<Result<_, _>>().map_err(malformed)?;
+        // As in Nacos, ids replace all other filters.
+        let filter = match ids.is_empty() {
+            true => ConfigFilter {
+                namespace: checked(self.namespace_of(request))?,
+                group: text(request, group_parameter(request)),
+                data_id: text(request, "dataId"),
+                app: text(request, "appName"),
+                ..ConfigFilter::default()
+            },
+            false => ConfigFilter { namespace: "*", ..ConfigFilter::default() },
+        };
+        let search = ConfigSearch::new(ConfigFilter { is_blur: true, ..filter })?;
+        let is_selected = |key: &ConfigKey| ids.is_empty() || ids.contains(&id_of(key));
+        let entries =
+            self.gateway.search_configs(request.caller, &search, is_selected, ALL).await?.entries;
+        let [first, last] =
+            [entries.first(), entries.last()].map(|it| it.map(|it| it.key().namespace()));
+        if first != last {
+            return Err(malformed("parameter ids names entries of several namespaces"));
+        }
+        let body = self.gateway.export_configs(request.caller, entries, format).await?;
+        let mut response = uncached(reply::typed_body("application/zip", body));
+        let time: String = utc(Clock::now().wall_ms)
+            .chars()
+            .take_while(|it| *it != '.')
+            .filter(char::is_ascii_digit)
+            .collect();
+        let name =
+            HeaderValue::try_from(format!("attachment;filename=nacos_config_export_{time}.zip"));
+        response.headers_mut().extend(name.ok().map(|it| (CONTENT_DISPOSITION, it)));
+        Ok(response)
+    }
+
+    pub(super) async fn import_configs(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let policy =
+            request.form.value("policy").map_or(Some(ImportPolicy::Abort), ImportPolicy::parse);
+        let given = request.form.value("namespace").unwrap_or(namespace(request));
+        let upload = ImportUpload {
+            content_type: header(request, "content-type").unwrap_or_default().into(),
+            body: request.http.body.clone(),
+            namespace: checked(namespace_in(&self.gateway.configs(), given))?.to_owned(),
+            policy: policy
+                .ok_or_else(|| malformed("parameter policy must be ABORT, SKIP or OVERWRITE"))?,
+        };
+        let failure = |code, refusal: Refusal| {
+            self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+            (code, redact_echo(&refusal.message))
+        };
+        let ((code, message), outcome) =
+            match self.gateway.import_configs(request.caller, upload).await {
+                Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
+                    (failure(UNPARSABLE, refusal), None)
+                }
+                Err(ImportFailure::Refused(refusal)) => return Err(refusal),
+                Err(ImportFailure::Unusable(error)) => {
+                    let code = match error.is_invalid_item {
+                        true => INVALID_METADATA,
+                        false => UNPARSABLE,
+                    };
+                    let why = format!("cannot import the file: {}", error.why);
+                    (failure(code, malformed(why)), None)
+                }
+                Ok(it) if it.written == 0 && it.failed.is_none() && it.skipped.is_empty() => {
+                    let why = "the form field file has no zip file with an entry GROUP/DATA_ID";
+                    (failure(EMPTY, malformed(why)), Some(it))
+                }
+                Ok(it) if request.call.version() == ApiVersion::V1 => {
+                    ((200, "import success".to_owned()), Some(it))
+                }
+                Ok(it) => ((0, "success".to_owned()), Some(it)),
+            };
+        // The report can name every entry of a full store.
+        let body = off_core(move || {
+            let mut body = json!({"code": code, "message": message});
+            body["data"] = outcome.map_or_else(|| json!({"succCount": 0}), report);
+            body.to_string()
+        });
+        Ok(reply::typed(reply::JSON, body.await?))
+    }
+}
+
+/// Refuses what cannot be the name of one namespace.
+fn checked(namespace: &str) -> Result<&str, Refusal> {
+    ConfigKey::new(namespace, "any", "any")?;
+    Ok(namespace)
+}
+
+fn report(outcome: ImportOutcome) -> Value {
+    let mut report = json!({"succCount": outcome.written, "skipCount": outcome.skipped.len()});
+    for (field, keys) in [("failData", outcome.failed.as_slice()), ("skipData", &outcome.skipped)] {
+        if !keys.is_empty() {
+            report[field] = keys
+                .iter()
+                .map(|it| json!({"dataId": it.data_id(), "group": it.group()}))
+                .collect();
+        }
+    }
+    if !outcome.unrecognized.is_empty() {
+        let items = outcome.unrecognized.iter().map(|line| {
+            let (name, reason) = line.split_once(": ").unwrap_or((line, ""));
+            json!({"itemName": name, "reason": reason})
+        });
+        report["unrecognizedCount"] = items.len().into();
+        report["unrecognizedData"] = items.collect();
+    }
+    report
+}

@@ -1,0 +1,105 @@
+//! Maps the gRPC calls of the configuration service onto the gateway.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_core::gateway::config_store::{ConfigOutcome, unsupported};
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::protocol::nacos::config_store::response::{self, ConfigResponseKind};
+use rollcall_core::protocol::nacos::config_store::{ConfigAction, ConfigName, ConfigRequest};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+
+use crate::gateway::{GrpcClient, no_memory};
+use crate::nacos::Nacos;
+
+use super::{CONFLICT, NOT_FOUND};
+
+/// The Nacos error codes of a missing entry, and of a failed compare-and-set.
+const NOT_FOUND_CODE: u16 = 300;
+const FAILURE_CODE: u16 = 500;
+/// How often a query checks whether its client has read the earlier responses, and the node has memory.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+impl Nacos {
+    /// Handles a call.
+    pub(in crate::nacos) async fn on_config_call(
+        &self,
+        connection: &GrpcClient,
+        caller: &Caller,
+        request: ConfigRequest,
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        if let Some(feature) = request.unsupported {
+            return Err(unsupported(feature));
+        }
+        let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&request.action));
+        let outcome = match request.action {
+            ConfigAction::Query(name) => {
+                return self.query_config(connection, caller, &name, request_id).await;
+            }
+            ConfigAction::Listen(listened) => {
+                let compared = gateway
+                    .compare_current_configs(Some(connection.id()), caller, &listened)
+                    .await?;
+                gateway.listen_to_configs(connection, &compared)?;
+                return Ok(response::listened(request_id, &gateway.changed_configs(&compared)));
+            }
+            ConfigAction::Unlisten(listened) => {
+                gateway.unlisten_configs(connection.id(), &listened);
+                return Ok(response::listened(request_id, &[]));
+            }
+            ConfigAction::Publish(publish) => {
+                gateway.publish_config(caller, *publish, self.checks_names.get()).await?
+            }
+            ConfigAction::Remove(name) => gateway.remove_config(caller, &name).await?,
+        };
+        Ok(match outcome {
+            ConfigOutcome::Written => kind.written(request_id),
+            ConfigOutcome::Conflict => kind.failed(request_id, FAILURE_CODE, CONFLICT),
+        })
+    }
+
+    async fn query_config(
+        &self,
+        connection: &GrpcClient,
+        caller: &Caller,
+        name: &ConfigName,
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        let grant = self.gateway.config_grant(caller);
+        let until = Clock::monotonic() + limits::CONFIG_QUERY_WAIT;
+        loop {
+            let has_room = connection.outbox.has_room_for_response();
+            if has_room {
+                let Some(entry) = self.gateway.read_config(&grant, name)? else {
+                    self.gateway.on_config_read(connection, name, "");
+                    return Ok(ConfigResponseKind::Query.failed(
+                        request_id,
+                        NOT_FOUND_CODE,
+                        NOT_FOUND,
+                    ));
+                };
+                if let Some(encoded) = self
+                    .config_queries
+                    .try_encode(Arc::clone(&entry), &self.gateway.transfer_memory)
+                    .await?
+                {
+                    self.gateway.on_config_read(connection, name, entry.md5());
+                    return Ok(response::queried(request_id, encoded));
+                }
+            }
+            if Clock::monotonic() >= until || connection.outbox.is_closed() {
+                let message = "the client has not read its earlier responses; retry";
+                return Err(if has_room {
+                    no_memory()
+                } else {
+                    Refusal::new(RefusalKind::Busy, message)
+                });
+            }
+            rt::sleep(ROOM_CHECK_INTERVAL).await;
+        }
+    }
+}

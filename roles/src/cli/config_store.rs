@@ -1,0 +1,305 @@
+//! `rollcall config`: reads, changes and lists configuration entries through the admin API.
+
+mod export;
+mod history;
+mod import;
+pub(super) mod upload;
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::Path;
+
+use rollcall_admin::config_store::content::request_json;
+use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
+use rollcall_admin::console::figures;
+use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_io::clock::Clock;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::{ConfigsCommand, EntryArgs, ListArgs, SetArgs};
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+
+/// The name that stands for standard input.
+const STANDARD_INPUT: &str = "-";
+
+#[derive(Deserialize)]
+struct ParsedContent {
+    content: String,
+}
+
+#[derive(Deserialize)]
+struct ParsedChange {
+    md5: String,
+    changed: bool,
+}
+
+/// One page of a list.
+#[derive(Deserialize)]
+struct ParsedPage {
+    configs: Vec<Value>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedEntry {
+    namespace: String,
+    group: String,
+    data_id: String,
+    #[serde(rename = "type")]
+    kind: String,
+    app: String,
+    bytes: u64,
+    modified_ms: u64,
+}
+
+impl ConfigsCommand {
+    /// The addresses of the nodes to contact.
+    pub fn http(&self) -> &[String] {
+        match self {
+            Self::Get { entry, .. } | Self::Delete { entry } => &entry.admin.http,
+            Self::Set(args) => &args.entry.admin.http,
+            Self::List(args) => &args.admin.http,
+            Self::Import(args) => &args.admin.http,
+            Self::Export(args) => &args.admin.http,
+            Self::History(args) => &args.admin.http,
+            Self::Diff(args) => &args.entry.admin.http,
+            Self::Rollback(args) => &args.entry.admin.http,
+        }
+    }
+
+    /// Runs the command, and returns its result or confirmation.
+    pub fn run(&self, client: &CommandClient) -> Result<Output, Error> {
+        match self {
+            Self::Get { entry, json } => {
+                let body = request(client, "GET", "/api/config", &entry.key()?, "")?;
+                let ParsedContent { content } = client.parse(&body)?;
+                Ok(match json {
+                    true => Output::json(&body),
+                    false => Output::document(content),
+                })
+            }
+            Self::Set(args) => set(client, args),
+            Self::Delete { entry } => {
+                let key = entry.key()?;
+                client.confirmed(&request(client, "POST", "/api/config/delete", &key, "")?)?;
+                Ok(Output::line(format!("Deleted {key}")))
+            }
+            Self::List(args) => Ok(list(client, args)?),
+            Self::Import(args) => import::run(client, args),
+            Self::Export(args) => export::run(client, args),
+            Self::History(args) => history::list(client, args),
+            Self::Diff(args) => history::diff(client, args),
+            Self::Rollback(args) => history::roll_back(client, args),
+        }
+    }
+}
+
+impl EntryArgs {
+    fn key(&self) -> Result<ConfigKey, Error> {
+        record::key(&self.namespace, &self.group, &self.data_id).map_err(Error::input)
+    }
+}
+
+/// Sends a request about one entry, and returns the body of the response. `route` may have parameters.
+fn request(
+    client: &CommandClient,
+    method: &str,
+    route: &str,
+    key: &ConfigKey,
+    body: &str,
+) -> Result<String, StatusError> {
+    let [namespace, group, data_id] = [key.namespace(), key.group(), key.data_id()].map(escaped);
+    let separator = if route.contains('?') { '&' } else { '?' };
+    let path = format!("{route}{separator}namespace={namespace}&group={group}&dataId={data_id}");
+    let response = client.send(method, &path, body)?;
+    match response.message() {
+        Some(why)
+            if response.status == 404
+                && [NO_SUCH_ENTRY, NO_SUCH_VERSION].iter().any(|it| why.starts_with(it)) =>
+        {
+            let wanted = ScopedName::entry(key.data_id(), key.namespace(), key.group());
+            Err(StatusError::Refused(why + &client.near_entries(&wanted)))
+        }
+        _ => response.accept(client, &path),
+    }
+}
+
+fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
+    let key = args.entry.key()?;
+    let kind = args.kind.as_deref().map(record::known_kind);
+    let kind = kind.transpose().map_err(Error::input)?;
+    let content = content(args).map_err(Error::input)?;
+    if content.trim_ascii().is_empty() {
+        let why = "the content is empty; to remove an entry, use `rollcall config delete`";
+        return Err(Error::input(why.to_owned()));
+    }
+    if content.starts_with(BYTE_ORDER_MARK) {
+        warn("the content starts with a byte order mark, which clients receive as part of it");
+    }
+    if args.content.as_deref().is_some_and(looks_like_file_name) {
+        warn(
+            "the content looks like the name of a file, and is stored as it is; to store a file's content, use --file",
+        );
+    }
+    if record::is_encrypted_name(key.data_id()) && args.encrypted_data_key.is_none() {
+        warn(
+            "Rollcall does not encrypt cipher-* entries; the content is stored as it is, and new content has no data key",
+        );
+    }
+    let mut body = json!({
+        "content": content, "type": kind, "app": args.app, "description": args.description,
+        "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
+    });
+    // An earlier release refuses these fields even if they are null.
+    for (name, value) in [("tags", &args.tags), ("encryptedDataKey", &args.encrypted_data_key)] {
+        if let Some(value) = value {
+            body[name] = value.as_str().into();
+        }
+    }
+    let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
+    let ParsedChange { md5, changed } = client.data(client.confirmed(&response)?)?;
+    Ok(Output::line(match changed {
+        true => format!("Stored {key} with MD5 {md5}"),
+        false => format!("{key} is unchanged, with MD5 {md5}"),
+    }))
+}
+
+/// Whether an argument names a file that exists, or has the form of a path to a configuration file.
+fn looks_like_file_name(text: &str) -> bool {
+    // curl reads a file for `@NAME`.
+    let path = Path::new(text.strip_prefix('@').unwrap_or(text));
+    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    let is_known =
+        record::known_kind(extension).is_ok() || ["conf", "cfg", "ini", "env"].contains(&extension);
+    let is_word = !text.contains(|it: char| it.is_whitespace() || "=:,{<\"".contains(it));
+    path.is_file()
+        || is_word && (is_known || ["./", "../", "~/"].iter().any(|it| text.starts_with(it)))
+}
+
+fn warn_if_stale(is_stale: bool) {
+    if is_stale {
+        warn(
+            "this node may lack recent changes: a majority of the meta nodes has not confirmed its state",
+        );
+    }
+}
+
+/// The content from the argument, the file or standard input.
+fn content(args: &SetArgs) -> Result<String, String> {
+    match (args.content.as_deref(), args.file.as_deref()) {
+        (Some(content), _) if content != STANDARD_INPUT => Ok(content.to_owned()),
+        (_, Some(path)) => read_file(path),
+        (None, None) if io::stdin().is_terminal() => {
+            Err("give the content as an argument, with --file, or on standard input".to_owned())
+        }
+        _ => read_content(io::stdin(), "standard input"),
+    }
+}
+
+fn read_file(path: &Path) -> Result<String, String> {
+    if path == Path::new(STANDARD_INPUT) {
+        return read_content(io::stdin(), "standard input");
+    }
+    let name = path.display().to_string();
+    let file = File::open(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    read_content(file, &name)
+}
+
+fn read_content(source: impl Read, name: &str) -> Result<String, String> {
+    let limit = limits::CONFIG_CONTENT_BYTES_MAX;
+    let mut bytes = Vec::new();
+    let read = source.take(limit as u64 + 1).read_to_end(&mut bytes);
+    read.map_err(|error| format!("cannot read {name}: {error}"))?;
+    if bytes.len() > limit {
+        return Err(format!("{name} is too large: limit is {limit} bytes"));
+    }
+    saved_text::exact_utf8(bytes).map_err(|why| format!("{name} {why}; convert it to UTF-8"))
+}
+
+fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> {
+    let namespace = match args.namespace.as_deref() {
+        Some("") => Some(DEFAULT_NAMESPACE),
+        other => other,
+    };
+    let filters = [namespace, args.group.as_deref(), args.named.as_deref()];
+    let filters = filters.map(Option::unwrap_or_default);
+    let (mut configs, mut after) = (Vec::new(), Some(String::new()));
+    while let Some(previous) = after {
+        let page = fetch_page(client, filters, &previous)?;
+        configs.extend(page.configs);
+        if page.next.as_ref() == Some(&previous) {
+            return Err(
+                client.unexpected("the next page of the list does not follow the previous one")
+            );
+        }
+        after = page.next;
+    }
+    if configs.is_empty() {
+        let [namespace, group, named] = filters;
+        let wanted = ScopedName::entry(named, namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        warn(&format!("no configuration entry matches{scope}{near}"));
+    }
+    if args.json {
+        let list = Value::Object([("configs".to_owned(), configs.into())].into_iter().collect());
+        return Ok(Output::json(&list.to_string()));
+    }
+    let entries: Vec<ParsedEntry> = client.data(Some(configs.into()))?;
+    let now_ms = Clock::now().wall_ms;
+    let rows = entries.into_iter().map(|it| {
+        let [kind, app] = [it.kind, it.app].map(|it| if it.is_empty() { "-".into() } else { it });
+        let (size, changed) = (it.bytes.to_string(), figures::ago(now_ms, it.modified_ms));
+        [it.namespace, it.group, it.data_id, kind, size, app, changed]
+    });
+    let head = ["NAMESPACE", "GROUP", "DATA_ID", "TYPE", "BYTES", "APP", "CHANGED"];
+    Ok(table(head, rows))
+}
+
+/// The first page of the dataIds that contain `named`, for shell completion.
+pub(super) fn data_ids(
+    client: &CommandClient,
+    namespace: &str,
+    group: &str,
+    named: &str,
+) -> Result<Vec<String>, StatusError> {
+    let page = fetch_page(client, [namespace, group, named], "")?;
+    let names = page.configs.iter().filter_map(|it| it["dataId"].as_str());
+    Ok(names.map(str::to_owned).collect())
+}
+
+fn fetch_page(
+    client: &CommandClient,
+    filters: [&str; 3],
+    after: &str,
+) -> Result<ParsedPage, StatusError> {
+    let ([namespace, group, named], after) = (filters.map(escaped), escaped(after));
+    let query = format!("namespace={namespace}&group={group}&named={named}&after={after}");
+    client.request_json("GET", &format!("/api/configs?{query}"), "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_told_from_a_short_value() {
+        for text in ["orders.YML", "@a.json", "/etc/absent.conf", "./absent"] {
+            assert!(looks_like_file_name(text), "{text}");
+        }
+        for text in
+            ["1.5", "-", "json", "example.com", "log=a.xml", "file: a.yml", "http://a/b.json", "/"]
+        {
+            assert!(!looks_like_file_name(text), "{text}");
+        }
+    }
+}

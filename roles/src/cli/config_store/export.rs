@@ -1,0 +1,65 @@
+//! `rollcall config export`: writes one namespace as a zip file in the format of Nacos.
+
+use rollcall_admin::config_store::record::{self, ConfigRecord};
+use rollcall_base::config_store::archive::{self, ExportFormat};
+use serde::Deserialize;
+
+use super::warn_if_stale;
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::ConfigExportArgs;
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
+use crate::cli::output::{Output, warn};
+use crate::cli::output_file::{self, Readers};
+use crate::cli::status::StatusError;
+
+#[derive(Deserialize)]
+struct ParsedExport {
+    configs: Vec<ConfigRecord>,
+    unreadable: usize,
+    elsewhere: usize,
+    stale: bool,
+}
+
+pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Output, Error> {
+    let [namespace, group] =
+        [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
+    let any_key = record::key(namespace, group, "any").map_err(Error::input)?;
+    let namespace = any_key.namespace();
+    let unwritable = |error| Error::File(args.file.clone(), error);
+    output_file::check(&args.file).map_err(unwritable)?;
+    let path =
+        format!("/api/configs/export?namespace={}&group={}", escaped(namespace), escaped(group));
+    let export: ParsedExport = client.request_json("GET", &path, "")?;
+    let entries: Result<Vec<_>, _> = export.configs.iter().map(|it| it.to_entry(0)).collect();
+    let entries = entries.map_err(|why| client.unexpected(&why))?;
+    warn_if_stale(export.stale);
+    let elsewhere = if args.namespace.is_none() { export.elsewhere } else { 0 };
+    let encrypted = entries.iter().filter(|it| !it.data_key().is_empty()).count();
+    for (count, what) in [
+        (export.unreadable, "entries that are left out because you may not read them"),
+        (elsewhere, "entries in other namespaces, which need their own export with --namespace"),
+        (encrypted, "encrypted entries, whose data keys Nacos does not import"),
+    ] {
+        if count > 0 {
+            warn(&format!("{what}: {count}"));
+        }
+    }
+    if entries.is_empty() {
+        let wanted = ScopedName::entry("", namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        let why = format!("there is no entry to export{scope}{near}");
+        return Err(StatusError::Refused(why).into());
+    }
+    output_file::replace_with(&args.file, Readers::Owner, |sink| {
+        archive::write(sink, &entries, ExportFormat::V2)
+    })
+    .map_err(unwritable)?;
+    let noun = if entries.len() == 1 { "entry" } else { "entries" };
+    Ok(Output::line(format!(
+        "Exported {} {noun} of namespace {namespace} to {}",
+        entries.len(),
+        args.file.display()
+    )))
+}

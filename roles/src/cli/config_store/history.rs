@@ -1,0 +1,259 @@
+//! `rollcall config history`, `diff` and `rollback`.
+
+use std::io::{self, IsTerminal};
+
+use rollcall_admin::config_store::diff::hunks;
+use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
+use rollcall_base::http::time::utc;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::ConfigKey;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{read_file, request, warn_if_stale};
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::{DiffArgs, RollbackArgs, VersionsArgs};
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+
+/// The number of lines that a diff matches. Each takes about 100 bytes.
+const COMPARED_LINES_MAX: usize = 2_000_000;
+
+#[derive(Deserialize)]
+struct ParsedVersions {
+    versions: Vec<Value>,
+    next: Option<u64>,
+    stale: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedSummary {
+    version: u64,
+    namespace: String,
+    group: String,
+    data_id: String,
+    time_ms: u64,
+    action: String,
+    key: String,
+    address: Option<String>,
+    protocol: String,
+    after: Option<Value>,
+}
+
+#[derive(Deserialize)]
+struct ParsedVersion {
+    version: u64,
+    before: Option<EntryState>,
+    after: Option<EntryState>,
+    stale: bool,
+}
+
+#[derive(Deserialize)]
+struct EntryState {
+    content: String,
+    /// Null for a file.
+    #[serde(flatten)]
+    fields: Value,
+}
+
+#[derive(Deserialize)]
+struct ParsedRollback {
+    version: u64,
+    before: bool,
+    md5: String,
+    changed: bool,
+}
+
+/// One side of a comparison.
+struct DiffSide {
+    label: String,
+    /// `None` if the entry does not exist on this side.
+    state: Option<EntryState>,
+}
+
+pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output, Error> {
+    let [namespace, group] =
+        [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
+    let key = record::key(namespace, group, args.data_id.as_deref().unwrap_or("any"))
+        .map_err(Error::input)?;
+    let (versions, is_truncated) = fetch_list(client, args, &key)?;
+    if versions.is_empty() {
+        let [name, namespace, group] = [
+            (&args.data_id, key.data_id()),
+            (&args.namespace, key.namespace()),
+            (&args.group, key.group()),
+        ]
+        .map(|(given, part)| given.as_ref().or(args.data_id.as_ref()).map_or("", |_| part));
+        let wanted = ScopedName::entry(name, namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        warn(&format!("no change matches{scope}{near}"));
+    }
+    if is_truncated {
+        warn("older changes are omitted; raise --limit");
+    }
+    if args.json {
+        return Ok(Output::json(
+            &json!({ "versions": versions, "truncated": is_truncated }).to_string(),
+        ));
+    }
+    if versions.is_empty() {
+        return Ok(Output::line("No changes found"));
+    }
+    let versions: Vec<ParsedSummary> = client.data(Some(versions.into()))?;
+    let rows = versions.into_iter().map(|it| {
+        let cells = [
+            it.version.to_string(),
+            utc(it.time_ms),
+            it.action,
+            it.after.map(|it| it["bytes"].to_string()).unwrap_or_default(),
+            it.key,
+            it.address.unwrap_or_default(),
+            it.protocol,
+            [it.namespace, it.group, it.data_id].join("/"),
+        ];
+        cells.map(|it| if it.is_empty() { "-".to_owned() } else { it })
+    });
+    Ok(table(["VERSION", "TIME", "CHANGE", "BYTES", "KEY", "ADDRESS", "THROUGH", "ENTRY"], rows))
+}
+
+/// The newest versions, and whether there may be more.
+fn fetch_list(
+    client: &CommandClient,
+    args: &VersionsArgs,
+    key: &ConfigKey,
+) -> Result<(Vec<Value>, bool), Error> {
+    let mut path = format!("/api/config/history?deleted={}", args.deleted);
+    for (name, given, value) in [
+        ("namespace", &args.namespace, key.namespace()),
+        ("group", &args.group, key.group()),
+        ("dataId", &args.data_id, key.data_id()),
+    ] {
+        path.extend(given.iter().map(|_| format!("&{name}={}", escaped(value))));
+    }
+    let (mut versions, mut below) = (Vec::new(), None::<u64>);
+    while let left @ 1.. = (args.limit as usize).saturating_sub(versions.len()) {
+        let mut path = format!("{path}&limit={}", left.min(limits::CONFIG_VERSIONS_PAGE_MAX));
+        path.extend(below.map(|id| format!("&below={id}")));
+        let page: ParsedVersions = client.request_json("GET", &path, "")?;
+        warn_if_stale(page.stale);
+        versions.extend(page.versions);
+        match page.next {
+            None => return Ok((versions, false)),
+            Some(next) if below.is_none_or(|it| next < it) => below = Some(next),
+            Some(_) => {
+                return Err(client
+                    .unexpected("the next page of the list does not follow the previous one")
+                    .into());
+            }
+        }
+    }
+    Ok((versions, true))
+}
+
+pub(super) fn diff(client: &CommandClient, args: &DiffArgs) -> Result<Output, Error> {
+    let key = args.entry.key()?;
+    let side = |id: Option<u64>| match id {
+        Some(_) => fetch_version(client, &key, id).map(|[_, after]| after),
+        None => fetch_current(client, &key),
+    };
+    let [old, new] = match &args.file {
+        Some(path) => {
+            let content = read_file(path).map_err(Error::input)?;
+            let state = Some(EntryState { content, fields: Value::Null });
+            [side(args.from)?, DiffSide { label: path.display().to_string(), state }]
+        }
+        None if args.change || args.from.is_none() => fetch_version(client, &key, args.from)?,
+        None => [side(args.from)?, side(args.to)?],
+    };
+    Ok(differences(&old, &new))
+}
+
+pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<Output, Error> {
+    let key = args.entry.key()?;
+    if args.dry_run {
+        let [before, after] = fetch_version(client, &key, args.to)?;
+        let is_before = args.before || args.to.is_none() || after.state.is_none();
+        let target = if is_before { before } else { after };
+        if target.state.is_none() {
+            let why = format!("{} does not exist, and a rollback never deletes", target.label);
+            return Err(StatusError::Refused(why).into());
+        }
+        let summary = Output::line("Dry run: nothing was changed");
+        return Ok(differences(&fetch_current(client, &key)?, &target).then(summary));
+    }
+    let mut route = format!("/api/config/rollback?before={}", args.before);
+    route.extend(args.to.map(|id| format!("&version={id}")));
+    route.extend(args.if_md5.iter().map(|md5| format!("&ifMd5={md5}")));
+    let advice = "check the history before you retry, because a second rollback undoes the first";
+    let response = request(client, "POST", &route, &key, "").map_err(|error| {
+        match error.is_transient() && args.to.is_none() {
+            true => StatusError::Refused(format!("{error}; {advice}")),
+            false => error,
+        }
+    })?;
+    let ParsedRollback { version, before, md5, changed } =
+        client.data(client.confirmed(&response)?)?;
+    let side = if before { "the state before " } else { "" };
+    Ok(Output::line(match changed {
+        true => format!("Rolled {key} back to {side}version {version}, with MD5 {md5}"),
+        false => format!("{key} is unchanged: it equals {side}version {version}"),
+    }))
+}
+
+/// The entry before and after a version, by default the last one.
+fn fetch_version(
+    client: &CommandClient,
+    key: &ConfigKey,
+    id: Option<u64>,
+) -> Result<[DiffSide; 2], StatusError> {
+    let mut route = "/api/config/version".to_owned();
+    route.extend(id.map(|id| format!("?version={id}")));
+    let ParsedVersion { version, before, after, stale } =
+        client.parse(&request(client, "GET", &route, key, "")?)?;
+    warn_if_stale(stale);
+    Ok([("before ", before), ("", after)]
+        .map(|(side, state)| DiffSide { label: format!("{key} ({side}version {version})"), state }))
+}
+
+fn fetch_current(client: &CommandClient, key: &ConfigKey) -> Result<DiffSide, StatusError> {
+    let state = match request(client, "GET", "/api/config", key, "") {
+        Err(StatusError::Refused(why)) if why.starts_with(NO_SUCH_ENTRY) => {
+            warn(&why);
+            None
+        }
+        body => Some(client.parse(&body?)?),
+    };
+    Ok(DiffSide { label: format!("{key} (current)"), state })
+}
+
+/// The changed attributes, and then a unified diff. A pipe gets it byte for byte, so `patch` can apply it.
+fn differences(old: &DiffSide, new: &DiffSide) -> Output {
+    let mut head = Vec::new();
+    if let (Some(old), Some(new)) = (&old.state, &new.state)
+        && !new.fields.is_null()
+    {
+        for name in ["type", "app", "description", "tags", "encryptedDataKey"] {
+            let [old, new] = [old, new].map(|it| it.fields[name].as_str().unwrap_or_default());
+            head.extend((old != new).then(|| format!("{name}: {old:?} -> {new:?}")));
+        }
+    }
+    let [from, to] = [old, new].map(|it| it.state.as_ref().map_or("", |it| &it.content));
+    if from != to {
+        head.extend([format!("--- {}", old.label), format!("+++ {}", new.label)]);
+    }
+    let mut text = String::new();
+    for hunk in hunks(from, to, COMPARED_LINES_MAX) {
+        text += &(hunk.header() + "\n");
+        text.extend(hunk.lines().map(|(sign, line)| format!("{sign}{line}\n")));
+    }
+    // Unlike a document, a diff must show a carriage return, which may be the only change.
+    Output::lines(head).then(match io::stdout().is_terminal() {
+        true => Output::local_text(&text),
+        false => Output::document(text),
+    })
+}

@@ -1,0 +1,117 @@
+//! Sends any number of configuration entries to a node, in requests of a bounded size.
+
+use rollcall_admin::config_store::content::request_json;
+use rollcall_admin::config_store::import::ImportReport;
+use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_core::limits;
+
+use crate::cli::args::OnConflict;
+use crate::cli::client::CommandClient;
+use crate::cli::status::StatusError;
+
+/// The size of the entries in one request, unless a single entry is larger.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// Asks the node what storing the records would do. The room in the report is that before all of them.
+pub(in crate::cli) fn check(
+    client: &CommandClient,
+    records: &[ConfigRecord],
+    on_conflict: OnConflict,
+) -> Result<ImportReport, StatusError> {
+    let mut total = ImportReport::default();
+    send(client, records, &(path(on_conflict) + "&dryRun=true"), &mut total)?;
+    Ok(total)
+}
+
+/// Stores the records. A failure says how many were stored before it.
+pub(in crate::cli) fn store(
+    client: &CommandClient,
+    records: &[ConfigRecord],
+    on_conflict: OnConflict,
+) -> Result<ImportReport, StatusError> {
+    let mut total = ImportReport::default();
+    match send(client, records, &path(on_conflict), &mut total) {
+        Ok(()) => Ok(total),
+        Err(error) if total.actions.is_empty() => Err(error),
+        Err(error) => Err(error.with_consequence(&format!(
+            "only {} of {} configuration entries are done; it is safe to run the command again",
+            total.actions.len(),
+            records.len()
+        ))),
+    }
+}
+
+fn path(on_conflict: OnConflict) -> String {
+    let policy = match on_conflict {
+        OnConflict::Abort => "abort",
+        OnConflict::Skip => "skip",
+        OnConflict::Overwrite => "overwrite",
+    };
+    format!("/api/configs/import?onConflict={policy}")
+}
+
+/// Adds the report of each request to `total`.
+fn send(
+    client: &CommandClient,
+    records: &[ConfigRecord],
+    path: &str,
+    total: &mut ImportReport,
+) -> Result<(), StatusError> {
+    for batch in batches(records) {
+        let body = format!("{{\"configs\":[{}]}}", batch.join(","));
+        let report: ImportReport = client.data(client.post_for_data(path, &body)?)?;
+        if report.actions.len() != batch.len() {
+            return Err(client.unexpected("the response does not cover every entry"));
+        }
+        if total.actions.is_empty() {
+            (total.free_entries, total.free_bytes) = (report.free_entries, report.free_bytes);
+            total.free_memory_bytes = report.free_memory_bytes;
+        }
+        // A batch that creates entries has less room.
+        total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
+        total.added_memory_bytes =
+            total.added_memory_bytes.saturating_add(report.added_memory_bytes);
+        total.actions.extend(report.actions);
+        total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
+    }
+    Ok(())
+}
+
+/// The records as JSON, divided into requests.
+fn batches(records: &[ConfigRecord]) -> impl Iterator<Item = Vec<String>> {
+    let mut encoded = records.iter().map(request_json).peekable();
+    std::iter::from_fn(move || {
+        let first = encoded.next()?;
+        let (mut bytes, mut batch) = (first.len(), vec![first]);
+        while batch.len() < limits::CONFIG_REQUEST_ENTRIES_MAX
+            && let Some(next) = encoded.next_if(|it| bytes + it.len() <= BATCH_BYTES_MAX)
+        {
+            bytes += next.len();
+            batch.push(next);
+        }
+        Some(batch)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_admin::config_store::record;
+
+    use super::*;
+
+    #[test]
+    fn every_batch_fits_in_a_request() {
+        let key = record::key("", "", "a").expect("a key");
+        let of = |content: &str| ConfigRecord::new(&key, content.into());
+        let mut records: Vec<_> = (0..1_500).map(|_| of("a")).collect();
+        records.insert(1_200, of(&"\x01".repeat(limits::CONFIG_CONTENT_BYTES_MAX)));
+
+        let batches: Vec<_> = batches(&records).collect();
+
+        let counts: Vec<_> = batches.iter().map(Vec::len).collect();
+        assert_eq!(counts, [1_000, 200, 1, 300]);
+        assert!(batches[2][0].len() + (64 << 10) < limits::CONFIG_REQUEST_BYTES_MAX);
+        let received: ConfigRecord = serde_json::from_str(&batches[2][0]).expect("a record");
+        assert!(received.content == records[1_200].content);
+    }
+}

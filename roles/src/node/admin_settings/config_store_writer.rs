@@ -1,0 +1,238 @@
+//! Commits this node's writes of configuration entries.
+//!
+//! Small and large writes have a queue each, because a large one takes long on a slow link. Each queue
+//! commits one batch at a time.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+use rollcall_admin::{ConfigStoreFacts, Pending, ProposalError, ProposalOutcome};
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{
+    BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigWrite, ConfigWriteQueue,
+    HistoryCursor,
+};
+use rollcall_core::meta::consensus::NotCommitted;
+use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::host;
+
+use super::AdminSettings;
+use super::config_store_audit::audit;
+
+type WriteResult = Result<ProposalOutcome, ProposalError>;
+/// Commits a command, through Raft or on a standalone node.
+pub(crate) type Commit = Rc<dyn Fn(MetaCommand) -> Pending<WriteResult>>;
+
+struct Requester {
+    write: ConfigWrite,
+    reply: oneshot::Sender<WriteResult>,
+}
+
+struct WriteQueue {
+    waiting: RefCell<ConfigWriteQueue<Requester>>,
+    /// A task commits the queue.
+    is_running: Cell<bool>,
+}
+
+/// The waiting writes, and the results so far.
+pub(super) struct ConfigWriter {
+    /// `[nacos] config_api`.
+    is_enabled: bool,
+    /// For small writes, and for large ones.
+    queues: [Rc<WriteQueue>; 2],
+    /// Only its counts of writes are set.
+    counts: Cell<ConfigStoreFacts>,
+}
+
+impl ConfigWriter {
+    pub(super) fn new(is_enabled: bool) -> Self {
+        let queue = |_| {
+            Rc::new(WriteQueue {
+                waiting: RefCell::new(ConfigWriteQueue::new(host::random())),
+                is_running: Cell::default(),
+            })
+        };
+        Self { is_enabled, queues: std::array::from_fn(queue), counts: Cell::default() }
+    }
+
+    fn enqueue(&self, queue: &WriteQueue, requester: Requester) {
+        let command = requester.write.command.clone();
+        let allowed = self.is_enabled.then_some(()).ok_or(ConfigRefusal::Disabled);
+        if let Err(refusal) = allowed.and_then(|()| command.check_sizes()) {
+            return self.respond(requester, outcome_of(Err(refusal)));
+        }
+        let queued = queue.waiting.borrow_mut().push(Clock::monotonic(), command, requester);
+        self.fail(queued.err(), &ProposalError::NotCommitted(NotCommitted::Busy));
+    }
+
+    fn fail(&self, requesters: impl IntoIterator<Item = Requester>, error: &ProposalError) {
+        for requester in requesters {
+            self.respond(requester, Err(error.clone()));
+        }
+    }
+
+    fn respond(&self, requester: Requester, result: WriteResult) {
+        let mut counts = self.counts.get();
+        *match &result {
+            Ok(outcome) if outcome.applied.changed_configs() > 0 => &mut counts.changed,
+            Ok(_) => &mut counts.unchanged,
+            Err(ProposalError::Refused(MetaRefusal::Config(ConfigRefusal::Conflict))) => {
+                &mut counts.conflicts
+            }
+            Err(ProposalError::Refused(_)) => &mut counts.refused,
+            Err(_) => &mut counts.failed,
+        } += 1;
+        self.counts.set(counts);
+        // The requester may have been cancelled.
+        let _ = requester.reply.send(result);
+    }
+}
+
+impl AdminSettings {
+    /// Commits a write together with those that wait beside it.
+    pub(crate) fn write_config(
+        self: &Rc<Self>,
+        write: ConfigWrite,
+        commit: Commit,
+    ) -> Pending<WriteResult> {
+        let is_large = write.command.encoded_bytes_max() > limits::COMMAND_PIECE_BYTES;
+        let queue = Rc::clone(&self.config_writer.queues[usize::from(is_large)]);
+        let (reply, result) = oneshot::channel();
+        self.config_writer.enqueue(&queue, Requester { write, reply });
+        if !queue.is_running.replace(true) {
+            rt::spawn(Rc::clone(self).commit_config_queue(queue, commit));
+        }
+        Box::pin(async { result.await.unwrap_or_else(|_| unknown()) })
+    }
+
+    /// Upgrades the settings, if they are not upgraded yet.
+    pub(crate) async fn upgrade(&self, commit: &Commit) -> Result<(), ProposalError> {
+        if self.state().is_upgraded() {
+            return Ok(());
+        } else if !self.config_writer.is_enabled && !self.state().is_near_shared_limits() {
+            // Operators turn it off to keep a downgrade possible.
+            return outcome_of(Err(ConfigRefusal::Disabled)).map(drop);
+        }
+        let cursor = HistoryCursor { history: host::random(), last_id: 0 };
+        commit(MetaCommand::Upgrade(cursor)).await.map(drop)
+    }
+
+    async fn commit_config_queue(self: Rc<Self>, queue: Rc<WriteQueue>, commit: Commit) {
+        let writer = &self.config_writer;
+        loop {
+            let expired = queue.waiting.borrow_mut().take_expired(Clock::monotonic());
+            writer.fail(expired, &ProposalError::NotCommitted(NotCommitted::Busy));
+            let next = queue.waiting.borrow_mut().next_batch();
+            let Some((batch, mut requesters)) = next else {
+                return queue.is_running.set(false);
+            };
+            let before = self.state().configs().clone();
+            let result = self.commit_batch(batch, &mut requesters, &commit).await;
+            // The batch has waited for a leader on behalf of the writes behind it.
+            if result == Err(ProposalError::NotCommitted(NotCommitted::NoLeader)) {
+                requesters.extend(queue.waiting.borrow_mut().take_all());
+            }
+            for (index, requester) in requesters.into_iter().enumerate() {
+                let own = |it: ProposalOutcome| {
+                    it.applied.config_results().get(index).cloned().map_or_else(unknown, outcome_of)
+                };
+                let result = result.clone().and_then(own);
+                audit(&requester.write, &result, [&before, self.state().configs()]);
+                writer.respond(requester, result);
+            }
+        }
+    }
+
+    /// Commits a batch in the form that all nodes can read. Writes that have no such form are refused,
+    /// and removed from `requesters`.
+    async fn commit_batch(
+        &self,
+        mut batch: ConfigBatch,
+        requesters: &mut Vec<Requester>,
+        commit: &Commit,
+    ) -> WriteResult {
+        let memory_limit = self.config_memory.borrow().limit();
+        let obstacle = match self.upgrade(commit).await {
+            Ok(()) => {
+                let writes = requesters.iter().map(|it| it.write.context.clone()).collect();
+                return self
+                    .commit_recorded(batch, BatchContext { writes, memory_limit }, commit)
+                    .await;
+            }
+            Err(ProposalError::Refused(MetaRefusal::Config(obstacle))) => obstacle,
+            Err(error) => return Err(error),
+        };
+        batch.commands.clear();
+        for requester in std::mem::take(requesters) {
+            let command = match requester.write.command.needs_upgrade() {
+                true => Err(obstacle.clone()),
+                false => self.state().configs().without_context(&requester.write, memory_limit),
+            };
+            match command {
+                Ok(command) => {
+                    batch.commands.push(command);
+                    requesters.push(requester);
+                }
+                Err(refusal) => self.config_writer.respond(requester, outcome_of(Err(refusal))),
+            }
+        }
+        if requesters.is_empty() {
+            return outcome_of(Ok(0));
+        }
+        commit(MetaCommand::ConfigBatch(batch)).await
+    }
+
+    /// The leader gets a large batch in pieces, and so cannot see that it changes nothing. This node
+    /// decides that instead, once an empty batch has brought its replica up to date.
+    async fn commit_recorded(
+        &self,
+        batch: ConfigBatch,
+        context: BatchContext,
+        commit: &Commit,
+    ) -> WriteResult {
+        let barrier = ConfigBatch { writer: !batch.writer, commands: Vec::new(), ..batch };
+        let command = MetaCommand::RecordedBatch(batch, context);
+        let unchanged = || {
+            let (batch, context) = command.config_batch()?;
+            self.state().configs().results_if_unchanged(batch, context)
+        };
+        if command.is_large() && unchanged().is_some() {
+            commit(MetaCommand::ConfigBatch(barrier)).await?;
+            if let Some(results) = unchanged() {
+                return Ok(ProposalOutcome {
+                    applied: AppliedCommand::of_configs(results),
+                    affected: 0,
+                });
+            }
+        }
+        commit(command).await
+    }
+
+    /// The size of the store, and the results of this node's writes.
+    pub(crate) fn config_facts(&self) -> ConfigStoreFacts {
+        let state = self.state();
+        ConfigStoreFacts {
+            entries: state.configs().len(),
+            bytes: state.configs().bytes(),
+            memory_bytes: state.configs().memory_bytes(),
+            memory_limit: self.config_memory.borrow().limit(),
+            ..self.config_writer.counts.get()
+        }
+    }
+}
+
+fn outcome_of(result: ConfigResult) -> WriteResult {
+    let changed = result.map_err(|it| ProposalError::Refused(MetaRefusal::Config(it)))?;
+    Ok(ProposalOutcome {
+        applied: AppliedCommand::of_configs(Arc::new([Ok(changed)])),
+        affected: 0,
+    })
+}
+
+fn unknown() -> WriteResult {
+    Err(ProposalError::NotCommitted(NotCommitted::Unknown))
+}
