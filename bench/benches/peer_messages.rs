@@ -78,7 +78,6 @@ fn frames(messages: &[PeerMessage]) -> Vec<Vec<u8>> {
     let frame = |messages: &[PeerMessage]| {
         let mut frame = Vec::new();
         messages.iter().for_each(|it| encoder.encode(it, &mut frame));
-        encoder.end(&mut frame);
         frame
     };
     messages.chunks(PER_FRAME).map(frame).collect()
@@ -97,7 +96,6 @@ fn encode_and_decode(c: &mut Criterion) {
                 for messages in messages.chunks(PER_FRAME) {
                     out.clear();
                     messages.iter().for_each(|it| encoder.encode(it, &mut out));
-                    encoder.end(&mut out);
                     black_box(&out);
                 }
             });

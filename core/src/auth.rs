@@ -55,8 +55,6 @@ const SECRET_LABEL: &str = "rollcall access key";
 const TOKEN: &str = "token";
 /// Precedes a name that a token carries in Base64, because headers and URLs would alter it.
 const ENCODED_NAME: char = '~';
-/// The link protocol from which nodes know passwords, rotations and Nacos tokens.
-pub const PASSWORD_PROTOCOL: u8 = 8;
 
 /// An action on a service or a configuration entry that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

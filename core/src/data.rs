@@ -214,13 +214,6 @@ impl Data {
         }
     }
 
-    /// Records the protocol version of the link to a peer.
-    pub fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.protocols.set(node, protocol);
-        }
-    }
-
     /// Whether this shard owns the service and may serve its list.
     pub fn is_complete(&self, data_info_id: &DataInfoId) -> bool {
         let cluster = self.cluster.as_ref();

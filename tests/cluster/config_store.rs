@@ -2,7 +2,6 @@
 
 mod bounds;
 mod history;
-mod releases;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -246,8 +246,9 @@ fn added_in(protocol: u8) -> Json {
 
 #[test]
 fn formats_of_a_protocol_never_change() {
-    let ProtocolRange { lowest, highest } = ProtocolRange::SUPPORTED;
-    for protocol in lowest..=highest {
+    let highest = ProtocolRange::SUPPORTED.highest;
+    // Supported links and stored data also use the types that the earliest protocols added.
+    for protocol in 1..=highest {
         let file = golden::folder().join(format!("nodes/{protocol}.json"));
         let ours = added_in(protocol);
         if protocol == highest && std::env::var_os("ROLLCALL_RECORD").is_some() {

@@ -44,21 +44,15 @@ fn the_id_of_a_provider_and_the_dns_label_of_a_service_are_as_specified() {
 
 #[test]
 fn the_home_of_a_lease_is_as_specified() {
-    let [current, older] = [false, true].map(|is_older| {
-        homes(|port, node| {
-            let nodes = (1..=5).map(NodeId).map(|node| HomeCandidate {
-                node,
-                is_older,
-                ..HomeCandidate::default()
-            });
-            let (core, ip) = (CoreId(0), "10.0.0.7".into());
-            let view = Homes::new(NodeCore { node, core }, 1, nodes.collect());
-            view.place(&LeaseSubject::Instance { ip, port }).is_home
-        })
+    let found = homes(|port, node| {
+        let nodes =
+            (1..=5).map(NodeId).map(|node| HomeCandidate { node, ..HomeCandidate::default() });
+        let (core, ip) = (CoreId(0), "10.0.0.7".into());
+        let view = Homes::new(NodeCore { node, core }, 1, nodes.collect());
+        view.place(&LeaseSubject::Instance { ip, port }).is_home
     });
 
-    assert_eq!(current, [5, 4, 2, 4, 2, 1, 2, 1, 5, 5, 1, 4]);
-    assert_eq!(older, HOMES_BY_CRC);
+    assert_eq!(found, [5, 4, 2, 4, 2, 1, 2, 1, 5, 5, 1, 4]);
 }
 
 #[test]

@@ -138,7 +138,6 @@ impl BenchCluster {
         if link.frame.is_empty() {
             return false;
         }
-        link.encoder.end(&mut link.frame);
         self.traffic.frames += 1;
         self.traffic.bytes += HEADER_BYTES + link.frame.len();
         let decoded = link.decoder.decode(&link.frame, |message| {

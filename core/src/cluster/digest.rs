@@ -7,9 +7,8 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::link::PeerProtocols;
 use crate::cluster::slots::Slot;
-use crate::model::names::{CoreId, NodeId};
+use crate::model::names::CoreId;
 use crate::model::publisher::Publisher;
 
 /// An order-independent checksum of claims.
@@ -37,39 +36,10 @@ pub struct SlotDigests {
     pub slots: Vec<(Slot, ClaimDigest)>,
 }
 
-/// How the strings of a claim enter a digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DigestForm {
-    /// By the specified hash.
-    Specified,
-    /// By `ahash`, as link protocols 1 to 5 require. Its values can differ between builds.
-    Legacy,
-}
-
-impl DigestForm {
-    /// The form that an owner understands.
-    pub(crate) fn for_owner(protocols: &PeerProtocols, owner: NodeId) -> Self {
-        if protocols.supports(owner, 6) { Self::Specified } else { Self::Legacy }
-    }
-}
-
-impl ClaimDigest {
-    pub(crate) fn add(&mut self, publisher: &Publisher, form: DigestForm) {
-        const LEGACY: ahash::RandomState = ahash::RandomState::with_seeds(1, 2, 3, 4);
-        let bytes = publisher.boxes.bytes();
-        let digest = if form == DigestForm::Legacy && !bytes.is_empty() {
-            publisher.digest_with(LEGACY.hash_one(bytes) as u32)
-        } else {
-            publisher.digest()
-        };
-        self.count = self.count.wrapping_add(1);
-        self.sum = self.sum.wrapping_add(digest);
-    }
-}
-
 impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
-        self.add(publisher, DigestForm::Specified);
+        self.count = self.count.wrapping_add(1);
+        self.sum = self.sum.wrapping_add(publisher.digest());
     }
 }
 

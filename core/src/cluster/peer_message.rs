@@ -9,13 +9,13 @@ mod retained;
 #[cfg(test)]
 mod samples;
 mod stream;
-mod whole;
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::deadlines::SlotDeadlines;
 use crate::cluster::digest::SlotDigests;
 use crate::cluster::exchange::{ToData, ToSession};
+use crate::cluster::link::ProtocolRange;
 use crate::cluster::replication::{Position, ReplicationGap, StreamResume, ToReplica};
 use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
@@ -134,11 +134,9 @@ pub enum PeerPayload {
 }
 
 impl PeerPayload {
-    /// The lowest link protocol version that can carry this payload.
+    /// The lowest supported link protocol version that can carry this payload.
     pub fn protocol(&self) -> u8 {
         match self {
-            Self::ToData(ToData::Version { .. })
-            | Self::ToSession(ToSession::Deregistered { .. } | ToSession::Version { .. }) => 6,
             Self::ToData(_)
             | Self::Resync(_)
             | Self::Digests(_)
@@ -149,28 +147,12 @@ impl PeerPayload {
             | Self::ReplicaGap(_)
             | Self::Sealed { .. }
             | Self::RecoveryRequest { .. }
-            | Self::RecoveryResponse(_) => 1,
-            Self::Resume(_) => StreamResume::PROTOCOL,
-            Self::MemoryStatus { .. } | Self::RetainedEntries { .. } | Self::Causes(_) => 5,
+            | Self::RecoveryResponse(_)
+            | Self::Resume(_)
+            | Self::MemoryStatus { .. }
+            | Self::RetainedEntries { .. }
+            | Self::Causes(_) => ProtocolRange::SUPPORTED.lowest,
             Self::Deadlines(_) | Self::CopyRequest(_) | Self::CopyResponse(_) => 9,
-        }
-    }
-
-    /// What a link with a version below [`Self::protocol`] carries instead. Without an older form,
-    /// the payload is lost on such a link.
-    fn older_form(&self) -> Option<Self> {
-        None
-    }
-
-    /// Returns the class of similar payloads, for the delta encoding of protocols 1 to 4.
-    fn kind(&self) -> usize {
-        match self {
-            Self::ToData(ToData::Put { .. }) => 0,
-            Self::ToData(_) | Self::Resync(_) | Self::Digests(_) => 1,
-            Self::ToSession(ToSession::Done { .. }) => 2,
-            Self::ToSession(_) | Self::ResyncRequest => 3,
-            Self::ToReplica(_) => 4,
-            _ => 5,
         }
     }
 

@@ -47,11 +47,6 @@ pub struct StreamResume {
     pub position: Position,
 }
 
-impl StreamResume {
-    /// The first link protocol version with this message.
-    pub const PROTOCOL: u8 = 5;
-}
-
 /// A message from a slot's owner to a replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToReplica {

@@ -5,29 +5,8 @@
 //! long is no sign of a loss, and a timer that resent requests would only add to the backlog of a
 //! slow link.
 
-use std::time::Duration;
-
-use crate::cluster::link::PeerProtocols;
 use crate::cluster::slots::{Slot, SlotTable};
-use crate::limits;
-use crate::model::names::{NodeCore, NodeId};
-
-/// The first protocol version whose nodes report the requests that they drop.
-const LOSSLESS_PROTOCOL: u8 = 5;
-
-/// Whether a node may drop a request without notice.
-pub(crate) fn may_drop_requests(protocols: &PeerProtocols, node: NodeId) -> bool {
-    !protocols.supports(node, LOSSLESS_PROTOCOL)
-}
-
-/// How long a request to a node stays unanswered before it counts as lost.
-pub(crate) fn timeout(protocols: &PeerProtocols, node: NodeId) -> Duration {
-    if may_drop_requests(protocols, node) {
-        limits::OLDER_PEER_RESEND_AFTER
-    } else {
-        limits::PEER_RESEND_AFTER
-    }
-}
+use crate::model::names::NodeCore;
 
 /// The slots whose messages a core of another node sends over its link.
 ///

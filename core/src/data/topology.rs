@@ -3,7 +3,7 @@
 use crate::cluster::exchange::ToSession;
 use crate::cluster::replication::StreamPoint;
 use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
 
 use super::Effect;
@@ -49,11 +49,6 @@ pub(super) trait Topology {
     /// `stored_bytes`. On a single node, the session has already checked that.
     fn exceeded_memory_limit(&mut self, _: &DataInfoId, _: &Publisher, _: usize) -> Option<usize> {
         None
-    }
-
-    /// Whether a session node explains the removals that its clients did not ask for.
-    fn sends_causes(&self, _node: NodeId) -> bool {
-        true
     }
 
     /// Where to reach the session of a claim, unless it is down. On a single node, that is the

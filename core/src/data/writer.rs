@@ -124,15 +124,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         out: &mut Vec<Effect>,
     ) -> Option<Denial> {
         let no_room = self.drop_oversized_successor(&data_info_id, removal);
-        let cause = if removal.may_return || self.topology.sends_causes(session.node) {
-            Cause::implied_by_removal(removal.may_return)
-        } else {
-            Cause::Unknown
-        };
         let (service, id, history) = (&data_info_id, &register_id, &mut self.state.history);
         let is_gateway = removal.holder.connect_id.is_gateway();
         let hinted = is_gateway.then(|| history.take_cause(now, HintKind::Removal, service, id));
-        let cause = hinted.flatten().unwrap_or(cause);
+        let cause = hinted.flatten().unwrap_or(Cause::implied_by_removal(removal.may_return));
         if T::IS_CLUSTER && removal.precedence.version > 1 {
             report_superseded(self, (service, id), removal.precedence, session, out);
         }

@@ -52,8 +52,6 @@ pub struct HomeCandidate {
     pub is_stopping: bool,
     /// This node is isolated and cannot reach it.
     pub is_unreachable: bool,
-    /// Its link protocol has no lease messages.
-    pub is_older: bool,
 }
 
 /// One core's view of the nodes that can be homes.
@@ -104,23 +102,14 @@ impl Homes {
 
     /// Ranks the nodes for a subject.
     pub fn place(&self, subject: &LeaseSubject) -> Placement {
-        // Older nodes forward Nacos requests by their own rule, and know no home for a provider.
-        let shared = match subject {
-            LeaseSubject::Instance { ip, port } if self.has_older_nodes() => Some((ip, *port)),
-            _ => None,
-        };
         let hash = subject.placement_hash();
         let rank = |candidate: &HomeCandidate| {
-            let score = match shared {
-                Some((ip, port)) => older_score(ip, port, candidate.node),
-                None => mix(hash ^ mix(candidate.node.0)),
-            };
+            let score = mix(hash ^ mix(candidate.node.0));
             (!candidate.is_stopping, score, candidate.node)
         };
         let (mut own, mut best_other) = (None, None);
         let mut partner: Option<(_, HomeCandidate)> = None;
-        let candidates = self.nodes.iter();
-        for candidate in candidates.filter(|it| shared.is_some() || !it.is_older) {
+        for candidate in &self.nodes {
             let rank = rank(candidate);
             if candidate.node == self.me.node {
                 own = Some(rank);
@@ -140,9 +129,10 @@ impl Homes {
 
     /// The other nodes that can be asked about a lease.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let peers = self.nodes.iter().filter(|it| it.node != self.me.node);
-        let peers = peers.filter(|it| !it.is_older && !it.is_unreachable);
-        peers.map(|it| it.node)
+        self.nodes
+            .iter()
+            .filter(|it| it.node != self.me.node && !it.is_unreachable)
+            .map(|it| it.node)
     }
 
     /// The reachable nodes that `other` does not reach in the same incarnation.
@@ -159,11 +149,6 @@ impl Homes {
     /// Whether a node is in an orderly stop.
     pub(crate) fn is_stopping(&self, node: NodeId) -> bool {
         self.nodes.iter().any(|it| it.node == node && it.is_stopping)
-    }
-
-    /// Whether a session node has a link protocol without lease messages.
-    pub fn has_older_nodes(&self) -> bool {
-        self.nodes.iter().any(|it| it.is_older)
     }
 
     /// The incarnation under which this node is a member.
@@ -188,12 +173,6 @@ impl Placement {
     pub fn remote_home(&self) -> Option<HomeCandidate> {
         self.partner.filter(|_| !self.is_home)
     }
-}
-
-/// The score that nodes on link protocols 1 and 2 give a node. CRC-32 is linear, so their homes are
-/// spread unevenly.
-fn older_score(ip: &str, port: u16, node: NodeId) -> u64 {
-    crc32fast::hash(format!("{ip}:{port} {}", node.0).as_bytes()).into()
 }
 
 #[cfg(test)]
@@ -287,22 +266,6 @@ mod tests {
         assert!(hosts(100).all(|it| homes.place(&it).is_home));
         assert!(hosts(100).any(|it| !homes.place(&it).is_first));
         assert_eq!(homes.peers().count(), 0);
-    }
-
-    #[test]
-    fn beside_an_older_node_instances_follow_its_rule_and_providers_avoid_it() {
-        let mut nodes = candidates(3);
-        nodes[2].is_older = true;
-        let homes = view(0, &nodes);
-
-        for port in 0..100 {
-            let crc =
-                |node: &NodeId| crc32fast::hash(format!("10.0.0.7:{port} {}", node.0).as_bytes());
-            let expected = nodes.iter().map(|it| it.node).max_by_key(crc);
-            assert_eq!(Some(home(&homes, &instance("10.0.0.7", port))), expected);
-            let provider = provider("shop", &port.to_string());
-            assert_ne!(home(&homes, &provider), nodes[2].node);
-        }
     }
 
     #[test]

@@ -132,8 +132,7 @@ impl Leases {
         if write.request.action == LeaseAction::End {
             return self.end_everywhere(now, ticket, &write, out);
         }
-        let home = self.homes().place(&write.request.subject).remote_home();
-        match home.filter(|it| !it.is_older) {
+        match self.homes().place(&write.request.subject).remote_home() {
             Some(home) => {
                 let content = LeaseContent::Write(write.clone());
                 let call = Call::Forwarded(ForwardedWrite {

@@ -11,7 +11,7 @@ use super::membership::NODES_MAX;
 pub const CONFIG_ENTRIES_MAX: usize = 128 << 10;
 /// Maximum size of the content of one entry.
 pub const CONFIG_CONTENT_BYTES_MAX: usize = 8 << 20;
-/// The same while a node of the cluster lacks link protocol 8.
+/// The same until the settings are upgraded.
 pub const CONFIG_OLDER_CONTENT_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the content of all entries.
 pub const CONFIG_TOTAL_BYTES_MAX: usize = 256 << 20;
@@ -60,8 +60,6 @@ pub const CONFIG_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// A write that has waited this long for its batch is refused. Admission control keeps the queue short,
 /// so only a slow link or a stalled commit causes such a wait.
 pub const CONFIG_QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of nodes that a refusal names.
-pub const CONFIG_REFUSAL_NODES_MAX: usize = 10;
 /// Maximum encoded size of the store. The result of a command takes less than 32 bytes.
 pub const CONFIG_STORE_BYTES_MAX: usize = CONFIG_TOTAL_BYTES_MAX
     + CONFIG_ENTRIES_MAX * CONFIG_HEADER_BYTES_MAX

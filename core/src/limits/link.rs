@@ -33,8 +33,6 @@ pub const LINK_PROBE_RELAYS_MAX: usize = 4;
 pub const LINK_PROBE_RELAY_INTERVAL: Duration = Duration::from_millis(80);
 /// Time within which a port must refuse a connection to count as closed.
 pub const LINK_REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval at which a peer on protocol 1 is asked for its cluster id until it has one.
-pub const LINK_CLUSTER_ID_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which a node that is reached through a relay is dialed directly.
 pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
 /// Interval at which an address is dialed again while its link leads to a node that does not
@@ -102,14 +100,9 @@ pub const PEER_OUTBOX_PROGRESS_BYTES_MIN: u64 = 32 << 10;
 /// Delay before an unanswered request is sent again over a link that was not cut. Such a link
 /// loses nothing, so this only limits the damage of a bug.
 pub const PEER_RESEND_AFTER: Duration = Duration::from_secs(300);
-/// The same delay for a node below protocol 5, which drops requests from its full queues without notice.
-pub const OLDER_PEER_RESEND_AFTER: Duration = Duration::from_secs(10);
 /// The same for the resync that a takeover waits for. It is shorter, because the slot is unavailable
 /// meanwhile. A resync that is still queued is not queued again.
 pub const TAKEOVER_RESEND_AFTER: Duration = Duration::from_secs(30);
-/// Delay before a previous replica below protocol 5 is queried a second time, which leaves it time
-/// to answer before the takeover ends.
-pub const OLDER_PEER_QUERY_AFTER: Duration = Duration::from_secs(5);
 /// Interval at which a shard checks whether it can ask again for what it has dropped.
 pub const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum bytes of received peer messages that a core has not processed yet. Beyond it, no link is

@@ -21,7 +21,7 @@ pub use entry::{ConfigAttributes, ConfigEntry, KeptAttributes};
 pub use entry_map::ConfigChange;
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
 pub use queue::ConfigWriteQueue;
-pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, NodeSupport};
+pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult};
 pub(super) use sharing::shared;
 pub use store::ConfigStore;
 pub use version::{

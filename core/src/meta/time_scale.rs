@@ -9,9 +9,6 @@ use crate::protocol::nacos::ref_time::TimeScale;
 
 use super::{MetaCommand, MetaState};
 
-/// The first link protocol of the releases that obey the stored scale.
-pub const PROTOCOL: u8 = 4;
-
 /// The id of the stored value.
 pub fn id() -> DataInfoId {
     DataInfoId::new("nacos.last_ref_time", "", "CLUSTER_SETTING")

@@ -194,18 +194,13 @@ impl Publisher {
 
     /// Returns a hash of the claim that is the same on all nodes.
     pub fn digest(&self) -> u64 {
-        self.digest_with(self.boxes.fingerprint())
-    }
-
-    /// Like [`Self::digest`], with another hash of the strings.
-    pub(crate) fn digest_with(&self, fingerprint: u32) -> u64 {
         let Precedence { version, timestamp, stamp } = self.precedence;
         let parts = [
             self.register_id.digest(),
             version.cast_unsigned(),
             timestamp.cast_unsigned(),
             stamp,
-            u64::from(fingerprint),
+            u64::from(self.boxes.fingerprint()),
         ];
         parts.into_iter().fold(0, |sum, part| mix(sum ^ part))
     }

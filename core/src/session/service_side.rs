@@ -286,12 +286,10 @@ impl ServiceHandler<'_> {
         if let Some(resynced) = self.cluster().map(|mut it| it.handle_timeout()) {
             self.repeat_requests(&resynced);
         }
-        let (side, context) = (&mut *self.side, &*self.context);
+        let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
-        let resend_after = |id: &DataInfoId| match &side.cluster {
-            Some(cluster) => cluster.resend_after(context, id),
-            None => limits::RESEND_AFTER,
-        };
+        let resend_after =
+            if side.cluster.is_some() { limits::PEER_RESEND_AFTER } else { limits::RESEND_AFTER };
         side.registrations.handle_timeout(
             now,
             is_degraded,

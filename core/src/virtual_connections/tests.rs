@@ -426,7 +426,6 @@ fn after_a_stall_a_query_waits_only_in_a_cluster() {
         incarnation: Incarnation(1),
         is_stopping: false,
         is_unreachable: false,
-        is_older: false,
     };
     node.table.on_lease_event(LeaseEvent::Homes(Homes::new(
         node.table.homes().me(),

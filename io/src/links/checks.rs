@@ -9,7 +9,7 @@ use rollcall_core::machine::Instant;
 use super::errors::LinkEnd;
 use super::link::NodeLink;
 use super::liveness::{SILENCE_MAX, heartbeat_interval};
-use super::{Links, cluster_id, cut};
+use super::{Links, cut};
 use crate::clock::Clock;
 use crate::executor::rt;
 
@@ -49,13 +49,10 @@ pub(super) async fn run(links: Links) {
     }
 }
 
-/// Applies what any executor may have decided: this node's cluster id, its lowest protocol, or that a
-/// path is cut.
+/// Applies what any executor may have decided: this node's cluster id, or that a path is cut.
 pub(super) fn apply_decisions(link: &Rc<NodeLink>) {
-    cluster_id::verify(link);
-    if link.peer().protocol < link.local().lowest_protocol() {
-        link.end(LinkEnd::Outdated);
-    } else if link.is_cut() {
+    link.verify_cluster();
+    if link.is_cut() {
         link.end(LinkEnd::Cut);
     }
 }

@@ -1,24 +1,17 @@
 //! Keeps the nodes of different clusters apart for as long as a link lives.
 //!
 //! The handshake compares the cluster ids, but a node has none until it founds or joins a cluster.
-//! So a link compares them again whenever it learns either id. On protocol 2 a node announces its
-//! id before it sends anything else. A peer on protocol 1 is asked on a separate connection.
+//! So a link compares them again whenever it learns either id. A node announces its id before it
+//! sends anything else.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
-use std::rc::Rc;
 
-use rollcall_core::cluster::link::{
-    HandshakeError, LinkNotice, LinkRefusal, LinkRefusalReason, NodeIdentity,
-};
-use rollcall_core::limits;
+use rollcall_core::cluster::link::{HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity};
 
 use super::acceptor::identity_handshake;
-use super::dial::{DialError, connect, peer_addresses, resolve};
-use super::errors::LinkEnd;
-use super::link::NodeLink;
+use super::dial::{DialError, connect, resolve};
 use super::local::LinkEndpoint;
-use crate::executor::rt;
 
 /// The cluster ids at the two ends of a link, as far as the link knows them.
 pub(super) struct ClusterIds {
@@ -26,18 +19,12 @@ pub(super) struct ClusterIds {
     changes: Cell<u64>,
     ours: Cell<Option<u64>>,
     theirs: Cell<Option<u64>>,
-    is_asking: Cell<bool>,
 }
 
 impl ClusterIds {
     /// Our id is read at the link's first use, because it may have changed during the handshake.
     pub(super) fn new(peer: &NodeIdentity) -> Self {
-        Self {
-            changes: Cell::default(),
-            ours: Cell::default(),
-            theirs: Cell::new(peer.cluster_id),
-            is_asking: Cell::default(),
-        }
+        Self { changes: Cell::default(), ours: Cell::default(), theirs: Cell::new(peer.cluster_id) }
     }
 
     /// Returns this node's id if it has changed since the last call.
@@ -63,40 +50,6 @@ impl ClusterIds {
     pub(super) fn conflict(&self) -> Option<LinkRefusal> {
         let (ours, theirs) = (self.ours.get()?, self.theirs.get()?);
         (ours != theirs).then_some(LinkRefusal::ClusterId { theirs, ours })
-    }
-}
-
-/// Compares the ids of a link, and starts to ask for the peer's if the peer will not announce it.
-pub(super) fn verify(link: &Rc<NodeLink>) {
-    link.verify_cluster();
-    let ids = link.cluster_ids();
-    if link.peer().protocol < LinkNotice::PROTOCOL
-        && ids.is_peer_outside()
-        && !ids.is_asking.replace(true)
-    {
-        rt::spawn(ask_until_known(Rc::clone(link)));
-    }
-}
-
-/// Asks the peer until it has an id. If it does not answer, the link's own handshake is repeated.
-async fn ask_until_known(link: Rc<NodeLink>) {
-    while let Some(info) = link.info() {
-        let mut answer = None;
-        for address in peer_addresses(&info).await {
-            let found = identify_any(link.local(), address, info.is_tls).await;
-            let found = found.ok();
-            answer = found.filter(|found| found.node == info.hello.identity.node);
-            if answer.is_some() {
-                break;
-            }
-        }
-        if let Some(id) = answer.as_ref().and_then(|peer| peer.cluster_id) {
-            return link.on_peer_cluster(id);
-        }
-        rt::sleep(limits::LINK_CLUSTER_ID_POLL_INTERVAL).await;
-        if answer.is_none() {
-            return link.end(LinkEnd::Unverified);
-        }
     }
 }
 

@@ -185,9 +185,7 @@ impl PathProbe {
             let relay = relay.hello.identity.name.clone();
             on_path_cut(local, &peer.hello.identity, relay.clone());
             // If only one direction is cut, the peer would notice it a heartbeat later.
-            if peer.protocol >= LinkNotice::PROTOCOL {
-                relay::notify(&socket, &peer, &LinkNotice::PathCut { relay }).await;
-            }
+            relay::notify(&socket, &peer, &LinkNotice::PathCut { relay }).await;
         }
         socket.end();
         Some(())

@@ -137,7 +137,7 @@ impl NodeLink {
         Ok(Rc::new(Self {
             number: entry.number(),
             local: Arc::clone(&links.local),
-            liveness: Liveness::new(links.purpose, peer.protocol, Clock::monotonic()),
+            liveness: Liveness::new(links.purpose, Clock::monotonic()),
             cluster_ids: ClusterIds::new(&peer.hello.identity),
             frame_bytes_max: match links.purpose.data_core() {
                 Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
@@ -148,7 +148,7 @@ impl NodeLink {
                 None => limits::LINK_READ_BYTES_MAX,
             },
             encoder: RefCell::new(PeerEncoder::new(peer.protocol)),
-            decoder: RefCell::new(PeerDecoder::new(peer.protocol)),
+            decoder: RefCell::default(),
             peer: Rc::new(peer),
             direction,
             entry: RefCell::new(Some(entry)),
@@ -274,7 +274,7 @@ impl NodeLink {
         }
     }
 
-    pub(super) fn on_peer_cluster(&self, id: u64) {
+    fn on_peer_cluster(&self, id: u64) {
         self.cluster_ids.set_theirs(id);
         self.close_if_foreign();
     }
@@ -288,11 +288,9 @@ impl NodeLink {
         }
     }
 
-    /// Sends a notice about the link, if its protocol has them. No later frame may arrive without it.
+    /// Sends a notice about the link. No later frame may arrive without it.
     fn announce(&self, notice: &LinkNotice) {
-        if self.peer.protocol >= LinkNotice::PROTOCOL
-            && self.notify(LinkNotice::TOPIC, &notice.encode()).is_err()
-        {
+        if self.notify(LinkNotice::TOPIC, &notice.encode()).is_err() {
             self.end(LinkEnd::Reset);
         }
     }

@@ -12,9 +12,6 @@ use super::errors::LinkEnd;
 /// The heartbeat timeout for a peer that does no long-running work.
 pub(super) const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
 
-/// On protocol 1, a data core may send a heartbeat only at every third check.
-const SPARSE_HEARTBEAT_INTERVAL: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
-
 /// The interval at which this node sends heartbeats on the links of a purpose.
 pub(super) fn heartbeat_interval(purpose: LinkPurpose) -> Duration {
     match purpose {
@@ -35,19 +32,17 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    pub(super) fn new(purpose: LinkPurpose, protocol: u8, now: Instant) -> Self {
-        let (timeout, peer_interval) = match (purpose.data_core(), protocol) {
-            (Some(_), 1) => (limits::LINK_STALL_TIMEOUT, SPARSE_HEARTBEAT_INTERVAL),
-            (Some(_), _) => (limits::LINK_STALL_TIMEOUT, heartbeat_interval(purpose)),
-            (None, 1) => (SILENCE_MAX, limits::LINK_CHECK_INTERVAL),
-            (None, _) => (SILENCE_MAX, heartbeat_interval(purpose)),
+    pub(super) fn new(purpose: LinkPurpose, now: Instant) -> Self {
+        let timeout = match purpose.data_core() {
+            Some(_) => limits::LINK_STALL_TIMEOUT,
+            None => SILENCE_MAX,
         };
         Self {
             timer: Cell::new(SilenceTimer::new(now)),
             is_paused: Cell::default(),
             full_since: Cell::default(),
             timeout,
-            peer_interval,
+            peer_interval: heartbeat_interval(purpose),
         }
     }
 
@@ -85,15 +80,9 @@ impl Liveness {
         self.full_since.set(full_since.map(|since| since + stall));
     }
 
-    /// The peer's silence. On a healthy link of any protocol it stays within a check interval.
-    pub(super) fn silence(&self, now: Instant) -> Duration {
-        let allowance = self.peer_interval.saturating_sub(limits::LINK_CHECK_INTERVAL);
-        self.full_silence(now).saturating_sub(allowance)
-    }
-
     /// Whether the peer's heartbeat is late enough for a probe of the path.
     pub(super) fn is_overdue(&self, now: Instant) -> bool {
-        self.full_silence(now) >= self.overdue_after()
+        self.silence(now) >= self.overdue_after()
     }
 
     fn overdue_after(&self) -> Duration {
@@ -102,7 +91,7 @@ impl Liveness {
 
     /// Why the link must be closed, if it must.
     pub(super) fn failure(&self, now: Instant) -> Option<LinkEnd> {
-        let silence = self.full_silence(now);
+        let silence = self.silence(now);
         if silence >= self.timeout {
             return Some(LinkEnd::Silent(silence));
         }
@@ -112,13 +101,14 @@ impl Liveness {
 
     /// The time until further silence makes the heartbeat overdue, or else closes the link.
     pub(super) fn next_deadline(&self, now: Instant) -> Duration {
-        let silence = self.full_silence(now);
+        let silence = self.silence(now);
         let overdue = self.overdue_after();
         let deadline = if silence < overdue { overdue } else { self.timeout };
         deadline.saturating_sub(silence)
     }
 
-    fn full_silence(&self, now: Instant) -> Duration {
+    /// The peer's silence. On a healthy link it stays within a check interval.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
         if self.is_paused.get() {
             return Duration::ZERO;
         }
@@ -136,23 +126,21 @@ mod tests {
         Instant(0) + Duration::from_millis(millis)
     }
 
-    fn data_link(protocol: u8) -> Liveness {
-        Liveness::new(LinkPurpose::data(CoreId(0)), protocol, at(0))
+    fn data_link() -> Liveness {
+        Liveness::new(LinkPurpose::data(CoreId(0)), at(0))
     }
 
     #[test]
-    fn the_rarer_heartbeats_of_protocol_1_are_not_silence() {
-        assert_eq!(data_link(1).silence(at(3_000)), Duration::from_secs(1));
-        assert_eq!(data_link(2).silence(at(3_000)), Duration::from_secs(3));
-        for link in [data_link(1), data_link(2)] {
-            assert_eq!(link.failure(at(9_999)), None);
-            assert!(matches!(link.failure(at(10_000)), Some(LinkEnd::Silent(_))));
-        }
+    fn a_data_link_closes_after_ten_seconds_of_silence() {
+        let link = data_link();
+
+        assert_eq!(link.failure(at(9_999)), None);
+        assert!(matches!(link.failure(at(10_000)), Some(LinkEnd::Silent(_))));
     }
 
     #[test]
     fn a_pause_in_reading_is_not_silence() {
-        let link = data_link(2);
+        let link = data_link();
 
         link.pause();
         assert_eq!(link.silence(at(60_000)), Duration::ZERO);
@@ -164,17 +152,16 @@ mod tests {
 
     #[test]
     fn the_next_deadline_is_the_overdue_heartbeat_and_then_the_timeout() {
-        let link = Liveness::new(LinkPurpose::PRESENCE, 2, at(0));
+        let link = Liveness::new(LinkPurpose::PRESENCE, at(0));
 
         assert_eq!(link.next_deadline(at(500)), Duration::from_millis(200));
         assert!(!link.is_overdue(at(699)) && link.is_overdue(at(700)));
-        assert!(!Liveness::new(LinkPurpose::PRESENCE, 1, at(0)).is_overdue(at(1_199)));
         assert_eq!(link.next_deadline(at(2_500)), Duration::from_millis(500));
     }
 
     #[test]
     fn a_stall_delays_the_timeout_of_a_full_queue() {
-        let link = data_link(2);
+        let link = data_link();
         link.on_queue_full(at(0));
         link.on_queue_full(at(500));
 

@@ -65,8 +65,6 @@ struct PeerQueues {
     wake_handle: WakeHandle,
     outboxes: RefCell<BTreeMap<NodeId, PeerOutbox>>,
     inbox: RefCell<PeerInbox>,
-    /// The highest protocol version of each node that was dialed, also while its link is down.
-    protocols: RefCell<BTreeMap<NodeId, u8>>,
 }
 
 /// The messages for a node on one link. They are encoded only when the link has room, so that a
@@ -107,7 +105,6 @@ impl PeerMessenger {
             wake_handle,
             outboxes: RefCell::default(),
             inbox: RefCell::default(),
-            protocols: RefCell::default(),
         });
         let (service, listener) = (Rc::clone(&queues), Box::new(Rc::clone(&queues)));
         let links = Links::start(local, LinkPurpose::data(core), service, vec![listener])?;
@@ -135,8 +132,6 @@ impl PeerMessenger {
         }
         let mut inbox = self.queues.inbox.borrow_mut();
         inbox.newest.retain(|(node, ..), _| peers.contains_key(node));
-        let mut protocols = self.queues.protocols.borrow_mut();
-        protocols.retain(|node, _| peers.contains_key(node));
         for (&node, peer) in &peers {
             let incarnation = Some(peer.incarnation);
             self.links.maintain_to(&peer.address, DialTarget::Node { node, incarnation });
@@ -203,17 +198,11 @@ impl PeerMessenger {
         outboxes.values().map(|it| it.messages.memory_bytes()).sum()
     }
 
-    /// Queues a lease message. Returns false if no link is up that can carry it.
+    /// Queues a lease message. Returns false if no link is up, or its queue is full.
     pub fn send_lease(&self, node: NodeId, message: &LeaseMessage) -> bool {
-        let protocol = self.links.protocol(node).unwrap_or_default();
-        protocol >= LeaseMessage::PROTOCOL
-            && self.links.notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol)).is_ok()
-    }
-
-    /// Whether a node supported no protocol with lease messages when it was last dialed.
-    pub fn is_older(&self, node: NodeId) -> bool {
-        let protocols = self.queues.protocols.borrow();
-        protocols.get(&node).is_some_and(|&it| it < LeaseMessage::PROTOCOL)
+        self.links.protocol(node).is_some_and(|protocol| {
+            self.links.notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol)).is_ok()
+        })
     }
 
     /// Whether nothing has arrived.
@@ -315,7 +304,6 @@ impl LinkService for PeerQueues {
                 out.truncate(before);
             }
         }
-        encoder.end(out);
         count
     }
 
@@ -367,8 +355,6 @@ impl LinkObserver for Rc<PeerQueues> {
     fn on_up(&self, link: &LinkInfo) {
         let node = link.hello.identity.node;
         if link.direction == Direction::Out {
-            let highest = link.hello.identity.protocols.highest;
-            self.protocols.borrow_mut().insert(node, highest);
             let outbox = PeerOutbox { link: link.number, messages: SendQueue::default() };
             self.outboxes.borrow_mut().insert(node, outbox);
         }

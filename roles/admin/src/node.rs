@@ -63,11 +63,6 @@ pub trait AdminNode {
     /// The meta state that this node has applied. Must not be held across an `await`.
     fn meta(&self) -> Ref<'_, MetaState>;
 
-    /// The nodes that keep `lastRefTime` on the legacy scale, each with the reason.
-    fn time_scale_obstacles(&self) -> Vec<String> {
-        Vec::new()
-    }
-
     /// Queries one core in `0..facts().cores`. Fails after a timeout if the core does not respond.
     fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>>;
 

@@ -28,11 +28,10 @@ use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::{Form, InstanceFilter};
+use rollcall_core::protocol::nacos::InstanceFilter;
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
 use rollcall_core::support::transfer_memory::TransferReservation;
-use serde::{Deserialize, Serialize};
 
 use client_move::ClientMove;
 
@@ -148,25 +147,8 @@ pub enum ToCore {
     Probe,
     /// The response to the core's request with this number; `None` if it failed.
     Response(u32, Option<ControlResponse>),
-    /// Execute a Nacos request that a peer forwarded.
-    Forwarded(Ticket, ForwardedRequest),
     /// Seal the journal and exit.
     Stop,
-}
-
-/// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the
-/// node that tracks those heartbeats, so the field order is part of the peer protocol.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ForwardedRequest {
-    /// The HTTP method.
-    pub method: String,
-    /// The end of the request path.
-    #[serde(rename = "what")]
-    pub endpoint: String,
-    /// The request parameters.
-    pub form: Form,
-    /// The client's address.
-    pub peer: SocketAddr,
 }
 
 /// A client request that a core cannot serve alone.
@@ -178,8 +160,6 @@ pub enum ControlRequest {
     Catalog(Box<catalog::CatalogRequest>),
     /// Resolve DNS names to services, across the cluster.
     Resolve(Vec<NameSearch>),
-    /// Forward a Nacos request to this node.
-    Forward(NodeId, ForwardedRequest),
     /// Change a persistent instance or the settings of a service.
     Store(Box<StoreRequest>),
     /// Change a configuration entry for a caller that may write it.
@@ -211,8 +191,6 @@ pub enum ControlResponse {
     Catalog(Result<catalog::CatalogBody, catalog::ToolError>),
     /// One result for each name in the request.
     Resolve(Vec<NameMatch>),
-    /// The peer's response as it arrived on the link.
-    Forward(Vec<u8>),
     /// Whether the change was committed, or why not.
     Store(Result<(), Refusal>),
     /// Whether the entry was written, or why not.
@@ -310,8 +288,6 @@ pub enum ToControl {
     Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.
     Request(CoreId, u32, ControlRequest),
-    /// The JSON response to a forwarded Nacos request.
-    ForwardedResponse(Ticket, Vec<u8>),
     /// Remove an override that has ended.
     EndOverride(Box<Ending>),
     /// Record in a key that provisional logins belong to it.

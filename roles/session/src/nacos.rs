@@ -11,7 +11,6 @@
 mod admission;
 mod config_store;
 mod grpc_calls;
-mod home;
 mod http;
 mod instance_reads;
 mod instance_writes;

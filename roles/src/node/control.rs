@@ -205,9 +205,9 @@ impl Control {
                 self.core_health.borrow_mut().set_degraded(core, reason);
                 self.checked_at.set(Instant::default());
             }
-            ToControl::QueryResponse(ticket, _)
-            | ToControl::Done(ticket, _)
-            | ToControl::ForwardedResponse(ticket, _) => self.cores.complete(ticket, message),
+            ToControl::QueryResponse(ticket, _) | ToControl::Done(ticket, _) => {
+                self.cores.complete(ticket, message)
+            }
         });
         if load.is_any() {
             self.on_load(load);

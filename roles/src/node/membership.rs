@@ -3,7 +3,6 @@
 mod actions;
 mod change_signal;
 mod client_balance;
-mod config_store_support;
 mod config_store_sync;
 mod downtime;
 mod exits;
@@ -20,7 +19,6 @@ mod service;
 mod sources;
 mod state_server;
 mod status;
-mod time_scale;
 mod uploads;
 mod voters;
 

@@ -7,8 +7,6 @@ use zstd::zstd_safe::get_frame_content_size;
 
 use crate::limits;
 
-/// The first link protocol version with compressed messages.
-pub const PROTOCOL: u8 = 5;
 /// The fastest zstd level.
 const LEVEL: i32 = 1;
 

@@ -61,8 +61,12 @@ pub struct ProtocolRange {
 }
 
 impl ProtocolRange {
-    /// The versions that this build supports.
-    pub const SUPPORTED: Self = Self { lowest: 1, highest: 9 };
+    /// The versions that this build supports. A release that adds a version raises only `highest`.
+    pub const SUPPORTED: Self = Self { lowest: 8, highest: 9 };
+
+    /// The release that added the lowest supported version. It also supports all earlier versions, so
+    /// a rolling upgrade of an older cluster passes through it.
+    pub const OLDEST_RELEASE: &str = "0.5.0";
 
     /// Returns the highest version that both ranges contain.
     pub(super) fn negotiate(self, other: Self) -> Option<u8> {

@@ -23,8 +23,6 @@ pub enum LinkNotice {
 impl LinkNotice {
     /// The topic of all these notices.
     pub const TOPIC: LinkTopic = LinkTopic(u16::MAX);
-    /// The first protocol version that has them.
-    pub const PROTOCOL: u8 = 2;
 
     /// Encodes the notice.
     pub fn encode(&self) -> Vec<u8> {

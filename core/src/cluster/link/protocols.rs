@@ -38,13 +38,13 @@ mod tests {
     #[test]
     fn the_latest_link_decides() {
         let (mut protocols, node) = (PeerProtocols::default(), NodeId(1));
-        assert!(protocols.supports(node, 5));
+        assert!(protocols.supports(node, 9));
 
-        protocols.set(node, 4);
-        assert!(protocols.supports(node, 4) && !protocols.supports(node, 5));
-        assert!(protocols.supports(NodeId(2), 5));
+        protocols.set(node, 8);
+        assert!(protocols.supports(node, 8) && !protocols.supports(node, 9));
+        assert!(protocols.supports(NodeId(2), 9));
 
-        protocols.set(node, 5);
-        assert!(protocols.supports(node, 5));
+        protocols.set(node, 9);
+        assert!(protocols.supports(node, 9));
     }
 }

@@ -14,9 +14,7 @@ pub enum LinkRefusal {
     #[error(transparent)]
     Protocol(LinkFrameError),
     /// The nodes have no protocol version in common.
-    #[error(
-        "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
-    )]
+    #[error("the peer supports protocol versions {theirs}, this node {ours}: {}", version_remedy(*.theirs))]
     Version {
         /// The peer's versions.
         theirs: ProtocolRange,
@@ -224,7 +222,10 @@ impl fmt::Display for LinkRefusalReason {
             Self::Protocol => "the peer received data that is not the cluster protocol",
             Self::Timeout => "the handshake timed out",
             Self::Full => "the peer has reached its limit of cluster connections",
-            Self::Version => "the nodes have no protocol version in common: upgrade the older node",
+            Self::Version => {
+                let release = ProtocolRange::OLDEST_RELEASE;
+                return write!(f, "the nodes have no protocol version in common: upgrade the older node; a rolling upgrade from a release before {release} must pass through {release}");
+            }
             Self::Cluster => "the peer belongs to another cluster: compare [cluster] name on both nodes, and check that neither data directory comes from another cluster",
             Self::Secret => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
             Self::WrongPeer => "the peer is not the expected node, or has restarted",
@@ -259,6 +260,15 @@ impl LinkRefusal {
     /// Creates the refusal for two nodes with the same id.
     pub fn duplicate_node_id(one: &NodeIdentity, other: &NodeIdentity) -> Self {
         Self::DuplicateNodeId { node: one.node, at: [one, other].map(|identity| identity.label()) }
+    }
+}
+
+/// What to do about a peer with these versions, none of which this node supports.
+fn version_remedy(theirs: ProtocolRange) -> String {
+    if theirs.highest < ProtocolRange::SUPPORTED.lowest {
+        format!("upgrade the older node to Rollcall {} first", ProtocolRange::OLDEST_RELEASE)
+    } else {
+        "upgrade the older node".to_owned()
     }
 }
 

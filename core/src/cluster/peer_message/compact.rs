@@ -1,4 +1,4 @@
-//! The stream encoding of link protocol 5.
+//! The layout of the messages in a stream.
 //!
 //! Both ends keep the same [`Context`], and each field is sent as its difference from that. A
 //! registration therefore costs little more than its id and its strings, and the receiver shares

@@ -52,7 +52,6 @@ pub(super) fn encode_frame(encoder: &mut PeerEncoder, messages: &[PeerMessage]) 
     for message in messages {
         encoder.encode(message, &mut bytes);
     }
-    encoder.end(&mut bytes);
     bytes
 }
 

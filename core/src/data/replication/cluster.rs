@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToSession;
-use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::{Position, StreamPoint};
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
@@ -53,8 +52,6 @@ impl ShardIdentity {
 pub(in crate::data) struct ShardCluster {
     pub(super) identity: ShardIdentity,
     pub(super) table: Arc<SlotTable>,
-    /// Which messages each peer understands.
-    pub(in crate::data) protocols: PeerProtocols,
     pub(in crate::data) memory: ClusterMemory,
     /// One entry for each slot of this core.
     roles: Vec<SlotRoles>,
@@ -135,7 +132,6 @@ impl ShardCluster {
             identity,
             memory: ClusterMemory::new(budget, identity, &table),
             table,
-            protocols: PeerProtocols::default(),
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
             dirty: BTreeSet::new(),
             unsent_deadlines: BTreeSet::new(),
@@ -409,10 +405,6 @@ impl Topology for ShardCluster {
         let (node, core) = (holder.node, self.identity.me.core);
         let is_up = self.table.session(node) == Some(Incarnation(holder.incarnation));
         is_up.then_some(NodeCore { node, core })
-    }
-
-    fn sends_causes(&self, node: NodeId) -> bool {
-        self.protocols.supports(node, 5)
     }
 
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::digest::{ClaimDigest, DigestForm, SlotDigests};
+use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::slots::Slot;
 use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
@@ -82,8 +82,7 @@ impl<'a> DigestChecker<'a> {
     }
 }
 
-/// Whether a session's claims in a slot have this digest. The session chooses the form by its own
-/// link, which may be of an earlier process of this node.
+/// Whether a session's claims in a slot have this digest.
 fn has_digest(
     datums: &DatumStore,
     slot: Slot,
@@ -92,12 +91,11 @@ fn has_digest(
     expected: ClaimDigest,
 ) -> bool {
     let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
-    [DigestForm::Specified, DigestForm::Legacy].into_iter().any(|form| {
-        let mut digest = ClaimDigest::default();
-        for datum in datums.in_slot(slot) {
-            let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
-            claims.for_each(|claim| digest.add(claim, form));
+    let mut digest = ClaimDigest::default();
+    for datum in datums.in_slot(slot) {
+        for claim in datum.live_claims().filter(|claim| is_session(claim.holder)) {
+            digest += &**claim;
         }
-        digest == expected
-    })
+    }
+    digest == expected
 }

@@ -11,8 +11,8 @@ use crate::model::names::NodeId;
 pub(super) struct Losses {
     /// The sessions whose requests or responses were dropped. Bounded by slots times nodes.
     pub(super) dropped: BTreeMap<(Slot, NodeId), DroppedInput>,
-    /// The takeovers that wait for other nodes.
-    pub(super) takeovers: BTreeMap<(Slot, Epoch), TakeoverWait>,
+    /// The takeovers that wait for other nodes, and when each last asked them.
+    pub(super) takeovers: BTreeMap<(Slot, Epoch), Instant>,
     pub(super) checks_at: Instant,
 }
 
@@ -23,13 +23,6 @@ pub(super) struct DroppedInput {
     pub(super) table_version: TableVersion,
     /// It includes a resync or a digest, which a takeover may be waiting for.
     pub(super) has_resync: bool,
-}
-
-/// How long a takeover has waited.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TakeoverWait {
-    pub(super) since: Option<Instant>,
-    pub(super) has_queried_again: bool,
 }
 
 impl Losses {

@@ -1,12 +1,11 @@
 //! Makes up for lost messages: those of a link that was cut, and those that this shard dropped from
 //! a full queue. Nothing else is lost, so only the affected slots are repaired.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::{ReplicationGap, StreamResume, ToReplica};
-use crate::cluster::resend;
 use crate::cluster::slots::Slot;
 use crate::limits;
 use crate::machine::Instant;
@@ -135,32 +134,21 @@ impl<'a> RepairHandler<'a> {
         self.cluster.losses.dropped = dropped;
     }
 
-    /// Asks again in takeovers that have waited for very long, or for a node of an earlier release.
+    /// Asks again in takeovers that have waited for very long.
     fn watch_takeovers(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let known = std::mem::take(&mut self.cluster.losses.takeovers);
         let mut takeovers = BTreeMap::new();
         let table = Arc::clone(&self.cluster.table);
         for slot in self.cluster.resyncing.clone() {
             let epoch = table.row(slot).epoch;
-            let mut wait = known.get(&(slot, epoch)).copied().unwrap_or_default();
-            let since = *wait.since.get_or_insert(now);
-            if now.since(since) >= limits::OLDER_PEER_QUERY_AFTER
-                && !std::mem::replace(&mut wait.has_queried_again, true)
-            {
-                let protocols = &self.cluster.protocols;
-                let sources = table.row(slot).recovery_sources();
-                let older = sources.filter(|&it| resend::may_drop_requests(protocols, it));
-                for node in older.collect::<BTreeSet<_>>() {
-                    self.query_again(node, slot, out);
-                }
-            }
-            if now.since(since) >= limits::TAKEOVER_RESEND_AFTER {
-                wait.since = Some(now);
+            let mut asked_at = known.get(&(slot, epoch)).copied().unwrap_or(now);
+            if now.since(asked_at) >= limits::TAKEOVER_RESEND_AFTER {
+                asked_at = now;
                 let owned = self.cluster.owned(slot).into_iter();
                 let pending = owned.flat_map(|it| it.phase.pending_sessions(&table));
                 out.extend(pending.filter_map(|node| self.cluster.request_resync(slot, node)));
             }
-            takeovers.insert((slot, epoch), wait);
+            takeovers.insert((slot, epoch), asked_at);
         }
         self.cluster.losses.takeovers = takeovers;
     }

@@ -224,8 +224,7 @@ impl<'a> StreamSender<'a> {
         out: &mut Vec<Effect>,
     ) {
         let cluster = &mut *self.cluster;
-        let can_resume = cluster.protocols.supports(node, StreamResume::PROTOCOL);
-        let Some(from) = from.filter(|_| can_resume) else {
+        let Some(from) = from else {
             return cluster.queue_snapshots(slot, [node]);
         };
         if let Some(owned) = cluster.owned_mut(slot)

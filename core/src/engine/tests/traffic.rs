@@ -56,7 +56,7 @@ fn register_id(number: u64) -> RegisterId {
 }
 
 impl TestCluster {
-    fn new(protocol: u8, rows: Vec<SlotRow>) -> Self {
+    fn new(rows: Vec<SlotRow>) -> Self {
         let now = engine().now();
         let engine = |node| {
             let (core, cores, seed) = (CoreId(0), 1, Seed(7));
@@ -77,11 +77,9 @@ impl TestCluster {
             in_sync_reports: 0,
         };
         cluster.install(rows);
-        for (&from, engine) in &mut cluster.engines {
+        for from in NODES {
             for to in NODES {
-                engine.set_peer_protocol(to, protocol);
-                let ends = (PeerEncoder::new(protocol), PeerDecoder::new(protocol));
-                cluster.links.insert((from, to), ends);
+                cluster.links.insert((from, to), Default::default());
             }
         }
         // Let the takeovers and the paced snapshots finish.
@@ -168,7 +166,6 @@ impl TestCluster {
             let (encoder, decoder) = self.links.get_mut(&(node, *to)).expect("a link");
             let mut frame = Vec::new();
             encoder.encode(message, &mut frame);
-            encoder.end(&mut frame);
             self.sent_bytes += HEADER_BYTES + frame.len();
             self.sent.push((node, message.content.clone()));
             let receiver = self.engines.get_mut(to).expect("a node");
@@ -195,9 +192,9 @@ impl TestCluster {
 }
 
 /// The bytes per registration, if each is alone, and has its own service and connection.
-fn bytes_each(protocol: u8) -> usize {
+fn bytes_each() -> usize {
     const COUNT: u64 = 900;
-    let mut cluster = TestCluster::new(protocol, (0..SLOTS).map(row).collect());
+    let mut cluster = TestCluster::new((0..SLOTS).map(row).collect());
     for number in 0..COUNT {
         cluster.register(NODES[number as usize % 3], number, 1);
         cluster.run();
@@ -209,16 +206,15 @@ fn bytes_each(protocol: u8) -> usize {
 
 #[test]
 fn a_registration_of_200_random_bytes_costs_at_most_700_bytes_between_nodes() {
-    let (bytes, on_older_links) = (bytes_each(5), bytes_each(4));
+    let bytes = bytes_each();
 
-    println!("{bytes} B, and {on_older_links} B with protocol 4");
     assert!(bytes <= 700, "{bytes}");
 }
 
 #[test]
 fn a_record_does_not_return_to_its_node_even_if_the_client_has_replaced_it() {
     for node in [FIRST_REPLICA, FOLLOWER] {
-        let mut cluster = TestCluster::new(5, vec![row(0); SLOTS]);
+        let mut cluster = TestCluster::new(vec![row(0); SLOTS]);
         cluster.register(node, 7, 1);
         cluster.turn(node);
         cluster.register(node, 7, 2);
@@ -237,7 +233,7 @@ fn a_record_does_not_return_to_its_node_even_if_the_client_has_replaced_it() {
 
 #[test]
 fn changes_from_several_nodes_in_one_turn_reach_all_copies() {
-    let mut cluster = TestCluster::new(5, vec![row(0); 2]);
+    let mut cluster = TestCluster::new(vec![row(0); 2]);
     for number in 0..30 {
         cluster.register(NODES[number as usize % 3], number, 1);
     }
@@ -253,7 +249,7 @@ fn changes_from_several_nodes_in_one_turn_reach_all_copies() {
 #[test]
 fn a_response_that_waits_for_no_replica_is_followed_by_the_whole_record() {
     let without_first = SlotRow { first_replica: None, ..row(0) };
-    let mut cluster = TestCluster::new(5, vec![without_first; 2]);
+    let mut cluster = TestCluster::new(vec![without_first; 2]);
     cluster.register(FOLLOWER, 7, 1);
     cluster.run();
 
@@ -263,7 +259,7 @@ fn a_response_that_waits_for_no_replica_is_followed_by_the_whole_record() {
 
 #[test]
 fn a_follower_acknowledges_changes_only_once_it_is_the_learner() {
-    let mut cluster = TestCluster::new(5, vec![row(0); 2]);
+    let mut cluster = TestCluster::new(vec![row(0); 2]);
     cluster.register(OWNER, 7, 1);
     cluster.run();
     assert_eq!(cluster.count_sent(|from, _| from == FOLLOWER), 0);

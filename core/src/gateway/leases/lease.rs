@@ -244,7 +244,7 @@ impl Lease {
 
     /// When the lease is to be offered to its partner node.
     pub(super) fn offer_at(&self) -> Option<Instant> {
-        let partner = self.placement.partner.filter(|it| !it.is_older)?;
+        let partner = self.placement.partner?;
         let is_shared = self.sharing.shared == Some(SharedState::new(partner, self.stamp));
         let is_needed = self.is_misplaced() || !is_shared && self.terms.needs_copy();
         // A registration that may yet be refused is not passed on.

@@ -81,8 +81,6 @@ pub enum OfferOutcome {
 }
 
 impl LeaseMessage {
-    /// The first link protocol that has these messages.
-    pub const PROTOCOL: u8 = 3;
     /// The first link protocol in which the caller's [login](Caller::login) may follow a message.
     const LOGIN_PROTOCOL: u8 = 9;
     /// Their topic on a data link. They are sent as notices.

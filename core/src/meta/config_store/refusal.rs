@@ -4,7 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::link::NodeIdentity;
 use crate::limits;
 
 /// The first link protocol whose nodes can read configuration entries.
@@ -41,7 +40,8 @@ pub enum ConfigRefusal {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The cluster has no entries yet, and some of its nodes could not read them.
+    /// From a leader of release 0.5.0: the cluster has no entries yet, and some nodes may be unable to
+    /// read them.
     #[error(
         "config entries cannot be stored until every node of the cluster supports them: {nodes}"
     )]
@@ -60,7 +60,8 @@ pub enum ConfigRefusal {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The change needs upgraded settings, which some nodes of the cluster could not read.
+    /// From a leader of release 0.5.0: the change needs upgraded settings, which some nodes may be
+    /// unable to read.
     #[error("this change needs Rollcall 0.5 or later on every node of the cluster: {nodes}")]
     NotUpgraded {
         /// Those nodes, and the remedy for each.
@@ -89,54 +90,6 @@ pub enum ConfigPart {
     Tags,
     /// Its encrypted data key.
     DataKey,
-}
-
-/// What is known about the release of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeSupport {
-    /// How messages refer to the node.
-    pub label: String,
-    /// Its highest link protocol, or `None` if it has not been connected.
-    pub protocol: Option<u8>,
-}
-
-impl NodeSupport {
-    /// What a node has said about itself in a handshake.
-    pub fn of(identity: &NodeIdentity) -> Self {
-        Self { label: identity.label().into(), protocol: Some(identity.protocols.highest) }
-    }
-}
-
-impl ConfigRefusal {
-    /// Checks that all nodes of a cluster are known to have this link protocol.
-    pub fn check_support(
-        needed: u8,
-        nodes: impl IntoIterator<Item = NodeSupport>,
-    ) -> Result<(), Self> {
-        let describe = |NodeSupport { label, protocol }| match protocol {
-            Some(protocol) if protocol >= needed => None,
-            Some(_) => Some(format!("{label} runs an older release, upgrade it")),
-            None => Some(format!(
-                "{label} is not reachable and its release is unknown, start it or remove it from the cluster"
-            )),
-        };
-        let mut lacking: Vec<_> = nodes.into_iter().filter_map(describe).collect();
-        lacking.sort_unstable();
-        lacking.dedup();
-        if lacking.is_empty() {
-            return Ok(());
-        }
-        let named = limits::CONFIG_REFUSAL_NODES_MAX;
-        if let more @ 1.. = lacking.len().saturating_sub(named) {
-            lacking.truncate(named);
-            lacking.push(format!("and {more} more"));
-        }
-        let nodes = lacking.join("; ");
-        Err(match needed {
-            CONFIG_PROTOCOL => Self::NotSupportedByAllNodes { nodes },
-            _ => Self::NotUpgraded { nodes },
-        })
-    }
 }
 
 impl ConfigPart {

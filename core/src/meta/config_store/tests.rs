@@ -275,16 +275,3 @@ fn a_snapshot_has_another_layout_only_once_the_store_is_used() {
         assert!(bincode::deserialize::<Option<u8>>(&encoded).is_err());
     }
 }
-
-#[test]
-fn a_refusal_names_the_old_nodes_and_those_that_are_unknown() {
-    let node = |label: &str, protocol| NodeSupport { label: label.to_owned(), protocol };
-    let nodes = [node("n1", Some(4)), node("n2", Some(3)), node("n3", None)];
-
-    let refusal = ConfigRefusal::check_support(CONFIG_PROTOCOL, nodes).expect_err("two nodes");
-
-    let text = refusal.to_string();
-    assert!(text.contains("n2 runs an older release") && text.contains("n3 is not reachable"));
-    assert!(!text.contains("n1"));
-    assert_eq!(ConfigRefusal::check_support(CONFIG_PROTOCOL, [node("n1", Some(5))]), Ok(()));
-}

@@ -132,7 +132,7 @@ pub enum Action {
     InstallSavedTable(Arc<SlotTable>),
     /// Renew this node's lease with the leader.
     RenewLease(NodeId),
-    /// Send a health report to the leader, if it speaks link protocol 2.
+    /// Send a health report to the leader.
     SendReport(NodeId, HealthReport),
     /// Send the health of the cluster to these nodes.
     SendSummary(Vec<NodeId>, HealthSummary),

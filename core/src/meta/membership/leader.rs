@@ -139,7 +139,7 @@ impl Leader {
     }
 
     /// The member whose removal repairs the data links. The choice needs the view of every member,
-    /// so there is none while some do not speak link protocol 2.
+    /// so there is none until all have reported.
     fn unreachable_node<'a>(&self, turn: &Turn<'a>) -> Option<&'a NodeRecord> {
         let state = turn.state();
         if !state.nodes().all(|node| self.board.of(node).is_some()) {

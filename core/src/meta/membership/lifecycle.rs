@@ -148,7 +148,7 @@ impl Lifecycle {
 
     /// A node that the leader does not hear can still join through another meta node. It would take
     /// back the slots that only it has, and lose its lease again, so that no takeover ever ends.
-    /// A summary shows that the leader hears it. An older leader sends none.
+    /// A summary shows that the leader hears it.
     fn awaits_summary(&self, turn: &Turn<'_>, summary_at: SteadyTime) -> bool {
         self.removals > 1
             && summary_at < self.removed_at

@@ -1,6 +1,6 @@
 //! The health reports that nodes send to the leader, and the summary that it returns.
 //!
-//! They need link protocol 2. Leases do not depend on them, so older nodes take part as before.
+//! Leases do not depend on them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -193,7 +193,7 @@ impl Reporter {
         let is_founded = turn.has_leader() && state.parameters().is_some();
         let founder = self.summary.founder;
         self.without_founder.update(turn.time, is_founded && founder.is_none());
-        // An older leader names none.
+        // If the leader's summaries do not arrive, the node joins without knowing the founder.
         let has_waited = self.without_founder.has_lasted(turn.time, limits::FOUNDER_TIMEOUT);
         let is_first = founder == Some(turn.me.id) || has_waited;
         is_founded && (state.slots().is_some() || !turn.me.roles.data || is_first)

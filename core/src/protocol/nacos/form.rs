@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 use super::raw_instance::RawInstance;
 use super::request::{NacosRequestError, RequestFields};
 use super::{Instance, NacosService, multipart};
 use crate::protocol::http::{ParameterError, Parameters, parameters};
 
 /// The decoded parameters of a request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Form(BTreeMap<String, String>);
 
 impl Form {

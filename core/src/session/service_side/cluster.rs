@@ -11,7 +11,6 @@ mod digests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
@@ -38,9 +37,6 @@ use super::list_requests::{ListRequest, ListRequests};
 use super::registrations::SessionRegistrations;
 use departed::{DepartedPublishers, DepartureRecorder};
 use digests::DigestCursor;
-
-/// The first link protocol version in which an owner takes a digest for a resync after a failover.
-const TAKEOVER_DIGEST_PROTOCOL: u8 = 5;
 
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
@@ -110,11 +106,6 @@ impl SessionCluster {
     /// Tombstones need no timer of their own, because digests are due often enough.
     pub(super) fn next_timeout(&self) -> Instant {
         if self.resyncs_due.is_empty() { self.digests_due } else { Instant::default() }
-    }
-
-    /// How long a request about a service stays unanswered before it counts as lost.
-    pub(super) fn resend_after(&self, context: &SessionContext, id: &DataInfoId) -> Duration {
-        resend::timeout(&context.protocols, self.owner_of(id))
     }
 
     fn owner_of(&self, id: &DataInfoId) -> NodeId {
@@ -249,17 +240,11 @@ impl SessionClusterHandler<'_> {
         let slot = self.context.identity.slot(message.data_info_id());
         if let ToData::Put { data_info_id, token, publisher } = &mut message {
             let (me, row) = (self.context.identity.me.node, self.cluster.table.row(slot));
-            if row.has_replica_on(me) && self.context.protocols.supports(row.owner, 5) {
+            if row.has_replica_on(me) {
                 *token = self.cluster.retained.retain(*token, data_info_id, publisher);
             }
         }
         self.send(slot, PeerPayload::ToData(message));
-    }
-
-    /// Whether the owner of a service understands the messages of a link protocol.
-    pub(super) fn owner_supports(&self, id: &DataInfoId, protocol: u8) -> bool {
-        let owner = self.cluster.owner_of(id);
-        owner == self.context.identity.me.node || self.context.protocols.supports(owner, protocol)
     }
 
     /// Records a request for a list. Returns false if the same request is under way.
@@ -268,7 +253,7 @@ impl SessionClusterHandler<'_> {
         let request = ListRequest {
             owner: self.cluster.owner_of(id),
             above: (have > viewed).then_some(have),
-            timeout: self.cluster.resend_after(self.context, id),
+            timeout: limits::PEER_RESEND_AFTER,
         };
         self.cluster.list_requests.admit(self.now, id, request)
     }
@@ -396,12 +381,8 @@ impl SessionClusterHandler<'_> {
         let (mut resynced, mut digested) = (Vec::new(), Vec::new());
         for &slot in slots {
             let (row, is_used) = (self.cluster.table.row(slot), self.has_used(slot));
-            let takes_digest = || {
-                let protocols = &context.protocols;
-                row.is_clean_takeover && protocols.supports(row.owner, TAKEOVER_DIGEST_PROTOCOL)
-            };
             if row.owner == context.identity.me.node
-                || row.awaits_sessions() && !(is_used && takes_digest())
+                || row.awaits_sessions() && !(is_used && row.is_clean_takeover)
             {
                 resynced.push(slot);
             } else if is_used {

@@ -123,7 +123,7 @@ impl ServiceHandler<'_> {
                 Some(DatumVersion::UNKNOWN)
             }
         };
-        if written.is_some() || self.cluster().is_some_and(|it| !it.owner_supports(&service, 6)) {
+        if written.is_some() {
             return self.pass_barrier(core, number, kind, &service, written);
         }
         let reads = &mut self.side.reads;

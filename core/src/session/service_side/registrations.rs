@@ -542,12 +542,12 @@ impl SessionRegistrations {
     }
 
     /// Handles overdue changes and ends grace periods. `is_degraded` selects the services whose
-    /// owner cannot answer, and `resend_after` gives the time after which a change counts as lost.
+    /// owner cannot answer, and `resend_after` is the time after which a change counts as lost.
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
         is_degraded: impl Fn(&DataInfoId) -> bool,
-        resend_after: impl Fn(&DataInfoId) -> Duration,
+        resend_after: Duration,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let now = now.monotonic;
@@ -559,7 +559,7 @@ impl SessionRegistrations {
         }
         self.changes.end_turn(now);
         while let Some(token) = self.changes.pop_overdue(now) {
-            self.on_overdue(now, token, &is_degraded, &resend_after, actions);
+            self.on_overdue(now, token, &is_degraded, resend_after, actions);
         }
         while let Some(connect_id) = self.graces.pop_expired(now) {
             self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);

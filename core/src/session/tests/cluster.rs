@@ -317,12 +317,9 @@ fn after_a_reconnect_the_owner_gets_the_registrations_before_the_interests() {
 
 #[test]
 fn a_new_owner_gets_the_registrations_before_the_interests() {
-    for (is_clean, protocol, first) in
-        [(false, 5, "resync"), (true, 4, "resync"), (true, 5, "digest")]
-    {
+    for (is_clean, first) in [(false, "resync"), (true, "digest")] {
         let mut fixture = ClusterFixture::publishing();
         fixture.row.is_clean_takeover = is_clean;
-        fixture.session.set_peer_protocol(NEXT, protocol);
 
         fixture.hand_over(None);
 

@@ -423,7 +423,6 @@ fn late_messages_of_an_old_link_are_dropped() {
     let send = |link, (encoder, decoder): &mut (PeerEncoder, PeerDecoder), number| {
         let mut output = Vec::new();
         encoder.encode(&numbered_message(number), &mut output);
-        encoder.end(&mut output);
         queues.read_stream(&peer, link, decoder, &output)
     };
 

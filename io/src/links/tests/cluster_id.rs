@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PROTOCOLS: [u8; 4] = [1, 2, 3, 4];
+const PROTOCOLS: [u8; 2] = [8, 9];
 
 /// Two nodes with presence links, of which the first dials the second.
 async fn linked(protocol: u8, first_id: Option<u64>) -> (TestLinkNode, TestLinkNode) {
@@ -109,24 +109,5 @@ fn another_name_or_generation_is_not_a_foreign_cluster_id() {
             let address = other.address.to_string();
             assert_eq!(one.links.foreign_cluster_at(&address), None);
         }
-    });
-}
-
-#[test]
-fn a_link_below_the_required_protocol_closes_and_its_peer_is_remembered() {
-    run(|| async {
-        let old = TestLinkNode::custom(1, LinkPurpose::PRESENCE, |identity| {
-            identity.protocols.highest = 3;
-        });
-        let new = TestLinkNode::custom(2, LinkPurpose::PRESENCE, |_| {});
-        old.connect_to(&new);
-        new.reaches(1).await;
-
-        new.local.require_protocol(4);
-
-        let table = new.local.link_table();
-        until(|| table.counts().refused["version"] > 0 && new.links.all().is_empty()).await;
-        let remembered = table.last_identity(NodeId(1));
-        assert_eq!(remembered.map(|it| it.protocols.highest), Some(3));
     });
 }

@@ -10,9 +10,7 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::text::near_matches;
-use rollcall_core::auth::{
-    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Pattern, Permission,
-};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, ImportState, Pattern, Permission};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::DataInfoId;
@@ -62,16 +60,6 @@ pub(crate) async fn change(
     }
 }
 
-/// The refusal while a node is linked that would reject passwords and show their hashes to readers.
-fn older_node(node: &dyn AdminNode) -> Option<String> {
-    let links = node.facts().cluster?.link_table().links();
-    let older = links.iter().find(|link| link.protocol < PASSWORD_PROTOCOL)?;
-    Some(format!(
-        "passwords, rotation and Nacos tokens need Rollcall 0.5 on all nodes: {} runs an older release, upgrade it",
-        older.hello.identity.name
-    ))
-}
-
 /// Why this key cannot be stored. The node's settings must be current.
 async fn obstacle(
     node: &dyn AdminNode,
@@ -90,11 +78,6 @@ async fn obstacle(
         return refuse(
             "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
         );
-    }
-    if !key.is_plain()
-        && let Some(why) = older_node(node)
-    {
-        return refuse(&why);
     }
     let anyway = call.params.boolean("anyway")?.unwrap_or_default();
     let existing = AccessKey::all(&node.meta());
@@ -163,11 +146,6 @@ pub(super) fn restored_value(
     let Some(key) = AccessKey::from_stored(id, &value) else {
         return Ok(value);
     };
-    if !key.is_plain()
-        && let Some(why) = older_node(node)
-    {
-        return Err(ApiError::Invalid { why });
-    }
     let existing = AccessKey::find(&node.meta(), id.data_id());
     let merged = existing.map(|it| key.clone().restored_over(&it, node.wall_ms()));
     Ok(merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string()))

@@ -22,13 +22,7 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         name: "scale",
         why: "must be milliseconds or legacy".to_owned(),
     })?;
-    let changed = settings::change(node, |state| {
-        let obstacles = node.time_scale_obstacles().join("; ");
-        if scale == TimeScale::Milliseconds && !obstacles.is_empty() {
-            return Ok(Err(format!("cannot switch to milliseconds: {obstacles}")));
-        }
-        Ok(Ok(Some(time_scale::command(state, scale))))
-    });
+    let changed = settings::change(node, |state| Ok(Ok(Some(time_scale::command(state, scale)))));
     changed.await?.map_err(|why| ApiError::Invalid { why })?;
     Ok(show(node))
 }

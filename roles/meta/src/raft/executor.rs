@@ -17,7 +17,6 @@ use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config_store::NodeSupport;
 use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
@@ -355,9 +354,7 @@ impl RaftPeers for LinkPeers {
         to: NodeId,
         request: Vec<u8>,
     ) -> Result<Vec<u8>, Unreachable> {
-        let is_supported = self.links.protocol(to) >= Some(compression::PROTOCOL);
-        let compressed = is_supported.then(|| compression::compress(&request));
-        let Some(compressed) = compressed.flatten() else {
+        let Some(compressed) = compression::compress(&request) else {
             return self.call(to, request).await;
         };
         let answer = self.links.request(to, COMPRESSED_RAFT, &compressed, JOIN_TIMEOUT);
@@ -380,10 +377,5 @@ impl RaftPeers for LinkPeers {
         let linked = self.local.link_table().links().into_iter();
         let mut known = linked.map(|link| link.hello.identity).chain([self.local.identity()]);
         known.find(|it| it.node == node).map(|it| it.name.into())
-    }
-
-    fn support_of(&self, node: NodeId) -> Option<NodeSupport> {
-        let identity = self.local.link_table().last_identity(node)?;
-        Some(NodeSupport::of(&identity))
     }
 }

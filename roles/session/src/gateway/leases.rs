@@ -1,10 +1,7 @@
 //! The leases of the HTTP front ends, and the messages about them that the worker carries.
 
-use rollcall_core::gateway::homes::LeaseSubject;
 use rollcall_core::gateway::leases::{LeaseEvent, LeaseMessage, LeaseReply, LeaseRequest};
 use rollcall_core::gateway::{Caller, Refusal};
-use rollcall_core::model::names::NodeId;
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::virtual_connections::{LeaseRoute, Reply};
 
 use super::Gateway;
@@ -55,18 +52,5 @@ impl Gateway {
     /// Whether this node is cut off from its cluster.
     pub(crate) fn is_isolated(&self) -> bool {
         self.table().homes().is_isolated()
-    }
-
-    /// Whether a session node has a link protocol without lease messages.
-    pub(crate) fn has_older_peers(&self) -> bool {
-        self.table().homes().has_older_nodes()
-    }
-
-    /// The home of an instance's lease, if that is such a node.
-    pub(crate) fn older_home_of(&self, instance: &Instance) -> Option<NodeId> {
-        let subject =
-            LeaseSubject::Instance { ip: instance.ip.as_str().into(), port: instance.port };
-        let placement = self.table().homes().place(&subject);
-        Some(placement.remote_home().filter(|it| it.is_older)?.node)
     }
 }

@@ -1,12 +1,10 @@
 //! Maps the HTTP writes of instances onto the gateway: an ephemeral instance is a lease, a persistent
 //! one is stored, and an update is an override.
 
-use std::rc::Rc;
-
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
+use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::OverrideChange;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -20,8 +18,6 @@ use rollcall_io::executor::rt;
 
 use super::Nacos;
 use super::http::{FormRequest, malformed};
-use super::naming::{INSTANCE, InstanceWrite, NamingOperation, ROUTES};
-use super::route_table;
 use super::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
 
 /// The code for an accepted heartbeat.
@@ -42,38 +38,6 @@ fn named_instance(form: &Form) -> Result<PersistentInstance, Refusal> {
 }
 
 impl Nacos {
-    /// Handles a write that an older node has forwarded. `endpoint` is the rest of its path.
-    pub(super) async fn write_instance(
-        self: &Rc<Self>,
-        caller: &Caller,
-        method: &str,
-        endpoint: &str,
-        form: &Form,
-    ) -> Result<NacosHttpResult, Refusal> {
-        let operation = route_table::find(ROUTES, method, &format!("{INSTANCE}{endpoint}"));
-        let Some(NamingOperation::Write(write)) = operation else {
-            return Err(Refusal::new(RefusalKind::NotFound, "unsupported request"));
-        };
-        // The caller's address is the one that the other node saw.
-        let is_local = false;
-        let request = FormRequest { caller, form, is_local };
-        self.perform_write(write, &request).await
-    }
-
-    pub(super) async fn perform_write(
-        self: &Rc<Self>,
-        write: InstanceWrite,
-        request: &FormRequest<'_>,
-    ) -> Result<NacosHttpResult, Refusal> {
-        match write {
-            InstanceWrite::Register => self.register(request).await?,
-            InstanceWrite::Update => self.update(request).await?,
-            InstanceWrite::Deregister => self.deregister(request).await?,
-            InstanceWrite::Heartbeat => return self.on_heartbeat(request).await,
-        }
-        Ok(NacosHttpResult::ok())
-    }
-
     /// Sets the health of a persistent instance.
     pub(super) async fn set_health(
         &self,
@@ -114,7 +78,7 @@ impl Nacos {
         rules::check_names(service, instances).map_err(malformed)
     }
 
-    async fn register(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
+    pub(super) async fn register(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         // In the v3 API, a valid `true` makes the request a heartbeat.
         request.form.boolean("heartBeat").map_err(malformed)?;
         let named = named_instance(request.form)?;
@@ -129,7 +93,7 @@ impl Nacos {
         }
     }
 
-    async fn deregister(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
+    pub(super) async fn deregister(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         let named = named_instance(request.form)?;
         if !named.instance.ephemeral {
             return self.store(request, StoredChange::Deregister(named)).await;
@@ -138,7 +102,10 @@ impl Nacos {
         self.gateway.lease(request.caller, end).await.map(drop)
     }
 
-    async fn on_heartbeat(&self, request: &FormRequest<'_>) -> Result<NacosHttpResult, Refusal> {
+    pub(super) async fn on_heartbeat(
+        &self,
+        request: &FormRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
         let service = NacosService::from_form(request.form)?;
         let NacosHeartbeat { instance, is_full } =
             NacosHeartbeat::from_form(request.form).map_err(malformed)?;
@@ -167,7 +134,7 @@ impl Nacos {
 
     /// Overrides the fields that the request has. Its metadata replaces that of earlier updates, and
     /// lies over the registered metadata.
-    async fn update(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
+    pub(super) async fn update(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         let named = named_instance(request.form)?;
         let mut edit = InstanceEdit::from_form(request.form).map_err(malformed)?;
         let metadata = edit.metadata.iter().flatten();
@@ -178,17 +145,14 @@ impl Nacos {
             replaces_metadata: edit.metadata.is_some(),
             ..OverrideChange::default()
         };
-        let has_older_peers = self.gateway.has_older_peers();
         let is_set = |timer: HeartbeatTimer| named.instance.metadata.get(timer.key()).is_some();
         let sets_timers = HeartbeatTimer::ALL.into_iter().any(is_set);
         self.override_instance(request, &named, change).await?;
-        if named.instance.ephemeral && (has_older_peers || sets_timers) {
+        if named.instance.ephemeral && sets_timers {
             return self.rewrite_lease(request, &named).await;
         }
-        // An override has no health, and older nodes do not obey it.
-        if !has_older_peers {
-            (edit.enabled, edit.weight, edit.metadata) = (None, None, None);
-        }
+        // The override covers these fields. It has no health, which is stored with the instance.
+        (edit.enabled, edit.weight, edit.metadata) = (None, None, None);
         if named.instance.ephemeral || edit == InstanceEdit::default() {
             return Ok(());
         }
@@ -229,16 +193,14 @@ impl Nacos {
         result
     }
 
-    /// Registers the caller's lease again with the timers of its override, or with all of it while
-    /// some nodes do not obey overrides. An older home has done that itself.
+    /// Registers the caller's lease again with the timers of its override.
     async fn rewrite_lease(
         &self,
         request: &FormRequest<'_>,
         named: &PersistentInstance,
     ) -> Result<(), Refusal> {
         let (gateway, instance) = (&self.gateway, &named.instance);
-        let grant = self.authorize(request.caller, Permission::Publish, &named.service);
-        let (Ok(grant), None) = (grant, gateway.older_home_of(instance)) else {
+        let Ok(grant) = self.authorize(request.caller, Permission::Publish, &named.service) else {
             return Ok(());
         };
         let renewal = LeaseRequest::renew_instance(grant.service().clone(), instance, false);
@@ -256,10 +218,8 @@ impl Nacos {
             return Ok(());
         };
         let mut own = match Instance::parse(&newest.published) {
-            Some(published) if !gateway.has_older_peers() => {
-                with_timers(published, &newest.instance)
-            }
-            _ => newest.instance,
+            Some(published) => with_timers(published, &newest.instance),
+            None => newest.instance,
         };
         // The listing may be older than the renewal.
         own.healthy = instance.healthy;

@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_base::http::reply;
 use rollcall_core::gateway::Refusal;
@@ -14,17 +13,23 @@ use serde_json::json;
 use crate::gateway::Endpoints;
 
 use super::Nacos;
-use super::http::{FormRequest, RoutedRequest, malformed};
+use super::http::{RoutedRequest, malformed};
 use super::route_table::Route;
 use super::versions::{self, ApiVersion, NacosHttpResult};
 
-use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Statuses, Write};
+use NamingOperation::{
+    Deregister, Get, Heartbeat, List, LogIn, Register, RemoveMetadata, SetHealth, SetMetadata,
+    Statuses, Update,
+};
 
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NamingOperation {
     Get,
-    Write(InstanceWrite),
+    Register,
+    Update,
+    Deregister,
+    Heartbeat,
     List,
     Statuses,
     SetMetadata,
@@ -33,21 +38,7 @@ pub(super) enum NamingOperation {
     LogIn,
 }
 
-/// A write that older nodes forward to the home of an instance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InstanceWrite {
-    Register,
-    Update,
-    Deregister,
-    Heartbeat,
-}
-
-const REGISTER: NamingOperation = Write(InstanceWrite::Register);
-const UPDATE: NamingOperation = Write(InstanceWrite::Update);
-const DEREGISTER: NamingOperation = Write(InstanceWrite::Deregister);
-const HEARTBEAT: NamingOperation = Write(InstanceWrite::Heartbeat);
-
-pub(super) const INSTANCE: &str = "/nacos/v1/ns/instance";
+const INSTANCE: &str = "/nacos/v1/ns/instance";
 const INSTANCE_V2: &str = "/nacos/v2/ns/instance";
 const INSTANCE_V3: &str = "/nacos/v3/client/ns/instance";
 const INSTANCE_ADMIN: &str = "/nacos/v3/admin/ns/instance";
@@ -57,29 +48,29 @@ const METADATA_ADMIN: &str = "/nacos/v3/admin/ns/instance/metadata/batch";
 
 pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("GET", INSTANCE, Get),
-    Route::new("POST", INSTANCE, REGISTER),
-    Route::new("PUT", INSTANCE, UPDATE),
-    Route::new("PATCH", INSTANCE, UPDATE),
-    Route::new("DELETE", INSTANCE, DEREGISTER),
+    Route::new("POST", INSTANCE, Register),
+    Route::new("PUT", INSTANCE, Update),
+    Route::new("PATCH", INSTANCE, Update),
+    Route::new("DELETE", INSTANCE, Deregister),
     Route::new("GET", INSTANCE_V2, Get),
-    Route::new("POST", INSTANCE_V2, REGISTER),
-    Route::new("PUT", INSTANCE_V2, UPDATE),
-    Route::new("PATCH", INSTANCE_V2, UPDATE),
-    Route::new("DELETE", INSTANCE_V2, DEREGISTER),
+    Route::new("POST", INSTANCE_V2, Register),
+    Route::new("PUT", INSTANCE_V2, Update),
+    Route::new("PATCH", INSTANCE_V2, Update),
+    Route::new("DELETE", INSTANCE_V2, Deregister),
     Route::new("GET", INSTANCE_V3, Get),
-    Route::new("POST", INSTANCE_V3, REGISTER),
-    Route::new("PUT", INSTANCE_V3, UPDATE),
-    Route::new("PATCH", INSTANCE_V3, UPDATE),
-    Route::new("DELETE", INSTANCE_V3, DEREGISTER),
+    Route::new("POST", INSTANCE_V3, Register),
+    Route::new("PUT", INSTANCE_V3, Update),
+    Route::new("PATCH", INSTANCE_V3, Update),
+    Route::new("DELETE", INSTANCE_V3, Deregister),
     Route::new("GET", INSTANCE_ADMIN, Get),
-    Route::new("POST", INSTANCE_ADMIN, REGISTER),
-    Route::new("PUT", INSTANCE_ADMIN, UPDATE),
-    Route::new("DELETE", INSTANCE_ADMIN, DEREGISTER),
-    Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", UPDATE),
-    Route::new("PUT", "/nacos/v3/console/ns/instance", UPDATE),
-    Route::new("PUT", "/nacos/v1/ns/instance/beat", HEARTBEAT),
-    Route::new("PUT", "/nacos/v2/ns/instance/beat", HEARTBEAT),
-    Route::new("PUT", "/nacos/v3/client/ns/instance/beat", HEARTBEAT),
+    Route::new("POST", INSTANCE_ADMIN, Register),
+    Route::new("PUT", INSTANCE_ADMIN, Update),
+    Route::new("DELETE", INSTANCE_ADMIN, Deregister),
+    Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", Update),
+    Route::new("PUT", "/nacos/v3/console/ns/instance", Update),
+    Route::new("PUT", "/nacos/v1/ns/instance/beat", Heartbeat),
+    Route::new("PUT", "/nacos/v2/ns/instance/beat", Heartbeat),
+    Route::new("PUT", "/nacos/v3/client/ns/instance/beat", Heartbeat),
     Route::new("GET", "/nacos/v1/ns/instance/statuses", Statuses),
     Route::new("GET", "/nacos/v2/ns/instance/statuses/*", Statuses),
     Route::new("GET", "/nacos/v1/ns/instance/list", List),
@@ -111,14 +102,13 @@ impl Nacos {
         let endpoints = Endpoints::of(routed.http);
         let is_v3 = call.version() == ApiVersion::V3;
         let result = match operation {
-            REGISTER if is_v3 && request.form.boolean("heartBeat") == Ok(Some(true)) => {
+            Register if is_v3 && request.form.boolean("heartBeat") == Ok(Some(true)) => {
                 return self.respond_to_heartbeat(routed).await;
             }
-            Write(InstanceWrite::Heartbeat) => return self.respond_to_heartbeat(routed).await,
-            Write(write) => {
-                let method = routed.http.head.method.as_str();
-                self.route_write(write, method, request).await?
-            }
+            Heartbeat => return self.respond_to_heartbeat(routed).await,
+            Register => self.register(request).await.map(|()| NacosHttpResult::ok())?,
+            Update => self.update(request).await.map(|()| NacosHttpResult::ok())?,
+            Deregister => self.deregister(request).await.map(|()| NacosHttpResult::ok())?,
             Get => self.get_instance(call, request, endpoints).await?,
             // Nacos 3 clients get the instances without the service around them.
             List if is_v3 => {
@@ -139,35 +129,13 @@ impl Nacos {
         self: &Rc<Self>,
         routed: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let request = routed.form_request();
-        let result = self.route_write(InstanceWrite::Heartbeat, "PUT", &request);
-        let result = result.await?;
+        let result = self.on_heartbeat(&routed.form_request()).await?;
+        self.gateway.refuse_if_moving()?;
         Ok(match routed.call.version() {
-            ApiVersion::V3 => versions::v3_heartbeat_response(routed.call, result),
+            ApiVersion::V3 => versions::v3_heartbeat_response(&result),
             // The v2 API has no envelope here.
-            _ if result.status == StatusCode::OK => reply::typed(reply::JSON, result.body),
-            _ => routed.respond(result),
+            _ => reply::typed(reply::JSON, result.body),
         })
-    }
-
-    /// Handles a write here, unless an older node is the home of its instance.
-    async fn route_write(
-        self: &Rc<Self>,
-        write: InstanceWrite,
-        method: &str,
-        request: &FormRequest<'_>,
-    ) -> Result<NacosHttpResult, Refusal> {
-        let is_heartbeat = write == InstanceWrite::Heartbeat;
-        let endpoint = if is_heartbeat { "/beat" } else { "" };
-        let forwarded = self.forward_to_older_home(request.caller, method, endpoint, request.form);
-        let result = match forwarded.await {
-            Some(result) => result,
-            None => self.perform_write(write, request).await?,
-        };
-        if is_heartbeat && result.status == StatusCode::OK {
-            self.gateway.refuse_if_moving()?;
-        }
-        Ok(result)
     }
 
     /// Clients that have a user name and a password request a token first.

@@ -10,7 +10,7 @@ use rollcall_io::http::{HttpRequest, RequestHead};
 use crate::gateway::HttpWork;
 
 use super::config_store::{self, ConfigOperation};
-use super::naming::{self, InstanceWrite, NamingOperation};
+use super::naming::{self, NamingOperation};
 use super::route_table::find;
 use super::tools::{self, ToolOperation};
 
@@ -43,9 +43,7 @@ impl NacosOperation {
     pub(crate) fn is_vital(&self) -> bool {
         use ToolOperation::{ListServers, Liveness, Metrics, Readiness, Status};
         match self.area {
-            Some(AreaOperation::Naming(it)) => {
-                it == NamingOperation::Write(InstanceWrite::Heartbeat)
-            }
+            Some(AreaOperation::Naming(it)) => it == NamingOperation::Heartbeat,
             // SDKs read the server's status from its metrics.
             Some(AreaOperation::Tool(it)) => {
                 matches!(it, Liveness | Readiness | Status | Metrics | ListServers)
@@ -58,7 +56,7 @@ impl NacosOperation {
     /// Returns `None` if the request bypasses admission control.
     pub(crate) fn work(&self, request: &HttpRequest) -> Option<HttpWork> {
         use AreaOperation::{Config, Naming};
-        use NamingOperation::{List, LogIn, Write};
+        use NamingOperation::{Deregister, List, LogIn, Register};
         let instance_class = || {
             if has_parameter(request, "ephemeral=false") {
                 WorkClass::StoredWrite
@@ -71,9 +69,9 @@ impl NacosOperation {
         Some(match self.area.filter(|_| !self.is_vital())? {
             // Passwords have their own queue. After a failed login, an SDK may let its token expire.
             Naming(LogIn) => return None,
-            Naming(Write(InstanceWrite::Register)) if is_v3_heartbeat() => return None,
-            Naming(Write(InstanceWrite::Register)) => HttpWork::Refusable(instance_class()),
-            Naming(Write(InstanceWrite::Deregister)) => HttpWork::Deregistration(instance_class()),
+            Naming(Register) if is_v3_heartbeat() => return None,
+            Naming(Register) => HttpWork::Refusable(instance_class()),
+            Naming(Deregister) => HttpWork::Deregistration(instance_class()),
             // If its first poll fails, an SDK returns an empty list or stops polling.
             Naming(List) if is_from_sdk(&request.head) => HttpWork::Unrefusable(WorkClass::Read),
             // The client would repeat it without a pause.

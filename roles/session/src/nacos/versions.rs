@@ -145,10 +145,7 @@ struct HeartbeatResult {
 }
 
 /// Renders the v1 result of a heartbeat for a v3 client.
-pub(super) fn v3_heartbeat_response(call: &NacosHttpCall, result: NacosHttpResult) -> HttpResponse {
-    if result.status != StatusCode::OK {
-        return call.response(result);
-    }
+pub(super) fn v3_heartbeat_response(result: &NacosHttpResult) -> HttpResponse {
     match serde_json::from_slice(&result.body) {
         Ok(HeartbeatResult { code: HEARTBEAT_UNKNOWN }) => {
             let (code, message) = NO_INSTANCE;

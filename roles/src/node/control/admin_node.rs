@@ -96,11 +96,6 @@ impl admin::AdminNode for Control {
         self.whole_answer.take()
     }
 
-    fn time_scale_obstacles(&self) -> Vec<String> {
-        let member = self.member.get();
-        member.map_or_else(Vec::new, |it| it.time_scale_obstacles())
-    }
-
     fn meta(&self) -> Ref<'_, MetaState> {
         self.settings.state()
     }

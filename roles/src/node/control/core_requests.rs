@@ -24,9 +24,6 @@ impl Control {
             ControlRequest::Resolve(names) => {
                 ControlResponse::Resolve(admin::services_named(self as _, names).await?)
             }
-            ControlRequest::Forward(home, forwarded) => {
-                ControlResponse::Forward(self.member.get()?.forward_request(home, forwarded).await?)
-            }
             ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
             ControlRequest::Config(request) => {
                 ControlResponse::Config(self.write_for_client(*request).await)

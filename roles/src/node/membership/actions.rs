@@ -17,21 +17,15 @@ use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW};
 use super::notices;
 
-/// A `HealthReport` to the leader, without a response.
-pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(5);
 /// A `HealthSummary` from the leader, without a response.
 pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(6);
-/// The link protocol that has those topics.
-const HEALTH_PROTOCOL: u8 = 2;
-/// A `HealthReport` and then its `condition` field. It replaces [`HEALTH_REPORT`].
+/// A `HealthReport` and then its `condition` field, to the leader, without a response.
 pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
-/// The link protocol that has that topic.
-const CONDITION_PROTOCOL: u8 = 6;
 /// A `HealthReport` and then its `condition` and `load` fields. It replaces [`HEALTH_REPORT_WITH_CONDITION`].
 pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
 /// A `HealthSummary` and then its `loads` field. It replaces [`HEALTH_SUMMARY`].
 pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
-/// The link protocol that has those topics.
+/// The link protocol that has the two topics with loads.
 const LOAD_PROTOCOL: u8 = 9;
 
 impl ClusterMember {
@@ -42,14 +36,8 @@ impl ClusterMember {
             }
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
-            Action::Applied(index, command) => {
-                self.exclude_earlier_releases();
-                self.state_server.on_committed(index, &command);
-            }
-            Action::Restored(index) => {
-                self.exclude_earlier_releases();
-                self.state_server.on_snapshot(index);
-            }
+            Action::Applied(index, command) => self.state_server.on_committed(index, &command),
+            Action::Restored(index) => self.state_server.on_snapshot(index),
             Action::SetCluster(parameters, generation) => {
                 self.local.set_cluster(parameters.cluster.0, u64::from(generation));
             }
@@ -153,11 +141,9 @@ impl ClusterMember {
         if self.links.protocol(leader) >= Some(LOAD_PROTOCOL) {
             let body = encode(&(report, report.condition, report.load));
             self.send_health(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
-        } else if self.links.protocol(leader) >= Some(CONDITION_PROTOCOL) {
+        } else {
             let body = encode(&(report, report.condition));
             self.send_health(&[leader], HEALTH_REPORT_WITH_CONDITION, &body);
-        } else {
-            self.send_health(&[leader], HEALTH_REPORT, &encode(report));
         }
     }
 
@@ -171,10 +157,8 @@ impl ClusterMember {
 
     fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {
         for &node in nodes {
-            if self.links.protocol(node) >= Some(HEALTH_PROTOCOL) {
-                // A lost message is covered by the next one.
-                let _ = self.links.notify(node, topic, body);
-            }
+            // A lost message is covered by the next one.
+            let _ = self.links.notify(node, topic, body);
         }
     }
 

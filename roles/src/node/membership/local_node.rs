@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
 use rollcall_admin as admin;
-use rollcall_base::messages::{ForwardedRequest, ToControl, ToCore};
+use rollcall_base::messages::ToCore;
 use rollcall_core::model::names::CoreId;
 
 use crate::node::admin_settings::AdminSettings;
@@ -32,16 +32,6 @@ impl LocalNode {
     pub(super) fn broadcast(&self, message: impl FnMut() -> ToCore) {
         if let Some(cores) = self.cores.upgrade() {
             cores.broadcast(message);
-        }
-    }
-
-    /// Executes a Nacos request that a peer forwarded. The first core tracks all heartbeats.
-    pub(super) async fn execute_forwarded(&self, request: ForwardedRequest) -> Option<Vec<u8>> {
-        let cores = self.cores.upgrade()?;
-        let reply = cores.request(CoreId(0), |ticket| ToCore::Forwarded(ticket, request));
-        match reply.await {
-            Ok(ToControl::ForwardedResponse(_, response)) => Some(response),
-            _ => None,
         }
     }
 }

@@ -52,8 +52,8 @@ pub(crate) struct ClusterMember {
     pub(super) is_changing_roles: Cell<bool>,
     pub(super) state_server: StateServer,
     pub(super) clients: ClientCounts,
-    /// The cached slot statistics, with the version of their table and whether zones count.
-    pub(super) slot_stats: RefCell<((TableVersion, bool), SlotFacts)>,
+    /// The cached slot statistics, with the version of their table.
+    pub(super) slot_stats: RefCell<(TableVersion, SlotFacts)>,
     /// Wakes the task that runs the machine's timeouts.
     timer: Cell<Option<Waker>>,
     /// The tasks that wait for a change of the machine.
@@ -83,7 +83,6 @@ impl ClusterMember {
         self.set_raft(raft);
         rt::spawn(Rc::clone(self).run_timeouts());
         rt::spawn(Rc::clone(self).balance_clients());
-        rt::spawn(Rc::clone(self).guard_time_scale());
         rt::spawn(Rc::clone(self).mark_uptime());
         rt::spawn(Rc::clone(self).fill_history_gaps());
         rt::spawn(Rc::clone(self).learn_config_shares());

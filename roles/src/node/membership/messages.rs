@@ -2,14 +2,14 @@
 
 use rollcall_core::cluster::link::{LinkTopic, compression};
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult, EncodedState};
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult, EncodedState};
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::NodeId;
 use rollcall_meta::database::{decode, encode};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-/// A long poll: [`FollowRequest`], answered by [`FollowResponse`] on a change or after a timeout.
+/// A long poll for another leader: [`FollowRequest`], answered by [`FollowResponse`].
 pub(super) const FOLLOW: LinkTopic = LinkTopic(1);
 /// A [`ClusterCommand`], answered by [`ProposeResponse`].
 pub(super) const PROPOSE: LinkTopic = LinkTopic(2);
@@ -17,7 +17,7 @@ pub(super) const PROPOSE: LinkTopic = LinkTopic(2);
 pub(super) const NODE_REQUEST: LinkTopic = LinkTopic(3);
 /// A [`LeaseRenewal`], without a response.
 pub(super) const RENEW: LinkTopic = LinkTopic(4);
-/// A [`TransferRequest`], answered by [`TransferResponse`]. Since protocol 2.
+/// A [`TransferRequest`], answered by [`TransferResponse`].
 pub(super) const TRANSFER: LinkTopic = LinkTopic(7);
 
 /// A node's heartbeat to the leader.
@@ -37,21 +37,19 @@ pub(super) struct FollowRequest {
     pub(super) leader: Option<NodeId>,
 }
 
-/// The changes, and the current leader.
+/// The current leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FollowResponse {
     pub(super) leader: Option<NodeId>,
-    #[serde(rename = "news")]
+    /// Always empty, but release 0.5.0 cannot decode a response without it.
     pub(super) changes: ClusterChanges,
 }
 
-/// The changes that a follower lacks.
+/// The layout of the changes in a [`FollowResponse`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ClusterChanges {
     /// The commands in log order; empty if there are none.
     Commands(Vec<(LogIndex, ClusterCommand)>),
-    /// The whole state at this log index.
-    State(LogIndex, Box<ClusterState>),
 }
 
 /// A log index at or after the command, and the command's outcome.
@@ -68,7 +66,7 @@ pub(super) struct TransferRequest {
 /// What a [`TransferRequest`] asks for.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Wanted {
-    /// A long poll, like [`FOLLOW`].
+    /// A long poll, which ends at a new command, another leader or a timeout.
     Changes(FollowRequest),
     /// The bytes of a payload from this offset on.
     Piece(Payload, usize),
@@ -94,11 +92,10 @@ pub(super) enum TransferResponse {
 }
 
 impl TransferResponse {
-    /// Encodes the response for a link with this protocol version.
-    pub(super) fn encode(&self, protocol: u8) -> Vec<u8> {
+    /// Encodes the response and compresses it if it has only slot changes.
+    pub(super) fn encode(&self) -> Vec<u8> {
         let encoded = encode(self);
-        if protocol >= compression::PROTOCOL
-            && let Self::Commands { commands, .. } = self
+        if let Self::Commands { commands, .. } = self
             && commands.iter().all(|(_, command)| matches!(command, ClusterCommand::Slots(_)))
             && let Some(compressed) = compression::compress(&encoded)
         {
@@ -130,7 +127,7 @@ pub(super) struct Payload {
 /// What a [`Payload`] decodes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum PayloadContent {
-    /// The [`ClusterState`] at the payload's index.
+    /// The cluster state at the payload's index.
     State,
     /// The [`ClusterCommand`] at that index.
     Command,

@@ -11,11 +11,10 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::api::peer_queries;
 use rollcall_admin::{AdminPeerQuery, LatePeers, PeerError, Pending};
-use rollcall_base::messages::ForwardedRequest;
+use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::gateway::stored::OWNER_LISTING_PROTOCOL;
 use rollcall_core::limits;
-use rollcall_core::meta::UPGRADE_PROTOCOL;
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::CoreCounts;
@@ -61,9 +60,8 @@ enum NodeRequestKind {
     /// To a meta node: remove this dead node from the voters. The response is success or a reason.
     #[serde(rename = "Dismiss")]
     RemoveVoter(NodeId),
-    /// A Nacos request for an instance whose heartbeats the recipient tracks. The response is JSON.
-    #[serde(rename = "Visit")]
-    Forwarded(ForwardedRequest),
+    /// No supported release sends it. It keeps the indexes of the following variants.
+    Retired,
     /// The response is [`NodePorts`].
     Ports,
     /// The response is the memory that the node gives to configuration entries.
@@ -75,14 +73,12 @@ enum NodeRequestKind {
 }
 
 impl NodeRequestKind {
-    /// The lowest link protocol that has this request.
+    /// The lowest supported link protocol that has this request.
     fn protocol(&self) -> u8 {
         match self {
             Self::AdminQuery(query) => query.protocol(),
-            Self::Ports => 3,
-            Self::ConfigShare | Self::ConfigVersions(_) => UPGRADE_PROTOCOL,
             Self::Applied(_) => OWNER_LISTING_PROTOCOL,
-            _ => 1,
+            _ => ProtocolRange::SUPPORTED.lowest,
         }
     }
 
@@ -100,11 +96,10 @@ impl NodeRequestKind {
 
     fn timeout(&self) -> Duration {
         match self {
-            Self::Counts | Self::Clients | Self::ConfigShare => COUNT_TIMEOUT,
+            Self::Counts | Self::Clients | Self::ConfigShare | Self::Retired => COUNT_TIMEOUT,
             Self::ConfigVersions(_) => limits::STATE_REQUEST_TIMEOUT,
             Self::AdminQuery(query) => peer_queries::timeout(query),
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
-            Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
             Self::Ports => limits::NODE_PORTS_TIMEOUT,
             Self::Applied(_) => limits::READ_BARRIER_TIMEOUT,
         }
@@ -162,16 +157,6 @@ impl ClusterMember {
         self.request(node, NodeRequestKind::AdminQuery(query))
     }
 
-    /// Forwards a Nacos request to another node; `None` on a timeout.
-    pub(crate) fn forward_request(
-        self: &Rc<Self>,
-        home: NodeId,
-        forwarded: ForwardedRequest,
-    ) -> Pending<Option<Vec<u8>>> {
-        let response = self.request(home, NodeRequestKind::Forwarded(forwarded));
-        Box::pin(async move { response.await.ok() })
-    }
-
     /// Fetches the client count of each node from the leader.
     pub(super) async fn fetch_client_counts(
         self: &Rc<Self>,
@@ -212,7 +197,7 @@ impl ClusterMember {
             NodeRequestKind::Clients => Some(encode(&self.clients.by_node())),
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
-            NodeRequestKind::Forwarded(forwarded) => self.node.execute_forwarded(forwarded).await,
+            NodeRequestKind::Retired => None,
             NodeRequestKind::ConfigShare => {
                 Some(encode(&self.node.settings.upgrade()?.config_memory.borrow().share()))
             }

@@ -9,7 +9,7 @@ use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta::database::{decode, encode};
 
 use super::actions::{
-    HEALTH_REPORT, HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_SUMMARY,
+    HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_SUMMARY,
     HEALTH_SUMMARY_WITH_LOADS,
 };
 use super::member::ClusterMember;
@@ -21,18 +21,15 @@ pub(super) struct MembershipService {
 }
 
 impl LinkService for MembershipService {
-    fn answer(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
+    fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         let member = self.member.get().cloned();
         let to_meta = member.clone().filter(|member| member.runs_meta());
         match topic {
-            FOLLOW | TRANSFER => {
-                let from = Rc::clone(from);
-                Box::pin(async move {
-                    let member = to_meta?;
-                    let state = || (member.last_index(), member.state().clone());
-                    member.state_server.answer(&from, topic, &body, state).await
-                })
-            }
+            FOLLOW | TRANSFER => Box::pin(async move {
+                let member = to_meta?;
+                let state = || (member.last_index(), member.state().clone());
+                member.state_server.answer(topic, &body, state).await
+            }),
             PROPOSE => Box::pin(async move {
                 let placed = to_meta?.on_propose(decode(&body)?).await;
                 Some(encode(&placed))
@@ -53,7 +50,6 @@ impl LinkService for MembershipService {
                 }
                 None
             }
-            HEALTH_REPORT => decode(&body).map(|report| Event::Report(node, report)),
             HEALTH_REPORT_WITH_CONDITION => decode(&body).map(|(report, condition)| {
                 Event::Report(node, HealthReport { condition, ..report })
             }),

@@ -1,13 +1,13 @@
 //! Serves the cluster state and its changes to the nodes that follow this meta node.
 //!
-//! A follower gets the commands that it lacks, or a snapshot if they are no longer retained. On
-//! protocol 2 it fetches a snapshot or a large command in pieces. All followers share one encoded
+//! A follower gets the commands that it lacks, or a snapshot if they are no longer retained. It
+//! fetches a snapshot or a large command in pieces. All followers share one encoded
 //! snapshot, and the server keeps nothing else about them.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use rollcall_core::cluster::link::{LinkTopic, Peer};
+use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, EncodedState};
@@ -15,7 +15,6 @@ use rollcall_core::meta::consensus::LogIndex;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::log_limit::KeyedLogLimiter;
 use rollcall_meta::database::{decode, encode};
 
 use super::change_signal::ChangeSignal;
@@ -37,7 +36,6 @@ struct ServerState {
     is_encoding: Cell<bool>,
     /// When a follower that is catching up was last served.
     used_at: Cell<Instant>,
-    oversize_log: RefCell<KeyedLogLimiter<NodeId>>,
     changed: ChangeSignal,
 }
 
@@ -73,17 +71,13 @@ impl StateServer {
     /// and its log index.
     pub(super) async fn answer(
         &self,
-        from: &Peer,
         topic: LinkTopic,
         body: &[u8],
         state: impl Fn() -> (LogIndex, ClusterState),
     ) -> Option<Vec<u8>> {
         match topic {
-            FOLLOW => Some(encode(&self.on_follow(from, decode(body)?, state).await?)),
-            TRANSFER => {
-                let response = self.on_transfer(decode(body)?, state).await;
-                Some(response.encode(from.protocol))
-            }
+            FOLLOW => Some(encode(&self.on_follow(decode(body)?).await)),
+            TRANSFER => Some(self.on_transfer(decode(body)?, state).await.encode()),
             _ => None,
         }
     }
@@ -99,46 +93,13 @@ impl StateServer {
         rt::timeout(limits::META_POLL_TIMEOUT, change).await;
     }
 
-    /// Serves a poll whose response has no pieces. `None` if the state does not fit in a frame.
-    async fn on_follow(
-        &self,
-        from: &Peer,
-        follow: FollowRequest,
-        state: impl Fn() -> (LogIndex, ClusterState),
-    ) -> Option<FollowResponse> {
+    /// Serves a poll for the leader.
+    async fn on_follow(&self, follow: FollowRequest) -> FollowResponse {
         self.wait_for_change(follow).await;
-        let leader = self.0.leader.get();
-        if self.0.recent.borrow().has_all_after(follow.after) {
-            let (commands, _) = self.batch(follow.after, limits::STATE_PIECE_BYTES_MAX);
-            let changes = ClusterChanges::Commands(commands);
-            return Some(FollowResponse { leader, changes });
+        FollowResponse {
+            leader: self.0.leader.get(),
+            changes: ClusterChanges::Commands(Vec::new()),
         }
-        let (index, state) = state();
-        let changes = ClusterChanges::State(index, Box::new(state));
-        let response = FollowResponse { leader, changes };
-        let bytes = bincode::serialized_size(&response).ok()?;
-        if bytes <= limits::LINK_FRAME_BYTES_MAX as u64 {
-            return Some(response);
-        }
-        drop(response);
-        self.log_oversize(from, bytes);
-        // The follower asks again at once, and measuring the state is not free.
-        rt::sleep(limits::META_POLL_TIMEOUT).await;
-        None
-    }
-
-    fn log_oversize(&self, to: &Peer, bytes: u64) {
-        let mut limiter = self.0.oversize_log.borrow_mut();
-        if limiter.allow(Clock::monotonic(), to.hello.identity.node).is_none() {
-            return;
-        }
-        tracing::error!(
-            target: "rollcall::cluster::member",
-            peer = &*to.hello.identity.name,
-            bytes,
-            max = limits::LINK_FRAME_BYTES_MAX,
-            "the cluster state is too large for a node of an earlier release; upgrade that node"
-        );
     }
 
     async fn on_transfer(

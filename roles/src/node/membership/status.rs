@@ -1,7 +1,7 @@
 //! The cluster status that the admin API and the metrics report.
 
 use rollcall_admin::{ClusterFacts, DiscoveryPreference, NodeEntry, RaftFacts, SlotFacts};
-use rollcall_core::cluster::slots::assigner::{NodeZones, assign};
+use rollcall_core::cluster::slots::assigner::assign;
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::drained;
@@ -55,10 +55,11 @@ impl ClusterMember {
     /// Cached for each table, because commands that wait for a change poll often.
     fn slot_facts(&self, table: &SlotTable) -> SlotFacts {
         let mut counted = self.slot_stats.borrow_mut();
-        let key = (table.version(), self.has_zone_aware_leader());
         let copies = (self.machine().copies(), self.machine().expected_copies());
-        if counted.0 != key || (counted.1.replica_count, counted.1.expected_copies) != copies {
-            *counted = (key, self.count_slots(table));
+        if counted.0 != table.version()
+            || (counted.1.replica_count, counted.1.expected_copies) != copies
+        {
+            *counted = (table.version(), self.count_slots(table));
         }
         let mut facts = counted.1.clone();
         if self.machine().are_handoffs_overdue() {
@@ -67,22 +68,12 @@ impl ClusterMember {
         facts
     }
 
-    /// An older leader moves no replica for its zone, so nobody should wait for that.
-    fn has_zone_aware_leader(&self) -> bool {
-        self.leader().is_some_and(|leader| {
-            leader == self.me().id || self.links.protocol(leader) >= Some(NodeZones::PROTOCOL)
-        })
-    }
-
     fn count_slots(&self, table: &SlotTable) -> SlotFacts {
         let is_leaving = |node: &&slots::SlotTableNode| node.state == NodeState::Leaving;
         let data = || table.nodes().iter().filter(|node| node.roles.data);
         let leaving: Vec<_> = data().filter(is_leaving).map(|node| node.id).collect();
         let (data, replicas) = (data().count() - leaving.len(), self.machine().copies());
-        let mut zones = NodeZones::default();
-        if self.has_zone_aware_leader() {
-            zones = self.state().zones();
-        }
+        let zones = self.state().zones();
         let target = assign(table, &zones, replicas);
         let mut facts = SlotFacts {
             count: target.len(),

@@ -63,9 +63,6 @@ impl Worker {
             ToCore::Response(number, answer) => {
                 self.frontends.apis.gateway.control.on_response(number, answer)
             }
-            ToCore::Forwarded(ticket, request) => {
-                self.frontends.apis.nacos.on_forwarded(ticket, request)
-            }
             ToCore::Stop => {
                 self.handler.engine.handle_data_event(data::Event::Seal);
                 self.shutdown.deadline = Some(self.now().monotonic + SEAL_TIMEOUT);

@@ -54,10 +54,8 @@ impl Worker {
     /// Gives the lease machine the session nodes, with what the links show of them.
     pub(super) fn update_homes(&self) {
         let nodes = self.transport.links.iter().flat_map(|links| {
-            let channels = links.channels.as_ref();
             links.sessions.iter().map(move |session| HomeCandidate {
                 is_unreachable: links.unreachable.contains(&session.node),
-                is_older: channels.is_some_and(|it| it.is_older(session.node)),
                 ..*session
             })
         });

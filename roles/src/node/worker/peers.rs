@@ -233,8 +233,6 @@ impl Worker {
                     self.handler.engine.on_linked(node);
                     let gateway = &self.frontends.apis.gateway;
                     gateway.on_lease_event(LeaseEvent::Linked(node));
-                    // The link shows whether the node has lease messages.
-                    self.update_homes();
                 }
                 PeerArrival::Lease(message) => {
                     let gateway = &self.frontends.apis.gateway;

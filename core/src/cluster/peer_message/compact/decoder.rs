@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use bincode::Options;
+
 use super::dictionary::read_similar;
 use super::records::read_id;
 use super::{Context, envelope, kind, shape};
 use crate::cluster::exchange::{DatumChange, ToData, ToSession, Token};
-use crate::cluster::peer_message::whole::read_bincode;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedEntry};
 use crate::cluster::replication::{
     Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
@@ -83,7 +84,8 @@ impl FrameReader<'_> {
     fn payload(&mut self, kind: u8) -> Option<PeerPayload> {
         Some(match kind {
             kind::BINCODE => {
-                read_bincode(read_similar(&mut self.input, &mut self.context.bincode)?)?
+                let bytes = read_similar(&mut self.input, &mut self.context.bincode)?;
+                bincode::DefaultOptions::new().deserialize(bytes).ok()?
             }
             kind::PUT => PeerPayload::ToData(ToData::Put {
                 data_info_id: self.service()?,

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use bincode::Options;
+
 use super::dictionary::write_similar;
 use super::records::write_id;
 use super::{Context, envelope, kind, shape};
 use crate::cluster::exchange::{DatumChange, ToData, ToSession, Token};
-use crate::cluster::peer_message::whole::write_bincode;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::{Position, ReplicationEntry, ToReplica};
 use crate::cluster::resync::{Resync, VisibleList};
@@ -166,7 +167,9 @@ impl PayloadWriter<'_> {
 
     fn bincode(&mut self, payload: &PeerPayload) -> u8 {
         self.scratch.clear();
-        write_bincode(payload, self.scratch);
+        bincode::DefaultOptions::new()
+            .serialize_into(&mut *self.scratch, payload)
+            .expect("writing to a Vec cannot fail");
         write_similar(self.scratch, &mut self.context.bincode, self.out);
         kind::BINCODE
     }

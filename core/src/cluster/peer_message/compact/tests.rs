@@ -215,8 +215,8 @@ fn put(number: u64, bytes: usize) -> PeerMessage {
 
 #[test]
 fn every_protocol_delivers_exactly_the_messages_that_it_has() {
-    for protocol in [1, 4, 5] {
-        let (mut encoder, mut decoder) = (PeerEncoder::new(protocol), PeerDecoder::new(protocol));
+    for protocol in [8, 9] {
+        let (mut encoder, mut decoder) = (PeerEncoder::new(protocol), PeerDecoder::default());
         let mut generator = Generator(0);
         for _ in 0..2_000 {
             let mut messages = generator.list(Generator::message);
@@ -234,7 +234,7 @@ fn the_layout_never_changes() {
     let mut generator = Generator(0);
     let messages: Vec<_> = (0..500).map(|_| generator.message()).collect();
 
-    let frame = encode_frame(&mut PeerEncoder::new(5), &messages);
+    let frame = encode_frame(&mut PeerEncoder::new(8), &messages);
 
     assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_660, 1_565_193_966));
 }
@@ -242,7 +242,7 @@ fn the_layout_never_changes() {
 #[test]
 fn a_long_message_may_be_discarded() {
     for is_discarded in [false, true] {
-        let (mut encoder, mut decoder) = (PeerEncoder::new(5), PeerDecoder::new(5));
+        let (mut encoder, mut decoder) = (PeerEncoder::new(8), PeerDecoder::default());
         let long = |number| put(number, limits::POOLED_BUFFER_BYTES_MAX);
         for (is_long, message) in [
             (false, put(1, 20)),
@@ -269,14 +269,14 @@ fn a_list_costs_little_more_than_its_ids_and_strings() {
     };
     let list = [message(7, PeerPayload::ToSession(snapshot))];
 
-    let bytes = encode_frame(&mut PeerEncoder::new(5), &list).len();
+    let bytes = encode_frame(&mut PeerEncoder::new(8), &list).len();
 
     assert!((100 * 216..100 * 240).contains(&bytes), "{bytes}");
 }
 
 #[test]
 fn a_control_message_takes_a_few_bytes() {
-    let (mut encoder, position) = (PeerEncoder::new(5), Position(9));
+    let (mut encoder, position) = (PeerEncoder::new(8), Position(9));
     encode_frame(&mut encoder, &[put(1, 20)]);
     let empty_snapshot = ToReplica::SnapshotPart {
         attempt: 1,
@@ -299,13 +299,13 @@ fn a_control_message_takes_a_few_bytes() {
 fn a_truncated_message_is_an_error_and_a_damaged_one_never_panics() {
     let mut generator = Generator(0);
     for _ in 0..300 {
-        let mut frame = encode_frame(&mut PeerEncoder::new(5), &[generator.message()]);
+        let mut frame = encode_frame(&mut PeerEncoder::new(8), &[generator.message()]);
         for _ in 0..20 {
             let len = 1 + generator.below(frame.len() as u64 - 1) as usize;
-            let decoded = decode_frame(&mut PeerDecoder::new(5), &frame[..len]);
+            let decoded = decode_frame(&mut PeerDecoder::default(), &frame[..len]);
             assert_eq!(decoded, Err(MalformedPeerFrame));
         }
-        let mut decoder = PeerDecoder::new(5);
+        let mut decoder = PeerDecoder::default();
         for _ in 0..20 {
             let at = generator.below(frame.len().min(100) as u64) as usize;
             frame[at] = generator.below(256) as u8;
@@ -321,7 +321,7 @@ fn an_unknown_kind_slot_or_reference_and_a_false_length_are_errors() {
     let false_length = [kind::RECOVERY_RESPONSE, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
 
     for frame in [&[kind::MASK][..], &no_slot, &no_service, &false_length] {
-        let decoded = decode_frame(&mut PeerDecoder::new(5), frame);
+        let decoded = decode_frame(&mut PeerDecoder::default(), frame);
         assert_eq!(decoded, Err(MalformedPeerFrame));
     }
 }

@@ -11,9 +11,6 @@ use crate::model::names::NodeId;
 pub struct NodeZones(BTreeMap<NodeId, usize>);
 
 impl NodeZones {
-    /// The lowest link protocol of a leader that places replicas by zone.
-    pub const PROTOCOL: u8 = 5;
-
     /// Groups nodes by the name of their zone, ignoring case.
     pub fn new<'a>(nodes: impl IntoIterator<Item = (NodeId, &'a str)>) -> Self {
         let mut names: Vec<&str> = Vec::new();

@@ -67,28 +67,25 @@ fn a_new_owner_records_only_what_changes_after_the_failover() {
 }
 
 #[test]
-fn a_removal_from_an_older_session_node_is_not_called_a_deregistration() {
-    for (protocol, cause) in [(4, Cause::Unknown), (5, Cause::Deregistered)] {
-        let mut nodes = with_history();
-        nodes.data_mut(A).set_peer_protocol(C, protocol);
-        nodes.put(C, A, "p", 1);
-        let published = published(C, "p", 1);
+fn a_removal_without_a_hint_is_recorded_as_a_deregistration() {
+    let mut nodes = with_history();
+    nodes.put(C, A, "p", 1);
+    let published = published(C, "p", 1);
 
-        let remove = ToData::Remove {
-            data_info_id: id("s"),
-            register_id: published.register_id,
-            removal: Box::new(Removal {
-                holder: published.holder,
-                precedence: published.precedence,
-                may_return: false,
-                successor: None,
-            }),
-            token: Token(2),
-        };
-        nodes.send(C, A, PeerPayload::ToData(remove));
-        assert_eq!(changes(&take_page(&mut nodes, A)), [], "no replica has them yet");
-        nodes.deliver();
+    let remove = ToData::Remove {
+        data_info_id: id("s"),
+        register_id: published.register_id,
+        removal: Box::new(Removal {
+            holder: published.holder,
+            precedence: published.precedence,
+            may_return: false,
+            successor: None,
+        }),
+        token: Token(2),
+    };
+    nodes.send(C, A, PeerPayload::ToData(remove));
+    assert_eq!(changes(&take_page(&mut nodes, A)), [], "no replica has them yet");
+    nodes.deliver();
 
-        assert_eq!(changes(&take_page(&mut nodes, A))[1], (Change::Removed, cause));
-    }
+    assert_eq!(changes(&take_page(&mut nodes, A))[1], (Change::Removed, Cause::Deregistered));
 }

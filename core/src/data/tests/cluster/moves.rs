@@ -106,16 +106,6 @@ fn only_a_replica_that_missed_the_last_changes_gets_a_snapshot() {
 }
 
 #[test]
-fn a_replica_of_an_earlier_release_gets_a_snapshot() {
-    let mut nodes = three_copies();
-    nodes.data_mut(B).set_peer_protocol(C, 4);
-
-    hand_over(&mut nodes);
-
-    assert_eq!(snapshots(&mut nodes), [C]);
-}
-
-#[test]
 fn a_failover_to_the_first_replica_sends_no_list_and_no_snapshot() {
     let mut nodes = three_copies();
     let before = version(&nodes, A);

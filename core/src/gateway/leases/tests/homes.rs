@@ -240,26 +240,6 @@ fn a_registration_after_a_deregistration_stays_whatever_the_clocks_show() {
 }
 
 #[test]
-fn an_instance_whose_home_is_an_older_node_is_removed_instead_of_turning_unhealthy() {
-    let mut cluster = TestCluster::new(1);
-    for port in 0..20 {
-        cluster.send(1, register(&format!("10.0.0.7:{port}")));
-    }
-
-    cluster.members.push(crate::gateway::homes::HomeCandidate {
-        node: NodeId(0x1234_5678_9abc),
-        is_older: true,
-        ..Default::default()
-    });
-    cluster.announce_members();
-    cluster.wait(14_900);
-    assert_eq!(cluster.texts().len(), 20);
-    cluster.wait(100);
-
-    assert!((1..20).contains(&cluster.texts().len()));
-}
-
-#[test]
 fn a_lease_and_its_copy_end_with_their_permission() {
     let mut cluster = TestCluster::new(3);
     cluster.send_as(1, Some("gone"), put("one", 300));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::digest::{ClaimDigest, DigestForm, SlotDigests};
+use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
@@ -28,7 +28,7 @@ impl DigestCursor {
         registrations: &SessionRegistrations,
     ) -> Vec<SlotDigests> {
         let (first, identity) = (self.slot, &context.identity);
-        let (last, sums) = self.scan(context, table, registrations);
+        let (last, sums) = self.scan(table, registrations);
         let mut messages: BTreeMap<(NodeId, CoreId), SlotDigests> = BTreeMap::new();
         for slot in (first.0..=last.0).map(Slot) {
             let owner = table.row(slot).owner;
@@ -55,7 +55,6 @@ impl DigestCursor {
     /// Advances the cursor. Returns the last slot that was scanned completely, and the digests.
     fn scan(
         &mut self,
-        context: &SessionContext,
         table: &SlotTable,
         registrations: &SessionRegistrations,
     ) -> (Slot, BTreeMap<Slot, ClaimDigest>) {
@@ -71,9 +70,8 @@ impl DigestCursor {
             }
             current = slot;
             let sum = sums.entry(slot).or_default();
-            let form = DigestForm::for_owner(&context.protocols, table.row(slot).owner);
             for publisher in registrations.active(service) {
-                sum.add(publisher, form);
+                *sum += &**publisher;
                 claims += 1;
             }
         }
@@ -89,11 +87,10 @@ pub(super) fn of_slot(
     slot: Slot,
 ) -> SlotDigests {
     let identity = &context.identity;
-    let form = DigestForm::for_owner(&context.protocols, table.row(slot).owner);
     let services = registrations.services_within(table.count().hashes(slot));
     let claims = services.flat_map(|id| registrations.active(id));
     let mut digest = ClaimDigest::default();
-    claims.for_each(|publisher| digest.add(publisher, form));
+    claims.for_each(|publisher| digest += &**publisher);
     SlotDigests {
         core: identity.me.core,
         cores: identity.cores,

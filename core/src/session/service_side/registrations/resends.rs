@@ -43,7 +43,7 @@ impl SessionRegistrations {
         now: Instant,
         token: Token,
         is_degraded: impl Fn(&DataInfoId) -> bool,
-        resend_after: impl Fn(&DataInfoId) -> Duration,
+        resend_after: Duration,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let is_crowded = self.changes.len() > limits::UNCONFIRMED_CHANGES_MAX;
@@ -63,7 +63,7 @@ impl SessionRegistrations {
         }
         change.timeouts = change.timeouts.saturating_add(1);
         let waited = limits::RESEND_AFTER * change.timeouts;
-        let is_due = (change.is_retry || waited >= resend_after(&change.data_info_id))
+        let is_due = (change.is_retry || waited >= resend_after)
             && (now >= self.busy_until || change.timeouts >= limits::RESEND_DEFERRALS_MAX);
         if is_degraded && change.pending.is_some() {
             actions.push(RegistrationAction::AnswerWhenVisible {

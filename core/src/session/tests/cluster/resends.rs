@@ -60,11 +60,10 @@ fn no_request_is_repeated_while_its_link_is_up() {
 }
 
 #[test]
-fn a_request_to_an_older_node_is_repeated_late() {
+fn an_unanswered_request_is_repeated_late() {
     let mut fixture = ClusterFixture::publishing();
-    fixture.session.set_peer_protocol(OWNER, 4);
 
-    let early = limits::OLDER_PEER_RESEND_AFTER - limits::RESEND_AFTER;
+    let early = limits::PEER_RESEND_AFTER - limits::RESEND_AFTER;
     assert!(fixture.resent_within(early).is_empty());
     assert_eq!(fixture.resent_within(4 * limits::RESEND_AFTER), ["put", "interest"]);
 }

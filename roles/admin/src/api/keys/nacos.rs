@@ -12,7 +12,7 @@ use rollcall_io::http::HttpResponse;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{input, obstacle, older_node, put};
+use super::{input, obstacle, put};
 use crate::api::{ApiCall, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::node::AdminNode;
@@ -100,9 +100,6 @@ pub(super) async fn accept_tokens(
         return Err(ApiError::Invalid { why: why.to_owned() });
     }
     settings::require_current(node).await?;
-    if let Some(why) = older_node(node) {
-        return Ok(reply::refused(&why));
-    }
     let data_info_id = nacos_tokens_id();
     let put = MetaCommand::Put {
         version: meta::next_version(node, &data_info_id),

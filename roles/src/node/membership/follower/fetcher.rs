@@ -17,12 +17,8 @@ use rollcall_meta::database::{decode, encode};
 use super::download::Download;
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
 use crate::node::membership::messages::{
-    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Payload, PayloadContent, TRANSFER,
-    TransferRequest, TransferResponse, Wanted,
+    FollowRequest, Payload, PayloadContent, TRANSFER, TransferRequest, TransferResponse, Wanted,
 };
-
-/// The first link protocol that has [`TRANSFER`].
-const TRANSFER_PROTOCOL: u8 = 2;
 
 /// How a poll ended.
 enum PollOutcome {
@@ -90,14 +86,9 @@ impl ChangeFetcher {
             // Naming no leader makes a node that knows one answer at once.
             leader: known.filter(|_| follower.has_caught_up.get()),
         };
-        let has_pieces = follower.links.protocol(source) >= Some(TRANSFER_PROTOCOL);
-        let (topic, request) = if has_pieces {
-            (TRANSFER, self.transfer_request(Wanted::Changes(follow)))
-        } else {
-            (FOLLOW, encode(&follow))
-        };
+        let request = self.transfer_request(Wanted::Changes(follow));
         let (links, sent_at) = (&follower.links, Clock::monotonic());
-        let reply = links.request(source, topic, &request, limits::STATE_REQUEST_TIMEOUT);
+        let reply = links.request(source, TRANSFER, &request, limits::STATE_REQUEST_TIMEOUT);
         let is_obsolete = || {
             let best = follower.sources.borrow().best(Clock::monotonic(), source);
             best.is_some_and(|best| best != source) || follower.is_finished()
@@ -105,11 +96,7 @@ impl ChangeFetcher {
         let Some(reply) = unless(follower.changed.wait_until(is_obsolete), reply).await else {
             return Some(PollOutcome::Abandoned);
         };
-        let reply = reply.ok()?;
-        if !has_pieces {
-            return Some(self.on_whole_changes(decode(&reply)?));
-        }
-        match TransferResponse::decode(&reply)? {
+        match TransferResponse::decode(&reply.ok()?)? {
             TransferResponse::Commands { commands, has_more } => {
                 if has_more && !commands.is_empty() {
                     self.piece_size.on_piece(Clock::monotonic().since(sent_at));
@@ -129,19 +116,6 @@ impl ChangeFetcher {
     fn transfer_request(&self, wanted: Wanted) -> Vec<u8> {
         let bytes_max = self.piece_size.bytes();
         encode(&TransferRequest { wanted, bytes_max })
-    }
-
-    /// Handles the response of a node that sends all changes at once.
-    fn on_whole_changes(&mut self, response: FollowResponse) -> PollOutcome {
-        match response.changes {
-            ClusterChanges::Commands(commands) => self.on_commands(commands, false),
-            ClusterChanges::State(index, state) => {
-                self.download = None;
-                let snapshot = ConsensusEvent::Snapshot(index, state);
-                self.follower.deliver(index, snapshot);
-                PollOutcome::Changes
-            }
-        }
     }
 
     fn on_commands(
