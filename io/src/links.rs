@@ -12,6 +12,7 @@ mod cluster_id;
 mod cut;
 mod dial;
 mod errors;
+mod identify;
 mod inbox;
 mod link;
 mod liveness;
@@ -47,6 +48,7 @@ use link::NodeLink;
 
 pub use acceptor::PeerListener;
 pub use errors::{LinkRequestError, SendError, StreamError};
+pub use identify::{identify_dialer, identify_peers};
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
 pub use probe::{PeerPort, refuses_connections};
@@ -334,7 +336,9 @@ impl Links {
             for mail in self.0.inbox.next().await {
                 match mail {
                     LinkMail::Accepted(accepted) => self.on_accepted(*accepted),
-                    LinkMail::Recheck => self.all().iter().for_each(checks::apply_decisions),
+                    LinkMail::Recheck => {
+                        self.all().iter().for_each(|link| checks::apply_decisions(link))
+                    }
                 }
             }
         }

@@ -10,6 +10,7 @@ mod history;
 pub(crate) mod membership;
 pub(crate) mod ports;
 pub(crate) mod preflight;
+mod release_check;
 pub(crate) mod time_scale;
 mod worker;
 
@@ -181,9 +182,12 @@ fn bind_ports(config: &Config, cores: usize) -> Result<BoundPorts, StartError> {
     Ok(ports)
 }
 
-/// Locks the data directory, and selects the cluster secret with which it was used.
+/// Locks the data directory unless the cluster is too old to join, and selects the cluster secret with
+/// which the directory was used.
 fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
+    release_check::check(config)?;
     let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
+    release_check::mark_passed(config, &directory);
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;

@@ -2,3 +2,4 @@
 
 mod exposed;
 mod interfaces;
+mod older_cluster;

@@ -21,7 +21,8 @@ const PEER_PORT: u16 = 9614;
 const FEW_SLOTS: u16 = 64;
 /// Timers that must not expire just because the host is busy. A test about one of them sets it.
 const LONG_TIMERS: [&str; 1] = ["session.idle_close_ms"];
-const SECRET: &str = "correct-horse-battery-staple";
+/// The secret that the nodes share.
+pub const SECRET: &str = "correct-horse-battery-staple";
 
 /// The peer addresses, shared secret and settings of a three-node cluster.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ mod frame;
 mod handshake;
 mod hello;
 mod notice;
+mod older_cluster;
 mod piece_size;
 mod protocols;
 mod refusal;
@@ -22,6 +23,7 @@ pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };
 pub use notice::LinkNotice;
+pub use older_cluster::OlderCluster;
 pub use piece_size::PieceSize;
 pub use protocols::PeerProtocols;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};

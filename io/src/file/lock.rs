@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::folder::{FILE_MODE, JournalFolder, check_regular_file};
 
@@ -73,6 +73,11 @@ impl DataDirectory {
         let path = path.join(LOCK);
         let file = check_regular_file(&path).and_then(|()| File::open(&path));
         file.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
+    /// When a process last locked the directory.
+    pub fn last_locked_at(path: &Path) -> io::Result<SystemTime> {
+        fs::metadata(path.join(LOCK))?.modified()
     }
 
     /// The directory's path.

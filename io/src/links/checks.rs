@@ -1,7 +1,6 @@
 //! The periodic checks of one executor's links: heartbeats, timeouts, and the decisions that other
 //! executors have made about them.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
@@ -50,7 +49,7 @@ pub(super) async fn run(links: Links) {
 }
 
 /// Applies what any executor may have decided: this node's cluster id, or that a path is cut.
-pub(super) fn apply_decisions(link: &Rc<NodeLink>) {
+pub(super) fn apply_decisions(link: &NodeLink) {
     link.verify_cluster();
     if link.is_cut() {
         link.end(LinkEnd::Cut);

@@ -82,7 +82,7 @@ impl DialError {
         }
     }
 
-    fn is_about_tls(&self) -> bool {
+    pub(super) fn is_about_tls(&self) -> bool {
         matches!(
             self,
             Self::Refused(

@@ -68,6 +68,11 @@ impl ProtocolRange {
     /// a rolling upgrade of an older cluster passes through it.
     pub const OLDEST_RELEASE: &str = "0.5.0";
 
+    /// Whether all of these versions are below the supported ones.
+    pub(super) fn is_retired(self) -> bool {
+        self.highest < Self::SUPPORTED.lowest
+    }
+
     /// Returns the highest version that both ranges contain.
     pub(super) fn negotiate(self, other: Self) -> Option<u8> {
         let highest = self.highest.min(other.highest);

@@ -265,7 +265,7 @@ impl LinkRefusal {
 
 /// What to do about a peer with these versions, none of which this node supports.
 fn version_remedy(theirs: ProtocolRange) -> String {
-    if theirs.highest < ProtocolRange::SUPPORTED.lowest {
+    if theirs.is_retired() {
         format!("upgrade the older node to Rollcall {} first", ProtocolRange::OLDEST_RELEASE)
     } else {
         "upgrade the older node".to_owned()

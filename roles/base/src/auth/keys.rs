@@ -36,6 +36,12 @@ pub fn keep_undecoded_secret(config: &mut Config, data: &Path, is_member: bool) 
     Ok(())
 }
 
+/// The cluster secret that [`keep_undecoded_secret`] will select. It changes nothing in `data`.
+pub fn cluster_secret(cluster: &ClusterConfig, data: &Path, is_member: bool) -> Option<Secret> {
+    let keeps_mark = is_member && !data.join(DECODED_MARKER).exists();
+    cluster.undecoded_secret.as_ref().filter(|_| keeps_mark).or(cluster.secret.as_ref()).cloned()
+}
+
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
 /// standalone node generates its own, and fsyncs it before use.
 pub fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
