@@ -9,11 +9,12 @@ mod warnings;
 
 use std::collections::BTreeSet;
 use std::mem;
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::ClientKind;
 use rollcall_tests::cluster::concurrently;
+use rollcall_tests::{ClientKind, program};
 
 use application::Application;
 use catalog::{SDKS, Sdk};
@@ -38,7 +39,12 @@ pub(crate) fn run(steps: &[Step]) {
 
 /// Runs the steps on nodes with these settings. Prints the report, and fails if it has a violation.
 pub(crate) fn run_with(settings: &[(&'static str, &str)], steps: &[Step]) {
-    let mut fleet = Fleet::start(settings);
+    run_from(program::binary(), settings, steps);
+}
+
+/// Like [`run_with`], on nodes that start with this server.
+pub(crate) fn run_from(binary: &Path, settings: &[(&'static str, &str)], steps: &[Step]) {
+    let mut fleet = Fleet::start(binary, settings);
     for &(name, step) in steps {
         fleet.restart_broken_applications();
         fleet.report.begin(name);
@@ -72,7 +78,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    fn start(settings: &[(&'static str, &str)]) -> Self {
+    fn start(binary: &Path, settings: &[(&'static str, &str)]) -> Self {
         // This builds the drivers, which is impossible from inside the virtual network.
         for sdk in &SDKS {
             sdk.kind.command();
@@ -81,7 +87,7 @@ impl Fleet {
         report.begin("start");
         let mut fleet = Self {
             applications: Vec::new(),
-            site: Site::start(report.folder(), settings),
+            site: Site::start(report.folder(), binary, settings),
             report,
             expected: Expectations::default(),
             broken: BTreeSet::new(),
@@ -130,6 +136,11 @@ impl Fleet {
                 application.settings_due = Some(Instant::now() + time);
             }
         }
+    }
+
+    /// Lets applications see the dead persistent instances as healthy.
+    pub(crate) fn excuse_persistent_health(&mut self) {
+        self.expected.excuse_persistent_health();
     }
 
     /// Checks that the excused listeners also end with the newest content.

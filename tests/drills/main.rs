@@ -6,3 +6,4 @@ mod guides;
 mod overload;
 mod persistent;
 mod sdks;
+mod upgrade;

@@ -45,7 +45,7 @@ pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
 }
 
 /// Sends a GET request. Returns `None` if the server is unreachable or does not respond in time.
-pub(crate) fn try_get(server: SocketAddr, path: &str, timeout: Duration) -> Option<Reply> {
+pub fn try_get(server: SocketAddr, path: &str, timeout: Duration) -> Option<Reply> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
     let mut stream = TcpStream::connect_timeout(&server, timeout).ok()?;
     stream.write_all(request.as_bytes()).ok()?;

@@ -36,7 +36,7 @@ pub(crate) struct Site {
 
 impl Site {
     /// Starts a cluster without keys, which has a backup of earlier keys with the fleet's names and password.
-    pub(super) fn start(folder: &Path, settings: &[(&'static str, &str)]) -> Self {
+    pub(super) fn start(folder: &Path, binary: &Path, settings: &[(&'static str, &str)]) -> Self {
         write_new_boot_id(folder);
         let mut network = Network::of(3);
         for host in &mut network.hosts {
@@ -51,6 +51,7 @@ impl Site {
         let nodes = cluster.start_all_with(|index, options| {
             let ip = network.hosts[index].ip;
             options
+                .with_binary(binary)
                 .with_cores(CORES)
                 .set("nacos.http", format!("{ip}:8848"))
                 .set("nacos.grpc", format!("{ip}:9848"))
