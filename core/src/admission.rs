@@ -18,6 +18,7 @@
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
 //! decisions of [`AdmissionControl::release`] and [`AdmissionControl::overtake`].
 
+pub mod connections;
 mod late_clients;
 mod peer_demand;
 mod request;

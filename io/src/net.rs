@@ -5,7 +5,6 @@
 //! [`Net::flush`]. A connection sends once per turn, however much was appended.
 
 mod accepting;
-mod admission;
 mod budget;
 mod closing;
 mod connection;
@@ -39,12 +38,12 @@ use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 
-pub use admission::{
+pub use handshakes::HandshakeQueue;
+pub use outgoing::Outgoing;
+pub use rollcall_core::admission::connections::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
     LimitKey,
 };
-pub use handshakes::HandshakeQueue;
-pub use outgoing::Outgoing;
 pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
 pub use settings::NetOptions;
 pub use transport::TransportErrors;

@@ -2,16 +2,16 @@
 //!
 //! Each IPv6 address counts by itself, because all clients of a site may be in one /64 network.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rollcall_core::limits;
-use rollcall_core::support::address_key::AddressKey;
-use rollcall_core::support::networks::Networks;
+use crate::limits;
+use crate::support::address_key::AddressKey;
+use crate::support::networks::Networks;
 
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
@@ -38,11 +38,11 @@ pub struct Admission {
     sockets: AtomicUsize,
     /// Counts of the addresses and applications that have a limit. At most three entries per
     /// connection.
-    counted: Mutex<HashMap<LimitKey, usize>>,
+    counted: Mutex<BTreeMap<LimitKey, usize>>,
 }
 
 /// A group of connections that share a limit.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LimitKey {
     /// Those from an address.
     Address(AddressKey),
@@ -133,7 +133,8 @@ impl Admission {
                 && !self.limits.overrides.contains_key(&*key.to_string())
     }
 
-    pub(crate) fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
+    /// Counts a socket from `address` until [`Self::leave`], or refuses it.
+    pub fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
         take(&self.sockets, self.limits.sockets)?;
         self.enter_without_socket(address).inspect_err(|_| give_back(&self.sockets))
     }
@@ -147,7 +148,8 @@ impl Admission {
             .inspect_err(|_| give_back(&self.connections))
     }
 
-    pub(crate) fn leave(&self, address: IpAddr) {
+    /// Stops counting a socket that has closed.
+    pub fn leave(&self, address: IpAddr) {
         give_back(&self.sockets);
         self.leave_without_socket(address);
     }
@@ -160,7 +162,7 @@ impl Admission {
     }
 
     /// Counts a connection toward the limit of an address that a proxy has named. None is exempt.
-    pub(crate) fn acquire_forwarded(
+    pub fn acquire_forwarded(
         self: &Arc<Self>,
         address: IpAddr,
     ) -> Result<AppPermit, AdmissionError> {
