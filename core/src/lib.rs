@@ -18,6 +18,9 @@
 // The decisions of `rollcall import-nacos`.
 pub mod migration;
 
+// The event loop of a data core, without its I/O.
+pub mod worker;
+
 // The clients that do not speak Bolt.
 pub mod virtual_connections;
 

@@ -215,7 +215,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.connections.mark_slow(opened)
     }
 
-    fn sdk_of(&self, id: ConnectId) -> Sdk {
+    /// The SDK that a gRPC client has reported.
+    pub fn sdk_of(&self, id: ConnectId) -> Sdk {
         self.connections.get(id).map_or(Sdk::Unknown, |it| it.sdk)
     }
 

@@ -6,13 +6,13 @@ mod clock;
 pub(crate) mod control;
 mod core_client;
 mod cores;
+mod engine_setup;
 mod history;
 pub(crate) mod membership;
 pub(crate) mod ports;
 pub(crate) mod preflight;
 mod release_check;
 pub(crate) mod time_scale;
-mod worker;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -67,9 +67,9 @@ use admin_settings::AdminSettings;
 use control::Control;
 use core_client::CoreClient;
 use cores::{StartGate, start_cores};
+use engine_setup::EngineSetup;
 use membership::{ClusterEndpoints, ClusterSetup};
 use ports::BoundPorts;
-use worker::setup::EngineSetup;
 
 /// How long open HTTP requests may take at shutdown.
 const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);

@@ -10,6 +10,7 @@ const ORDER: [(&str, &[&str]); 4] = [
         "core/src",
         &[
             "migration",
+            "worker",
             "virtual_connections",
             "engine",
             "client",

@@ -80,6 +80,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.run_leases(|machine, out| machine.handle(now, event, out));
     }
 
+    /// Whether [`Self::take_lease_messages`] would return any.
+    pub fn has_lease_messages(&self) -> bool {
+        !self.leases.outgoing.is_empty()
+    }
+
     /// Takes the messages that the driver must send.
     pub fn take_lease_messages(&mut self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
         std::mem::take(&mut self.leases.outgoing)

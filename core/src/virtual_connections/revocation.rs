@@ -43,6 +43,11 @@ impl Reregistration {
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
+    /// The current access keys.
+    pub fn guard(&self) -> &Guard {
+        &self.options.guard
+    }
+
     /// Ends the registrations, subscriptions and leases that these keys do not allow.
     pub fn set_guard(&mut self, guard: Guard) {
         self.options.guard = guard;

@@ -22,6 +22,7 @@ use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, NodeCore, NodeId};
+pub use rollcall_core::worker::PeerArrival;
 
 use super::{
     Direction, LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, NullLinkService,
@@ -29,20 +30,6 @@ use super::{
 };
 use crate::clock::Clock;
 use crate::executor::WakeHandle;
-
-/// An event from another node.
-#[derive(Debug)]
-pub enum PeerArrival {
-    /// This core's link to a node is up, with this protocol version. Messages sent before it may
-    /// have been lost.
-    Linked(NodeId, u8),
-    /// The link from a core of another node is up. That core's earlier messages may have been lost.
-    LinkedFrom(NodeCore),
-    /// A message arrived.
-    Message(NodeId, Box<PeerMessage>),
-    /// A message about a lease arrived.
-    Lease(Box<LeaseMessage>),
-}
 
 /// The links of one data core.
 pub struct PeerMessenger {

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_base::messages::client_move::ClientMove;
 use rollcall_base::process::release::Release;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_core::worker::client_move::ClientMove;
 
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use rollcall_base::config::SofaFormat;
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::http::reply::ApiError;
-use rollcall_base::messages::client_move::ClientMove;
 use rollcall_base::process::release::Release;
 pub use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_core::worker::client_move::ClientMove;
 
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;

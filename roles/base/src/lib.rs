@@ -27,10 +27,11 @@ pub mod runtime {
     pub use crate::auth::{keys, node_guard, passwords};
     pub use crate::host::{self, memory_shares};
     pub use crate::log::{self, change_trace};
-    pub use crate::messages::{self, client_move};
+    pub use crate::messages;
     pub use crate::process::{exit, release, systemd};
     pub use crate::text::{near_matches, printable};
     pub use crate::tls;
+    pub use rollcall_core::worker::client_move;
 
     pub mod config_feed {
         pub use crate::config_store::feed::{ConfigStoreFeed as ConfigFeed, *};

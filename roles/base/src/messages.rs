@@ -1,55 +1,42 @@
 //! The messages between the executors of one process.
 
 pub mod catalog;
-pub mod client_move;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use rollcall_core::cluster::link::PeerSilence;
-use rollcall_core::cluster::load::LoadSigns;
-use rollcall_core::cluster::peer_message::PeerMessage;
-use rollcall_core::cluster::slots::{SlotTable, StoredAmount};
-use rollcall_core::data::OwnerReport;
 use rollcall_core::gateway::config_store::ConfigOutcome;
-use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigKey, ConfigStore, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
+    ConfigCommand, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
 };
-use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
-use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
+use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::InstanceFilter;
-use rollcall_core::query::{AdminCommand, Query, QueryResult};
-use rollcall_core::session::core_message::CoreMessage;
+use rollcall_core::query::QueryResult;
 use rollcall_core::support::transfer_memory::TransferReservation;
+use rollcall_core::worker::{CoreReport, SiblingMessage};
 
-use client_move::ClientMove;
+// The old paths of these types.
+#[doc(hidden)]
+pub use rollcall_core::worker::{ClusterTopology, Ticket, ToCore};
 
 /// A message between two executors.
 #[derive(Debug)]
 pub enum MeshMessage {
-    /// Between data cores: a message from one session to another.
-    Session(CoreMessage),
-    /// Between data cores: a peer's message about a slot of the receiving core.
-    FromNode(NodeId, Box<PeerMessage>),
-    /// Between data cores: this core of a peer reconnected, so its earlier messages may be lost.
-    LinkedFrom(NodeCore),
-    /// Between data cores: a request or a response about a lease.
-    Lease(Box<LeaseMessage>),
+    /// Between data cores: a message from one worker machine to another.
+    Sibling(SiblingMessage),
     /// Between data cores: a poll of a Nacos client with UDP pushes, or its response.
     Poll(Box<PollMessage>),
     /// From the control executor to a data core.
     ToCore(ToCore),
+    /// From the control executor: the response to the core's request with this number; `None` if it failed.
+    Response(u32, Option<ControlResponse>),
     /// From a data core to the control executor.
     ToControl(ToControl),
 }
@@ -86,69 +73,6 @@ pub enum PollMessage {
         /// Identifies the waiting task on its core.
         ticket: usize,
     },
-}
-
-/// Matches a core's reply to the control executor's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
-
-/// The slot table and the peers that a core exchanges slot messages with.
-#[derive(Debug)]
-pub struct ClusterTopology {
-    /// The slot table.
-    pub table: Arc<SlotTable>,
-    /// The table is from before the restart, and the node has not joined yet.
-    pub is_saved: bool,
-    /// The id, address and incarnation of each other node.
-    pub peers: Vec<(NodeId, Box<str>, u64)>,
-    /// The nodes that are in an orderly stop, which may include this one.
-    pub stopping: Vec<NodeId>,
-    /// This node's incarnation in the member list.
-    pub incarnation: u64,
-    /// The labels of all nodes, including this one.
-    pub labels: NodeLabels,
-    /// How long the publishers of a session node that is not listed any more stay.
-    pub grace: Duration,
-}
-
-/// `name (address)` of each node, for log messages.
-pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
-
-/// A message from the control executor to a data core.
-#[derive(Debug)]
-pub enum ToCore {
-    /// Answer an admin query.
-    Query(Ticket, Query),
-    /// Apply a command to the admin settings.
-    Apply(Ticket, MetaCommand),
-    /// Replace the admin settings.
-    Replace(Box<MetaState>),
-    /// Serve these configuration entries, after a write of these keys or of any.
-    Configs(Ticket, Arc<ConfigStore>, Option<Arc<[ConfigKey]>>),
-    /// Install a new slot table and peer list.
-    Topology(Arc<ClusterTopology>),
-    /// Execute a one-time admin command.
-    Command(Ticket, AdminCommand),
-    /// Stop accepting clients, and close all connections within this time.
-    Drain(Duration),
-    /// Move some clients to other nodes.
-    MoveClients(ClientMove),
-    /// Ask all clients to move to other nodes within this time. Those that come back are served.
-    Evacuate(Duration),
-    /// Serve in degraded mode whatever needs these nodes. An empty list ends that.
-    Unreachable(Vec<NodeId>),
-    /// Whether the node is isolated while other session nodes may be up.
-    CutOff(bool),
-    /// Whether other nodes may have newer settings.
-    Behind(bool),
-    /// The signs of overload of all nodes together.
-    Load(LoadSigns),
-    /// Reply with [`ToControl::Probed`].
-    Probe,
-    /// The response to the core's request with this number; `None` if it failed.
-    Response(u32, Option<ControlResponse>),
-    /// Seal the journal and exit.
-    Stop,
 }
 
 /// A client request that a core cannot serve alone.
@@ -275,25 +199,14 @@ pub struct NodeReadiness {
 pub enum ToControl {
     /// The answer to an admin query.
     QueryResponse(Ticket, QueryResult),
-    /// A command was executed. The number counts the affected connections, plus the affected
-    /// publishers that await a reconnect.
-    Done(Ticket, u64),
+    /// A report of the worker machine.
+    Report(CoreReport),
     /// Why the core is degraded; `None` if it is healthy.
     Health(CoreId, Option<String>),
-    /// The core makes progress. These are its data links that are up, and what it stores.
-    Probed(CoreId, Vec<PeerSilence>, StoredAmount),
-    /// The signs of overload that a core has had since its last probe.
-    Load(LoadSigns),
-    /// A slot owner's progress report.
-    Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.
     Request(CoreId, u32, ControlRequest),
-    /// Remove an override that has ended.
-    EndOverride(Box<Ending>),
     /// Record in a key that provisional logins belong to it.
     LinkLogin(Box<LoginLink>),
-    /// The core has no client connections left.
-    Drained,
 }
 
 /// The finding that the password of provisional logins is a secret of a key.

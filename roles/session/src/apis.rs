@@ -1,9 +1,9 @@
 //! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
 //!
-//! The worker calls this type for everything that involves more than one of them: startup,
-//! shutdown and timers.
+//! The worker calls this type for everything that involves more than one of them: startup and
+//! shutdown.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,8 +13,7 @@ use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId, Name};
+use rollcall_core::model::names::{CoreId, Name};
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
@@ -22,7 +21,7 @@ use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, TransportKind};
 
-use super::gateway::{Gateway, GatewayOptions, SharedAdmission, StoredInstances, Table};
+use super::gateway::{Gateway, GatewayOptions, SharedAdmission, StoredInstances};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
@@ -81,7 +80,6 @@ pub struct ClientApis {
     admin_port: u16,
     is_admin_path: fn(&str) -> bool,
     context_path: ContextPath,
-    swept_at: Cell<Instant>,
 }
 
 impl ClientApis {
@@ -118,7 +116,6 @@ impl ClientApis {
             admin_port: options.admin_port,
             is_admin_path: options.is_admin_path,
             context_path: options.context_path,
-            swept_at: Cell::default(),
         })
     }
 
@@ -152,7 +149,6 @@ impl ClientApis {
     /// Closes the listeners, at the start of a drain.
     pub fn stop_accepting(&self) {
         self.nacos.stop_accepting();
-        self.gateway.update(Table::stop);
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {
                 // Clients whose requests are cut off retry on another node.
@@ -161,55 +157,8 @@ impl ClientApis {
         }
     }
 
-    /// Asks the clients that hold no connection to move to another node.
-    pub fn ask_to_move(&self) {
-        self.gateway.update(Table::ask_to_move);
-        self.gateway.end_config_polls();
-    }
-
-    /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
-    /// lease, a persistent instance or the DNS cache would only lose its registrations.
-    pub fn can_move(&self, id: ConnectId) -> bool {
-        !id.is_gateway() || self.gateway.table().can_move(id)
-    }
-
     /// The longest time for which a ready HTTP connection has been waiting to run.
     pub fn http_lag(&self) -> Duration {
         self.http_server.borrow().as_ref().map_or(Duration::ZERO, HttpServer::lag)
-    }
-
-    /// Whether nothing is queued for the worker.
-    pub fn is_idle(&self) -> bool {
-        self.gateway.is_idle()
-    }
-
-    /// Returns whether the core may sleep. If it may, any further client input wakes it.
-    pub fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
-        self.is_idle() && self.nacos.prepare_sleep(now, deadline)
-    }
-
-    /// Handles the gateway's timeouts, and with them the periodic work of the Nacos front end. Only
-    /// the worker calls it, because only the worker notices a stall.
-    pub fn sweep(&self, now: Now) {
-        if self.next_timeout().is_none_or(|at| now.monotonic < at) {
-            return;
-        }
-        self.nacos.report_input_lag(now.monotonic);
-        self.gateway.update_at(now, Table::handle_timeout);
-        if now.monotonic.since(self.swept_at.get()) >= limits::NACOS_IDLE_CHECK_INTERVAL / 2 {
-            self.swept_at.set(now.monotonic);
-            self.nacos.sweep(now.monotonic);
-        }
-    }
-
-    /// When the next sweep is due.
-    pub fn next_timeout(&self) -> Option<Instant> {
-        self.gateway.next_timeout()
-    }
-
-    /// Restarts all idle timers after a stall of this core.
-    pub fn on_stall(&self, now: Now) {
-        self.nacos.on_stall(now);
-        self.gateway.update_at(now, Table::on_stall);
     }
 }

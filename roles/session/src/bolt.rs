@@ -13,7 +13,6 @@ use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_core::admission::WorkClass;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
-use rollcall_core::machine::Now;
 use rollcall_core::model::names::{ConnectId, Interner, Name};
 use rollcall_core::protocol::bolt::{
     self, Consequence, Decoded, Frame, FrameError, Kind, Measured, Status,
@@ -403,17 +402,6 @@ impl ClientHandler {
                 &mut self.stats.closed_by_error
             }
         } += 1;
-    }
-
-    /// Handles the input of `net`, and returns whether there was any. The worker calls this and
-    /// [`Self::flush`] instead of `Net`, so that its generic code is compiled in this optimized crate.
-    pub fn poll(&mut self, now: Now, net: &mut Net<Bolt>) -> bool {
-        net.poll(now, self)
-    }
-
-    /// Starts sending the queued output of `net`.
-    pub fn flush(net: &mut Net<Bolt>) {
-        net.flush();
     }
 
     /// Carries out an effect on a Bolt connection.

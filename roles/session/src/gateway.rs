@@ -18,7 +18,6 @@ mod logins;
 mod outlets;
 mod overrides;
 mod permit;
-mod revocation;
 mod service_lists;
 mod shared_scans;
 mod stored;
@@ -32,9 +31,7 @@ use std::sync::Arc;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::PollMessage;
-use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{EstablishedKeys, Guard};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
@@ -42,13 +39,10 @@ use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
 use rollcall_core::protocol::nacos::datagram::DatagramEncoder;
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
-use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
-use rollcall_core::virtual_connections::{
-    ConnectionChange, GatewayEffect, GatewayTable, TableOptions,
-};
-use rollcall_io::clock::{Clock, CoreClock};
+use rollcall_core::virtual_connections::{GatewayEffect, GatewayTable, TableOptions};
+use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::net::{Admission, SocketEndedBy};
@@ -58,7 +52,6 @@ use crate::permissions::SharedGuard;
 use calls::Waiter;
 use config_store::ServedConfigs;
 use control::ControlClient;
-use outlets::Outlets;
 use service_lists::ServiceScans;
 
 pub(crate) use admission::HttpWork;
@@ -67,8 +60,7 @@ pub(crate) use calls::Call;
 pub(crate) use config_store::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
-pub(crate) use outlets::{Endpoints, ListSink, Outlet};
-pub use rollcall_core::virtual_connections::LeaseRoute;
+pub(crate) use outlets::{Endpoints, ListSink, Outlet, Outlets};
 pub(crate) use rollcall_core::virtual_connections::ListUpdate;
 pub use stored::StoredInstances;
 pub(crate) use transfers::{no_memory, off_core, off_core_if_large};
@@ -243,24 +235,16 @@ impl Gateway {
         !self.needs_turn.get() && self.control.is_idle()
     }
 
-    /// Passes the queued events to the engine. The worker takes the outgoing messages just before.
-    pub fn feed(&self, engine: &mut Engine<ChangeTracer>) -> Vec<ConnectionChange> {
-        self.needs_turn.set(!self.poll_messages.borrow().is_empty());
-        self.update_at(engine.now(), |table| table.feed(engine, Clock::stamp))
+    /// Records that the worker has taken the outgoing messages, and is about to take the table's events.
+    pub(crate) fn on_turn(&self) {
+        self.needs_turn.set(false);
     }
 
-    /// Takes the results of barriers from the engine's output.
-    pub fn take_barriers(&self, engine: &mut Engine<ChangeTracer>) {
-        let now = engine.now();
-        // One at a time, so that each response counts against its connection's room for the next.
-        for (number, result) in engine.output.barriers.drain(..) {
-            self.update_at(now, |table| table.on_barrier(number, result));
-        }
-    }
-
-    /// Applies an effect of the session to a gateway connection.
-    pub fn apply_effect(&self, effect: ClientEffect, engine: &mut Engine<ChangeTracer>) {
-        self.update_at(engine.now(), |table| table.on_effect(effect, engine.session()));
+    /// Checks further requests against these keys, and reviews the logins of the open connections.
+    pub(crate) fn set_keys(&self, guard: &Guard) {
+        self.guard.replace(guard.clone());
+        self.keys_version.update(|version| version + 1);
+        self.review_logins(guard);
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -282,26 +266,6 @@ impl Gateway {
             protocol: self.table().protocol_of(id),
             traffic: self.table().traffic_of(id).unwrap_or_default(),
         }
-    }
-
-    /// Adds the connections to the gauges of their protocols.
-    pub fn count_connections(&self, stats: &mut Stats) {
-        self.table().count_connections(stats);
-    }
-
-    /// The number of open connections.
-    pub fn connections(&self) -> usize {
-        self.table().connection_count()
-    }
-
-    /// An estimate of the memory of their state.
-    pub fn memory_bytes(&self) -> usize {
-        self.table().memory_bytes()
-    }
-
-    /// The ids of the connections on this core.
-    pub fn open_connections(&self) -> Vec<ConnectId> {
-        self.table().connection_ids().collect()
     }
 
     /// The number of malformed or refused requests.

@@ -1,9 +1,9 @@
-//! The session role: the protocol front ends that clients connect to.
+//! The session role: the protocol front ends that clients connect to, and the event loop of the
+//! data core that they run on.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 #![forbid(unsafe_code)]
 
-pub mod admission;
 pub mod apis;
 pub mod bolt;
 pub mod connections;
@@ -14,3 +14,4 @@ mod http;
 mod http_port;
 mod nacos;
 pub mod permissions;
+pub mod worker;

@@ -15,7 +15,6 @@ mod http;
 mod instance_reads;
 mod instance_writes;
 mod metadata_batches;
-mod moves;
 mod naming;
 mod operation;
 mod polls;
@@ -31,9 +30,9 @@ use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use rollcall_base::messages::ClusterTopology;
 use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
@@ -48,6 +47,7 @@ use rollcall_core::protocol::nacos::sdk::Sdk;
 use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, response};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::stats::Stats;
+use rollcall_core::worker::ClusterTopology;
 use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
 use rollcall_io::http::Http2Connection;
 use rollcall_io::net::{NetOptions, SocketBacklog, SocketEndedBy, TransportKind};
@@ -158,10 +158,9 @@ impl Nacos {
         server.as_ref().map(|it| it.handshakes().counts()).unwrap_or_default()
     }
 
-    /// Passes the input lag of the gRPC connections to the gateway, which probes them.
-    pub(crate) fn report_input_lag(&self, now: Instant) {
-        let lag = self.server.borrow().as_ref().map(|it| it.input_lag(now));
-        self.gateway.update_untimed(|table| table.set_grpc_input_lag(lag.unwrap_or_default()));
+    /// How long the input of the gRPC connections waits to be read.
+    pub(crate) fn input_lag(&self, now: Instant) -> Duration {
+        self.server.borrow().as_ref().map_or(Duration::ZERO, |it| it.input_lag(now))
     }
 
     /// Writes the pending output of the gRPC connections.
@@ -203,14 +202,13 @@ impl Nacos {
         }
     }
 
-    /// Checks gRPC timeouts, forgets ended pollers, and repeats notifications.
+    /// Checks gRPC timeouts, forgets ended pollers, and clears caches.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
         self.forget_ended_pollers();
         self.gateway.close_stalled();
-        self.gateway.retry_config_notifications(now);
         // A saturated core has no time to encode the same entries again. The cache has its own size limit.
         if !self.gateway.requests.borrow().has_waiting() {
             self.config_queries.clear();

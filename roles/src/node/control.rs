@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase, overrides};
 use rollcall_base::log;
-use rollcall_base::messages::{ToControl, ToCore};
+use rollcall_base::messages::ToControl;
 use rollcall_base::process::systemd;
 use rollcall_base::tls::NodeTls;
 use rollcall_core::cluster::load::LoadSigns;
@@ -29,6 +29,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::{Event, Problem};
 use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
 use rollcall_core::query::Query;
+use rollcall_core::worker::{CoreReport, ToCore};
 use rollcall_io::clock::Clock;
 use rollcall_io::cpu_wait::CpuWaitMeter;
 use rollcall_io::executor::{Wakeup, rt};
@@ -190,12 +191,12 @@ impl Control {
         let (mut endings, mut links) = (Vec::new(), Vec::new());
         let mut load = LoadSigns::default();
         self.cores.receive(|message| match message {
-            ToControl::Load(signs) => load = load.union(signs),
-            ToControl::EndOverride(ending) => endings.push(ending),
+            ToControl::Report(CoreReport::Load(signs)) => load = load.union(signs),
+            ToControl::Report(CoreReport::EndOverride(ending)) => endings.push(ending),
             ToControl::LinkLogin(link) => links.push(link),
-            ToControl::Drained => drained += 1,
-            ToControl::Owner(report) => events.push(Event::Owner(report)),
-            ToControl::Probed(core, links, stored) => {
+            ToControl::Report(CoreReport::Drained) => drained += 1,
+            ToControl::Report(CoreReport::Owner(report)) => events.push(Event::Owner(report)),
+            ToControl::Report(CoreReport::Probed(core, links, stored)) => {
                 self.core_health.borrow_mut().on_reply(Clock::monotonic(), core);
                 events.push(Event::CoreStores(core, stored));
                 events.push(Event::CoreProbed { core, links });
@@ -205,7 +206,8 @@ impl Control {
                 self.core_health.borrow_mut().set_degraded(core, reason);
                 self.checked_at.set(Instant::default());
             }
-            ToControl::QueryResponse(ticket, _) | ToControl::Done(ticket, _) => {
+            ToControl::QueryResponse(ticket, _)
+            | ToControl::Report(CoreReport::Done(ticket, _)) => {
                 self.cores.complete(ticket, message)
             }
         });
@@ -227,7 +229,7 @@ impl Control {
             let control = Rc::clone(self);
             rt::spawn(async move {
                 let response = Rc::clone(&control).on_core_request(request).await;
-                control.cores.send(core, ToCore::Response(number, response));
+                control.cores.respond(core, number, response);
             });
         }
         drained

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_admin::QueryError;
-use rollcall_base::messages::{MeshMessage, Ticket, ToControl, ToCore};
+use rollcall_base::messages::{ControlResponse, MeshMessage, ToControl};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
+use rollcall_core::worker::{CoreReport, Ticket, ToCore};
 use rollcall_io::clock::Clock;
 use rollcall_io::mesh::{Mesh, MeshAddress};
 
@@ -49,6 +50,13 @@ impl CoreClient {
     pub(crate) fn send(&self, core: CoreId, message: ToCore) {
         let mut mesh = self.mesh.borrow_mut();
         mesh.send(MeshAddress::Core(core), MeshMessage::ToCore(message));
+        mesh.flush();
+    }
+
+    /// Responds to the request `number` of a core.
+    pub(crate) fn respond(&self, core: CoreId, number: u32, response: Option<ControlResponse>) {
+        let mut mesh = self.mesh.borrow_mut();
+        mesh.send(MeshAddress::Core(core), MeshMessage::Response(number, response));
         mesh.flush();
     }
 
@@ -91,7 +99,7 @@ impl CoreClient {
     /// Sends the control executor a reply from itself, which arrives in its next loop iteration.
     pub(crate) fn ping_self(&self) -> oneshot::Receiver<ToControl> {
         let (ticket, reply) = self.register();
-        let message = MeshMessage::ToControl(ToControl::Done(ticket, 0));
+        let message = MeshMessage::ToControl(ToControl::Report(CoreReport::Done(ticket, 0)));
         let mut mesh = self.mesh.borrow_mut();
         mesh.send(MeshAddress::Control, message);
         mesh.flush();
@@ -167,7 +175,7 @@ pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, QueryErr
     let mut total = 0;
     for (core, reply) in replies {
         match reply.await {
-            Ok(ToControl::Done(_, affected)) => total += affected,
+            Ok(ToControl::Report(CoreReport::Done(_, affected))) => total += affected,
             Ok(_) | Err(oneshot::Canceled) => return Err(timed_out(core)),
         }
     }

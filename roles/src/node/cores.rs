@@ -21,10 +21,10 @@ use rollcall_session::apis::ClientApis;
 use rollcall_session::dns::Dns;
 use rollcall_session::federation::Federation;
 use rollcall_session::permissions::BoltPermissions;
+use rollcall_session::worker::{CoreLinks, Frontends, Worker};
 
 use super::{CorePlan, StartError};
 use crate::node::ports::ClientListeners;
-use crate::node::worker::{CoreLinks, CoreTransport, Frontends, Worker};
 
 /// How often startup checks for signals while the cores replay their journals.
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -256,9 +256,8 @@ async fn prepare_core(
     let federation =
         Federation::new(assignment.wake_handle.clone(), data_center, plan.trust.clone());
     let frontends = Frontends { bolt: net, apis: Rc::clone(apis), dns: None, federation };
-    let transport = CoreTransport::new(mesh, links);
-    let worker = Worker::new(assignment.core, handler, frontends, transport, files);
-    let mut worker = worker.with_history(plan.history.clone());
+    let mut worker =
+        Worker::new(handler, frontends, mesh, links, files).with_history(plan.history.clone());
     match worker.prepare_journal(wakeup).await {
         Some(failure) if journals.needs_migration() => Err(StartError::Unavailable(format!(
             "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"

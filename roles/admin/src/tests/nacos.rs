@@ -1,7 +1,7 @@
 //! The Nacos admin endpoints.
 
-use rollcall_base::messages::client_move::{ClientMove, Redirect};
 use rollcall_core::query::ClientInfo;
+use rollcall_core::worker::client_move::{ClientMove, Redirect};
 
 use super::*;
 

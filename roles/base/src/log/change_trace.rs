@@ -24,7 +24,7 @@ use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, Session};
 use rollcall_io::log_limit::LogLimiter;
 
-use crate::messages::NodeLabels;
+use rollcall_core::worker::NodeLabels;
 
 /// How long one sample of services is traced.
 const SAMPLE_PERIOD_MS: u64 = 10_000;

@@ -101,15 +101,10 @@ impl Gateway {
         Arc::clone(&self.configs.current())
     }
 
-    /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
-    /// `None`, and notifies their listeners.
-    pub fn set_configs(&self, store: Arc<ConfigStore>, written: Option<&[ConfigKey]>) {
+    /// Serves the entries that the control executor has sent through the channel.
+    pub(crate) fn set_configs(&self, store: &Arc<ConfigStore>) {
         self.configs.feed.on_received(self.configs.listeners.is_used());
-        self.configs.store.replace(Arc::clone(&store));
-        self.update_listeners(|table| match written {
-            Some(keys) => keys.iter().for_each(|key| table.on_change(key, &store)),
-            None => table.on_replaced(&store),
-        });
+        self.configs.store.replace(Arc::clone(store));
     }
 
     /// The grant of a caller. Call it before any wait, while the keys are those that authenticated

@@ -1,8 +1,8 @@
-//! The leases of the HTTP front ends, and the messages about them that the worker carries.
+//! The leases of the HTTP front ends.
 
-use rollcall_core::gateway::leases::{LeaseEvent, LeaseMessage, LeaseReply, LeaseRequest};
+use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::{Caller, Refusal};
-use rollcall_core::virtual_connections::{LeaseRoute, Reply};
+use rollcall_core::virtual_connections::Reply;
 
 use super::Gateway;
 
@@ -17,26 +17,6 @@ impl Gateway {
             Reply::Lease(reply) => Ok(reply),
             Reply::Done | Reply::List(_) | Reply::Redated(..) => Ok(LeaseReply::Unknown),
         }
-    }
-
-    /// Passes an event to the lease machine.
-    pub fn on_lease_event(&self, event: LeaseEvent) {
-        self.update(|table| table.on_lease_event(event));
-    }
-
-    /// Whether renewals wait on this core, or for their homes.
-    pub fn delays_renewals(&self) -> bool {
-        self.table().delays_renewals()
-    }
-
-    /// Takes the messages that the worker must send.
-    pub fn take_lease_messages(&self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
-        self.table.borrow_mut().take_lease_messages()
-    }
-
-    /// Records whether the node is isolated while other session nodes may be up.
-    pub fn set_cut_off(&self, is_cut_off: bool) {
-        self.update(|table| table.set_cut_off(is_cut_off));
     }
 
     /// Refuses a repeated request while clients are asked to move.

@@ -12,14 +12,15 @@ use rollcall_admin::{
     PeerError, Pending, ProposalError, ProposalOutcome, QueryError,
 };
 use rollcall_base::data::history::HistoryStore;
-use rollcall_base::messages::client_move::ClientMove;
-use rollcall_base::messages::{ToControl, ToCore};
+use rollcall_base::messages::ToControl;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
 };
+use rollcall_core::worker::ToCore;
+use rollcall_core::worker::client_move::ClientMove;
 
 use rollcall_core::meta::membership::Problem;
 use rollcall_core::meta::{MetaCommand, MetaState};

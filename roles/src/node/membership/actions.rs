@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_base::messages::{ClusterTopology, ToCore};
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::meta::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
+use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
 use rollcall_meta::database::encode;

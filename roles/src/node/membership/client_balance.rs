@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_base::messages::client_move::ClientMove;
 use rollcall_core::limits;
 use rollcall_core::meta::balance::{ClientBalancer, SessionLoads, ShedRound};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::membership::Phase;
 use rollcall_core::model::names::{Incarnation, NodeId};
+use rollcall_core::worker::client_move::ClientMove;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
 use rollcall_admin as admin;
-use rollcall_base::messages::ToCore;
 use rollcall_core::model::names::CoreId;
+use rollcall_core::worker::ToCore;
 
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;

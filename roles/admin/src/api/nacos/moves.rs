@@ -6,11 +6,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_base::messages::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_core::gateway::answers::MoveCause;
 use rollcall_core::meta::balance::{Transfers, plan_transfers};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::NodeId;
+use rollcall_core::worker::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 

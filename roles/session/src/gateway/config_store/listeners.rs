@@ -104,7 +104,7 @@ impl Drop for ConfigPoll {
 
 impl Gateway {
     /// Changes the table, and delivers what becomes due.
-    pub(super) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
+    pub(crate) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
         let driver = &self.configs.listeners;
         update(&mut driver.table.borrow_mut());
         let (ready, now) = (driver.table.borrow_mut().take_ready(), CoreClock::monotonic());
@@ -175,11 +175,6 @@ impl Gateway {
     /// The entries that the response to a request reports as changed.
     pub(crate) fn changed_configs(&self, request: &ListenRequest) -> Vec<ConfigName> {
         self.configs.listeners.table.borrow().changes_for(request)
-    }
-
-    /// Records whether other nodes may have newer entries.
-    pub fn set_behind(&self, may_be_behind: bool) {
-        self.update_listeners(|table| table.set_behind(may_be_behind));
     }
 
     fn listen(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
@@ -275,16 +270,6 @@ impl Gateway {
     pub(crate) fn close_config_listener(&self, id: ConnectId) {
         let mut table = self.configs.listeners.table.borrow_mut();
         table.close(ListenerId::Stream(id));
-    }
-
-    /// Sends the notifications again that their clients have not acted on in time.
-    pub(crate) fn retry_config_notifications(&self, now: Instant) {
-        self.update_listeners(|table| table.handle_timeout(now));
-    }
-
-    /// Applies a change of the access keys to the listeners.
-    pub(in crate::gateway) fn revoke_config_listeners(&self) {
-        self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
     }
 
     pub(in crate::gateway) fn set_config_login(

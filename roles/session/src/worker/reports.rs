@@ -4,17 +4,12 @@
 use rollcall_base::messages::ToControl;
 use rollcall_core::data::DataReport;
 
-use super::Worker;
+use super::CoreIo;
 
-impl Worker {
+impl CoreIo {
     /// Logs changes of the journal and of the restart grace period, and updates the core's health.
-    pub(super) fn report_health(&mut self) {
+    pub(super) fn update_health(&mut self) {
         let core = self.core.0;
-        if !self.frontends.federation.take_status_change()
-            && self.handler.engine.output.reports.is_empty()
-        {
-            return;
-        }
         for report in self.handler.engine.output.reports.drain(..) {
             match report {
                 DataReport::JournalDegraded(reason) => {

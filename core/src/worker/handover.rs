@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rollcall_base::messages::client_move::MoveTarget;
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
+use super::client_move::MoveTarget;
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::ConnectId;
 
 /// The progress of moving a set of clients.
 pub(super) struct ClientHandover {
@@ -73,7 +73,7 @@ impl ClientHandover {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::model::names::CoreId;
+    use crate::model::names::CoreId;
 
     use super::*;
 

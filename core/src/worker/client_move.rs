@@ -6,9 +6,9 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rollcall_core::gateway::answers::{MoveCause, MoveMethod};
-use rollcall_core::meta::balance::MovedClients;
-use rollcall_core::model::names::ConnectId;
+use crate::gateway::answers::{MoveCause, MoveMethod};
+use crate::meta::balance::MovedClients;
+use crate::model::names::ConnectId;
 
 /// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
 pub type MoveTarget = Option<Arc<str>>;
@@ -74,8 +74,8 @@ impl ClientMove {
         Self::with_cause(redirects, closed, u64::MAX, cause)
     }
 
-    /// A round of balancing. It redirects the clients that support that, and disconnects the fraction
-    /// `closed` of the others.
+    /// A round of balancing. It redirects the clients that support that, and disconnects the
+    /// fraction `closed` of the others.
     pub fn part(redirects: Vec<Redirect>, closed: f64, before: u64) -> Self {
         Self::with_cause(redirects, closed, before, MoveCause::Balancing)
     }
@@ -176,7 +176,7 @@ impl PartialMove {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::model::names::CoreId;
+    use crate::model::names::CoreId;
 
     use super::*;
 

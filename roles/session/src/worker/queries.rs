@@ -1,28 +1,17 @@
-//! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
+//! Answers admin queries on a data core, from its engine and its front ends.
 
-use rollcall_base::messages::ToControl;
 use rollcall_core::gateway::Protocol;
-use rollcall_core::model::names::ConnectId;
+use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
+use rollcall_io::mesh::MeshAddress;
 
-use super::{Worker, core_address};
+use super::CoreIo;
 
-impl Worker {
-    /// Answers one query, if one waits. Clients have priority over queries.
-    pub(super) fn answer_next_query(&mut self) -> bool {
-        let Some((ticket, query)) = self.queries.pop() else {
-            return false;
-        };
-        let answer = self.answer(&query);
-        self.send_to_control(ToControl::QueryResponse(ticket, answer));
-        self.transport.mesh.flush();
-        true
-    }
-
-    fn answer(&mut self, query: &Query) -> QueryResult {
+impl CoreIo {
+    pub(super) fn answer(&mut self, query: &Query) -> QueryResult {
         if *query == Query::Stats {
             return QueryResult::Stats(Box::new(self.stats()));
         }
@@ -77,8 +66,8 @@ impl Worker {
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
         rollcall_io::http::report_traffic(&mut stats);
         self.frontends.apis.gateway.add_config_stats(&mut stats);
-        self.frontends.apis.gateway.count_connections(&mut stats);
-        stats.memory_connections += self.frontends.apis.gateway.memory_bytes() as u64;
+        self.frontends.apis.gateway.table().count_connections(&mut stats);
+        stats.memory_connections += self.frontends.apis.gateway.table().memory_bytes() as u64;
         let requests = self.frontends.apis.gateway.requests.borrow();
         stats.add_admission(requests.counts(), requests.waiting_count());
         stats.queue_waiting_bytes = requests.waiting_bytes() as u64;
@@ -93,9 +82,9 @@ impl Worker {
         stats.cpu_ms = u64::try_from(Clock::thread_cpu_time().as_millis()).unwrap_or(u64::MAX);
         stats.center_services = self.frontends.federation.subscription_count() as u64;
         stats.centers_lost = self.frontends.federation.unreachable_count() as u64;
-        stats.mesh_batches = self.transport.mesh.sent_batches();
-        stats.queue_outbox = (0..self.transport.mesh.cores())
-            .map(|core| self.transport.mesh.queued(core_address(core)) as u64)
+        stats.mesh_batches = self.mesh.sent_batches();
+        stats.queue_outbox = (0..self.cores)
+            .map(|core| self.mesh.queued(MeshAddress::Core(CoreId(core))) as u64)
             .sum();
         stats
     }

@@ -6,19 +6,19 @@
 
 use std::collections::VecDeque;
 
-use rollcall_base::messages::Ticket;
-use rollcall_core::limits;
-use rollcall_core::query::Query;
+use super::Ticket;
+use crate::limits;
+use crate::query::Query;
 
 /// Two FIFO queues. Each page of a listing is queued separately.
 #[derive(Debug, Default)]
-pub(crate) struct QueryQueue {
+pub(super) struct QueryQueue {
     short: VecDeque<(Ticket, Query)>,
     long: VecDeque<(Ticket, Query)>,
 }
 
 impl QueryQueue {
-    pub(crate) fn push(&mut self, ticket: Ticket, query: Query) {
+    pub(super) fn push(&mut self, ticket: Ticket, query: Query) {
         let waiting = if query.is_cheap() { &mut self.short } else { &mut self.long };
         if waiting.len() == limits::QUERIES_QUEUED_MAX {
             // The control executor never has this many pending, so the oldest has timed out.
@@ -27,15 +27,21 @@ impl QueryQueue {
         waiting.push_back((ticket, query));
     }
 
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.short.is_empty() && self.long.is_empty()
+    }
+
     /// Takes the query to answer in this turn.
-    pub(crate) fn pop(&mut self) -> Option<(Ticket, Query)> {
+    #[inline]
+    pub(super) fn pop(&mut self) -> Option<(Ticket, Query)> {
         self.short.pop_front().or_else(|| self.long.pop_front())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::query::PageCursor;
+    use crate::query::PageCursor;
 
     use super::*;
 

@@ -1,0 +1,88 @@
+//! Gives the gateway table its share of a turn: its timeouts, its lease messages, and its events
+//! for the engine.
+
+use crate::gateway::leases::LeaseEvent;
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::virtual_connections::{GatewayTable, LeaseRoute};
+
+use super::{SiblingMessage, WorkerEffect, WorkerHost, turn_time};
+
+/// The event loop's side of the gateway table.
+pub(super) struct GatewayDriver {
+    stamp: Box<dyn FnMut(Now) -> u64>,
+    /// When the front ends last did their periodic work.
+    swept_at: Instant,
+}
+
+impl GatewayDriver {
+    pub(super) fn new(stamp: Box<dyn FnMut(Now) -> u64>) -> Self {
+        Self { stamp, swept_at: Instant::default() }
+    }
+
+    /// Handles what is due, and passes on what the table has queued. Returns false if it passed on
+    /// nothing.
+    pub(super) fn poll(&mut self, host: &mut impl WorkerHost) -> bool {
+        let now = host.engine().now();
+        if host.gateway_timeout().is_some_and(|at| at <= now.monotonic) {
+            self.handle_timeout(host);
+        }
+        if !host.has_gateway_work() || !host.has_room() {
+            return false;
+        }
+        if host.table().has_lease_messages() {
+            send_lease_messages(host);
+        }
+        host.send_frontend_messages();
+        for change in host.update_table(|table, engine| table.feed(engine, || (self.stamp)(now))) {
+            host.perform(WorkerEffect::Connection(change));
+        }
+        true
+    }
+
+    /// Timeouts are handled only in a turn, because only a turn notices a stall.
+    fn handle_timeout(&mut self, host: &mut impl WorkerHost) {
+        let input_lag = host.grpc_input_lag();
+        host.update_table(|table, _| {
+            table.set_grpc_input_lag(input_lag);
+            table.handle_timeout();
+        });
+        let now = turn_time(host);
+        if now.since(self.swept_at) >= limits::NACOS_IDLE_CHECK_INTERVAL / 2 {
+            self.swept_at = now;
+            host.perform(WorkerEffect::Sweep);
+            host.update_listeners(|listeners| listeners.handle_timeout(now));
+        }
+    }
+}
+
+fn send_lease_messages(host: &mut impl WorkerHost) {
+    for (route, message) in host.update_table(|table, _| table.take_lease_messages()) {
+        match route {
+            LeaseRoute::Core(core) => host.send_to_core(core, SiblingMessage::Lease(message)),
+            LeaseRoute::Node(node) => {
+                let is_sent = host.send_lease(node, &message);
+                if !is_sent {
+                    on_lease_event(host, LeaseEvent::Unsent(message));
+                }
+            }
+        }
+    }
+}
+
+/// Gives the table an input that may start a timer. It reads the clock, so that a long turn does
+/// not shorten that timer.
+pub(super) fn update<H: WorkerHost>(
+    host: &mut H,
+    input: impl FnOnce(&mut GatewayTable<H::Gateway>),
+) {
+    let now = host.read_clock();
+    host.update_table(|table, _| {
+        table.set_time(now);
+        input(table);
+    });
+}
+
+pub(super) fn on_lease_event(host: &mut impl WorkerHost, event: LeaseEvent) {
+    update(host, |table| table.on_lease_event(event));
+}

@@ -1,0 +1,137 @@
+//! Routes what arrives from other nodes, and keeps a core's view of those nodes current.
+//!
+//! An incoming message arrives on one core and takes one hop to the core that has its slot. An
+//! outgoing message uses the links of the sending core.
+
+use std::sync::Arc;
+use std::vec;
+
+use crate::gateway::homes::{HomeCandidate, Homes};
+use crate::gateway::leases::LeaseEvent;
+use crate::limits;
+use crate::model::names::{CoreId, Incarnation, NodeId};
+
+use super::{ClusterTopology, PeerArrival, SiblingMessage, WorkerEffect, WorkerHost, gateway};
+
+const ARRIVALS_PER_CLOCK_READ: usize = 32;
+
+/// The event loop's side of the links to other nodes.
+pub(super) struct PeerDriver {
+    cores: u16,
+    /// The messages that an earlier turn had no time for. No others are taken before them.
+    unhandled: Option<vec::IntoIter<PeerArrival>>,
+    /// The session nodes, which can be the homes of leases.
+    sessions: Vec<HomeCandidate>,
+    /// The nodes that this node cannot reach while it is isolated.
+    unreachable: Vec<NodeId>,
+}
+
+impl PeerDriver {
+    pub(super) fn new(cores: u16) -> Self {
+        Self { cores, unhandled: None, sessions: Vec::new(), unreachable: Vec::new() }
+    }
+
+    #[inline]
+    pub(super) fn has_unhandled(&self) -> bool {
+        self.unhandled.is_some()
+    }
+
+    pub(super) fn has_input(&self, host: &impl WorkerHost) -> bool {
+        self.has_unhandled() || host.has_arrivals()
+    }
+
+    /// Installs a slot table and its list of nodes.
+    pub(super) fn on_topology(
+        &mut self,
+        host: &mut impl WorkerHost,
+        topology: &Arc<ClusterTopology>,
+    ) {
+        host.perform(WorkerEffect::Labels(topology));
+        let engine = host.engine_mut();
+        engine.data_mut().set_session_grace(topology.grace);
+        if topology.is_saved {
+            engine.install_saved_table(&topology.table);
+        } else {
+            engine.install_table(Incarnation(topology.incarnation), &topology.table);
+        }
+        host.perform(WorkerEffect::Topology(topology));
+        let sessions = topology.table.sessions().iter().map(|session| HomeCandidate {
+            node: session.node,
+            incarnation: session.incarnation,
+            is_stopping: topology.stopping.contains(&session.node),
+            ..HomeCandidate::default()
+        });
+        self.sessions = sessions.collect();
+        self.update_homes(host);
+    }
+
+    pub(super) fn set_unreachable(&mut self, host: &mut impl WorkerHost, nodes: Vec<NodeId>) {
+        host.engine_mut().set_unreachable(&nodes);
+        self.unreachable = nodes;
+        self.update_homes(host);
+    }
+
+    /// Gives the lease machine the session nodes, and whether each is reachable.
+    pub(super) fn update_homes(&self, host: &mut impl WorkerHost) {
+        let nodes = self.sessions.iter().map(|session| HomeCandidate {
+            is_unreachable: self.unreachable.contains(&session.node),
+            ..*session
+        });
+        let homes = Homes::new(host.engine().me(), self.cores, nodes.collect());
+        gateway::on_lease_event(host, LeaseEvent::Homes(homes));
+    }
+
+    /// Handles the messages of other nodes, unless the channels to other cores are full.
+    pub(super) fn poll(&mut self, host: &mut impl WorkerHost) -> bool {
+        if !self.has_input(host) || !host.has_room() {
+            return false;
+        }
+        let mut arrivals =
+            self.unhandled.take().unwrap_or_else(|| host.take_arrivals().into_iter());
+        // A slow node can get seconds of work from fast peers at once. It spreads that over several
+        // turns, so that its heartbeats continue.
+        let ends_at = (arrivals.len() > ARRIVALS_PER_CLOCK_READ)
+            .then(|| host.uptime() + limits::ADMISSION_TURN);
+        loop {
+            for arrival in arrivals.by_ref().take(ARRIVALS_PER_CLOCK_READ) {
+                self.on_arrival(host, arrival);
+            }
+            if arrivals.as_slice().is_empty() {
+                return true;
+            }
+            if ends_at.is_some_and(|at| at <= host.uptime()) {
+                self.unhandled = Some(arrivals);
+                return true;
+            }
+        }
+    }
+
+    fn on_arrival(&self, host: &mut impl WorkerHost, arrival: PeerArrival) {
+        match arrival {
+            // An outgoing link carries only this core's messages, so the other cores need no
+            // notice.
+            PeerArrival::Linked(node, protocol) => {
+                host.engine_mut().set_peer_protocol(node, protocol);
+                host.engine_mut().on_linked(node);
+                gateway::on_lease_event(host, LeaseEvent::Linked(node));
+            }
+            PeerArrival::Lease(message) => {
+                gateway::on_lease_event(host, LeaseEvent::Message(message))
+            }
+            PeerArrival::LinkedFrom(sender) => {
+                for core in (0..self.cores).map(CoreId) {
+                    host.send_to_core(core, SiblingMessage::LinkedFrom(sender));
+                }
+            }
+            PeerArrival::Message(node, message) if self.cores == 1 => {
+                host.engine_mut().on_peer_message(node, message);
+            }
+            // Messages for this core take the channel too, to stay behind a pending `LinkedFrom`
+            // notice.
+            PeerArrival::Message(node, message) => {
+                let core = message.slot.core(self.cores);
+                host.send_to_core(core, SiblingMessage::FromNode(node, message));
+            }
+        }
+    }
+}

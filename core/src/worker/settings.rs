@@ -1,0 +1,112 @@
+//! Applies what operators change to all parts of a core: settings, access keys, config entries and
+//! one-time commands.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::auth::AccessKey;
+use crate::gateway::{KeyChange, Revocation};
+use crate::meta::centers::Center;
+use crate::meta::cluster_settings::nacos_tokens_id;
+use crate::meta::config_store::{ConfigKey, ConfigStore};
+use crate::meta::{MetaCommand, MetaState};
+use crate::model::names::{ConnectId, DataInfoId};
+use crate::query::AdminCommand;
+use crate::session::Event;
+
+use super::{WorkerEffect, WorkerHost, gateway};
+
+/// Reads the settings at startup. Nothing is registered under earlier keys, so nothing is revoked.
+pub(super) fn load(host: &mut impl WorkerHost) {
+    reload_centers(host);
+    reload_keys(host);
+    host.perform(WorkerEffect::SettingsChanged);
+}
+
+/// Applies a committed change. Returns the number of connections and awaited publishers that it
+/// affects.
+pub(super) fn apply(host: &mut impl WorkerHost, command: MetaCommand) -> u64 {
+    let engine = host.engine_mut();
+    let awaited = match command.affected_clients() {
+        Some(clients) if command.removes_registrations() => {
+            engine.data().count_awaited_of(&clients)
+        }
+        _ => 0,
+    };
+    let affected = engine.session().count_affected_by(&command) + awaited;
+    let value_id = command.value_id().cloned();
+    engine.apply_setting(command);
+    if value_id.is_some() {
+        on_value_changed(host, value_id.as_ref());
+    }
+    affected
+}
+
+/// Replaces all settings.
+pub(super) fn replace(host: &mut impl WorkerHost, state: Box<MetaState>) {
+    host.engine_mut().replace_settings(state);
+    on_value_changed(host, None);
+}
+
+/// Executes a one-time command. Returns the number of connections and awaited publishers that it
+/// affects.
+pub(super) fn execute(host: &mut impl WorkerHost, command: AdminCommand) -> u64 {
+    let engine = host.engine_mut();
+    let takes_offline = command.drops_registrations();
+    let awaited = if takes_offline { engine.data().count_awaited_of(command.clients()) } else { 0 };
+    let affected = engine.session().count_affected(command.clients(), takes_offline) + awaited;
+    engine.enqueue(Event::AdminCommand(command));
+    affected
+}
+
+/// Installs the config entries after a write of the keys `written`, or after a snapshot if that is
+/// `None`, and notifies their listeners.
+pub(super) fn set_configs(
+    host: &mut impl WorkerHost,
+    store: &Arc<ConfigStore>,
+    written: Option<&[ConfigKey]>,
+) {
+    host.perform(WorkerEffect::Configs(store));
+    host.update_listeners(|listeners| match written {
+        Some(keys) => keys.iter().for_each(|key| listeners.on_change(key, store)),
+        None => listeners.on_replaced(store),
+    });
+}
+
+/// Follows a change of the stored value `id`, or of all values if that is `None`.
+fn on_value_changed(host: &mut impl WorkerHost, id: Option<&DataInfoId>) {
+    if id.is_none_or(Center::is_center_id) {
+        reload_centers(host);
+    }
+    if id.is_none_or(|id| AccessKey::is_key_id(id) || *id == nacos_tokens_id())
+        && let Some(change) = reload_keys(host)
+    {
+        let principals = host.bolt_principals();
+        let revocation = Revocation { change, principals, spared: open_gateway_connections(host) };
+        host.engine_mut().enqueue(Event::KeysChanged(Arc::new(revocation)));
+        host.engine_mut().handle_queued();
+    }
+    host.perform(WorkerEffect::SettingsChanged);
+}
+
+fn reload_centers(host: &mut impl WorkerHost) {
+    let centers = Center::all(host.engine_mut().session().settings());
+    host.perform(WorkerEffect::Centers(centers));
+}
+
+/// Loads the access keys, and ends what they do not allow on the gateway's connections. Returns
+/// `None` if the keys have not changed.
+fn reload_keys(host: &mut impl WorkerHost) -> Option<KeyChange> {
+    let before = host.table().guard().clone();
+    let after = before.reloaded(host.engine_mut().session().settings())?;
+    // This comes first, because a login that the new keys accept saves its registrations.
+    host.perform(WorkerEffect::Keys(&after));
+    gateway::update(host, |table| table.set_guard(after.clone()));
+    host.update_listeners(|listeners| listeners.on_keys_changed(&after));
+    Some(KeyChange { before, after })
+}
+
+fn open_gateway_connections(host: &impl WorkerHost) -> BTreeSet<ConnectId> {
+    let table = host.table();
+    table.connection_ids().filter(|&id| table.is_open(id)).collect()
+}

@@ -1,0 +1,146 @@
+//! Connects the machine of a data core to the front ends of its clients.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rollcall_base::messages::MeshMessage;
+use rollcall_core::admission::AdmissionDecision;
+use rollcall_core::engine::ClientEffect;
+use rollcall_core::gateway::Principal;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{ConnectId, DEFAULT_ZONE};
+use rollcall_core::protocol::bolt::{self, Decoded};
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest};
+use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::ClientResponse;
+use rollcall_core::worker::{ClientBacklog, ClientIo};
+use rollcall_io::mesh::MeshAddress;
+
+use super::{CoreIo, Frontends};
+use crate::gateway::HeldRequest;
+
+impl ClientIo for CoreIo {
+    fn read_sockets(&mut self) -> bool {
+        let now = self.now();
+        let has_bolt_input = self.frontends.bolt.poll(now, &mut self.handler);
+        has_bolt_input | self.frontends.apis.nacos.poll_grpc(now)
+    }
+
+    fn serve_dns(&mut self) -> bool {
+        let now = self.now().monotonic;
+        self.frontends.dns.as_ref().is_some_and(|dns| {
+            dns.sweep(now);
+            dns.serve(now)
+        })
+    }
+
+    fn on_admission(&mut self, decision: AdmissionDecision<HeldRequest>) {
+        use AdmissionDecision::{Refuse, Start};
+
+        let Frontends { bolt, apis, .. } = &mut self.frontends;
+        match decision {
+            Start(HeldRequest::Bolt(id, frame)) => self.handler.start_held(id, &frame, bolt),
+            Refuse(HeldRequest::Bolt(id, frame)) => self.handler.refuse_held(id, &frame, bolt),
+            Start(HeldRequest::Grpc(call)) => {
+                apis.nacos.start_call(&call.client, call.number, &call.message)
+            }
+            Refuse(HeldRequest::Grpc(call)) => apis.nacos.shed_call(&call),
+            Start(HeldRequest::Task(task)) => {
+                // Its client may have disconnected.
+                let _ = task.send(());
+            }
+            Refuse(HeldRequest::Task(task)) => drop(task),
+        }
+    }
+
+    fn ring_hash_of(&self, request: &HeldRequest) -> Option<u64> {
+        let names = &mut *self.frontends.apis.gateway.names.borrow_mut();
+        match request {
+            HeldRequest::Bolt(_, bytes) => {
+                let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
+                    return None;
+                };
+                let request = ClientRequest::decode(&frame, names, DEFAULT_ZONE).ok()?;
+                Some(request.data_info_id()?.ring_hash())
+            }
+            HeldRequest::Grpc(call) => match NacosCall::decode(&call.message).ok()?.request {
+                NacosRequest::Publish { service, .. } => {
+                    Some(service.data_info_id(names).ring_hash())
+                }
+                _ => None,
+            },
+            // The queue does not have the content of an HTTP request.
+            HeldRequest::Task(_) => None,
+        }
+    }
+
+    fn backlog(&self) -> ClientBacklog {
+        let bolt = self.frontends.bolt.backlog();
+        let grpc = self.frontends.apis.nacos.backlog();
+        ClientBacklog {
+            input_lag: bolt.input_lag.max(grpc.input_lag),
+            has_deferred_sends: bolt.has_deferred_sends || grpc.has_deferred_sends,
+            stored_writes: self.frontends.apis.gateway.control.write_progress(),
+        }
+    }
+
+    fn grpc_input_lag(&self) -> Duration {
+        self.frontends.apis.nacos.input_lag(self.now().monotonic)
+    }
+
+    fn gateway_timeout(&self) -> Option<Instant> {
+        self.frontends.apis.gateway.next_timeout()
+    }
+
+    fn has_gateway_work(&self) -> bool {
+        !self.frontends.apis.gateway.is_idle()
+    }
+
+    fn send_frontend_messages(&mut self) {
+        let gateway = &self.frontends.apis.gateway;
+        for message in gateway.control.take_outgoing() {
+            self.mesh.send(MeshAddress::Control, MeshMessage::ToControl(message));
+        }
+        for (core, message) in gateway.take_poll_messages() {
+            self.mesh.send(MeshAddress::Core(core), MeshMessage::Poll(message));
+        }
+        gateway.on_turn();
+    }
+
+    #[inline]
+    fn inspect_effect(&mut self, effect: &ClientEffect) {
+        if let ClientEffect::Response { connect_id, response, .. } = effect {
+            self.handler.tracer.on_effects(std::slice::from_ref(effect));
+            if let ClientResponse::Refused(refused) = response {
+                self.handler.log_refusal(*connect_id, refused);
+            }
+        }
+    }
+
+    #[inline]
+    fn send_to_bolt(&mut self, effect: ClientEffect) {
+        self.handler.perform(effect, &mut self.frontends.bolt);
+    }
+
+    fn flush_sockets(&mut self) {
+        self.frontends.bolt.flush();
+        self.frontends.apis.nacos.flush();
+    }
+
+    fn bolt_connections(&self) -> Vec<ConnectId> {
+        self.frontends.bolt.open_connections().collect()
+    }
+
+    fn has_bolt_connections(&self) -> bool {
+        self.frontends.bolt.connections() > 0
+    }
+
+    fn bolt_principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>> {
+        self.handler.permissions.principals()
+    }
+
+    fn notify_all_listens(&mut self, id: ConnectId) -> bool {
+        let gateway = &self.frontends.apis.gateway;
+        gateway.grpc_client(id).is_some_and(|client| gateway.notify_all_config_listens(&client))
+    }
+}
