@@ -454,4 +454,4 @@ fn route_session_effect(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

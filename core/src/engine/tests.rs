@@ -1,30 +1,21 @@
 //! Tests of the engine's batching.
 
+pub(crate) mod fixture;
 mod traffic;
 
-use crate::data::journal::Journal;
 use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
-use crate::model::version::DatumVersion;
 use crate::protocol::bolt;
+use crate::session::Event;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::ReplyTo;
-use crate::session::{Event, SessionIdentity, SessionOptions};
 
 use super::*;
+use fixture::{TestEngine, TestSetup};
 
 const CONNECTION: ConnectId = ConnectId { core: CoreId(0), slot: 0, generation: 1 };
 
-fn engine() -> Engine {
-    let node = NodeId(1);
-    let core = CoreId(0);
-    let me = NodeCore { node, core };
-    let identity = SessionIdentity::new(me, 7, 1);
-    let session = Session::with_options(identity, Seed(7), SessionOptions::default());
-    let floor = DatumVersion::UNKNOWN;
-    let data = Data::new(Seed(7), floor, Journal::off());
-    let options = EngineOptions { me, cores: 1, seed: Seed(7) };
-    let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
-    Engine::new(options, now, session, data, NoObserver)
+fn engine() -> TestEngine {
+    TestSetup::default().engine(NodeId(1), 0)
 }
 
 fn opened() -> Event {

@@ -8,16 +8,12 @@ use std::time::Duration;
 
 use super::*;
 use crate::auth::Permission;
-use crate::data::Data;
-use crate::data::journal::Journal;
-use crate::engine::{Engine, EngineOptions, NoObserver};
+use crate::engine::tests::fixture::{TestEngine, TestSetup, run_engine};
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::gateway::{Caller, Grant, Protocol};
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
-use crate::model::version::DatumVersion;
+use crate::model::names::{DataInfoId, Incarnation, NodeId};
 use crate::protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
-use crate::session::SessionIdentity;
 use crate::session::core_message::BarrierResult;
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7);
@@ -45,7 +41,7 @@ impl GatewayHost for Host {
 
 struct Node {
     table: GatewayTable<Host>,
-    engine: Engine,
+    engine: TestEngine,
     /// Read barriers get no result, as if the owner were down.
     loses_barriers: bool,
     /// While it is set, pushes collect here, as if their lists were not known.
@@ -85,25 +81,18 @@ fn hosts(list: &bytes::Bytes) -> String {
 impl Node {
     fn new() -> Self {
         let now = Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 };
-        let (me, seed) = (NodeCore::default(), Seed(1));
-        let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
-        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+        let mut engine = TestSetup::default().engine(NodeId::default(), 0);
+        engine.set_time(now);
         let options = TableOptions {
-            core: me.core,
-            seed,
+            core: engine.me().core,
+            seed: Seed(1),
             zone: "zone".into(),
             visibility: Visibility::default(),
             guard: Guard::default(),
         };
         Self {
             table: GatewayTable::new(now, Host { has_room: true }, options),
-            engine: Engine::new(
-                EngineOptions { me, cores: 1, seed },
-                now,
-                session,
-                data,
-                NoObserver,
-            ),
+            engine,
             loses_barriers: false,
             withheld: None,
             ref_times: Vec::new(),
@@ -129,8 +118,7 @@ impl Node {
             self.table.set_time(now);
             self.table.handle_timeout();
             self.table.feed(&mut self.engine, || wall_ms << 16);
-            self.engine.settle();
-            self.engine.handle_due();
+            run_engine(&mut self.engine);
             let output = std::mem::take(&mut self.engine.output);
             for (number, result) in output.barriers {
                 if !self.loses_barriers || matches!(result, BarrierResult::LookedUp(_)) {

@@ -1,14 +1,10 @@
 //! Tests of what a registration sends between three nodes that each have a copy of every slot.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::fixture::{TestEngines, member};
 use super::*;
-use crate::cluster::link::{HEADER_BYTES, Roles};
-use crate::cluster::peer_message::{PeerDecoder, PeerEncoder};
-use crate::cluster::slots::{
-    NodeState, OwnerReport, SessionNode, SlotFollower, SlotRow, SlotTableNode, TableVersion,
-};
+use crate::cluster::slots::{OwnerReport, SlotFollower, SlotRow, SlotTableNode, TableVersion};
 use crate::model::names::mix;
 use crate::model::publisher::Publisher;
 use crate::session::response::ClientResponse;
@@ -21,15 +17,7 @@ const INCARNATION: Incarnation = Incarnation(0x9e37_79b9_7f4a_7c15);
 const SLOTS: usize = 256;
 
 struct TestCluster {
-    now: Now,
-    engines: BTreeMap<NodeId, Engine>,
-    links: BTreeMap<(NodeId, NodeId), (PeerEncoder, PeerDecoder)>,
-    table_version: TableVersion,
-    /// The sender and payload of each message, and the size of all frames.
-    sent: Vec<(NodeId, PeerPayload)>,
-    sent_bytes: usize,
-    accepted: usize,
-    in_sync_reports: usize,
+    nodes: TestEngines,
 }
 
 /// The row of a slot that `NODES[owner]` owns. The next node is its first replica.
@@ -57,68 +45,36 @@ fn register_id(number: u64) -> RegisterId {
 
 impl TestCluster {
     fn new(rows: Vec<SlotRow>) -> Self {
-        let now = engine().now();
-        let engine = |node| {
-            let (core, cores, seed) = (CoreId(0), 1, Seed(7));
-            let me = NodeCore { node, core };
-            let session = Session::new(SessionIdentity::new(me, INCARNATION.0, cores), seed);
-            let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-            let options = EngineOptions { me, cores, seed };
-            (node, Engine::new(options, now, session, data, NoObserver))
-        };
-        let mut cluster = Self {
-            now,
-            engines: NODES.map(engine).into(),
-            links: BTreeMap::new(),
-            table_version: TableVersion::default(),
-            sent: Vec::new(),
-            sent_bytes: 0,
-            accepted: 0,
-            in_sync_reports: 0,
-        };
+        let setup = TestSetup { incarnation: INCARNATION, ..TestSetup::default() };
+        let mut cluster =
+            Self { nodes: TestEngines::join(NODES.map(|node| setup.engine(node, 0))) };
         cluster.install(rows);
         for from in NODES {
             for to in NODES {
-                cluster.links.insert((from, to), Default::default());
+                cluster.nodes.links.codecs.insert((from, to), Default::default());
             }
         }
         // Let the takeovers and the paced snapshots finish.
         (0..2 * limits::RESYNC_TIMEOUT.as_millis()).for_each(|_| cluster.run());
-        cluster.sent.clear();
-        cluster.sent_bytes = 0;
+        cluster.nodes.links.sent.clear();
+        cluster.nodes.links.sent_bytes = 0;
         cluster
     }
 
     fn install(&mut self, rows: Vec<SlotRow>) {
-        self.table_version = self.table_version.next();
-        let nodes = NODES.map(|id| SlotTableNode {
-            id,
-            incarnation: INCARNATION,
-            roles: Roles::ALL,
-            weight: 1,
-            state: NodeState::Working,
-            has_previous_data: false,
-        });
-        let sessions = NODES.map(|node| SessionNode { node, incarnation: INCARNATION });
-        let table = SlotTable::new(self.table_version, nodes.into(), sessions.into(), rows);
-        let table = Arc::new(table);
-        for engine in self.engines.values_mut() {
-            engine.install_table(INCARNATION, &table);
-        }
+        let members =
+            NODES.map(|id| SlotTableNode { has_previous_data: false, ..member(id, INCARNATION) });
+        self.nodes.install_table(members.into(), rows);
     }
 
     /// Registers 200 random letters. The number selects the service, the id and the connection.
     fn register(&mut self, node: NodeId, number: u64, version: i64) {
         let connect_id = ConnectId { slot: number as u32, ..CONNECTION };
-        let engine = self.engines.get_mut(&node).expect("a node");
+        let wall_ms = self.nodes.now.wall_ms;
+        let engine = self.nodes.engine(node);
         if version == 1 {
             let peer = ([10, 0, number as u8, 1], mix(number) as u16).into();
-            engine.enqueue(Event::Opened {
-                connect_id,
-                stamp: self.now.wall_ms << 16,
-                peer,
-                local: peer,
-            });
+            engine.enqueue(Event::Opened { connect_id, stamp: wall_ms << 16, peer, local: peer });
         }
         let seed = mix(number << 8 | version.cast_unsigned());
         let letter = |index| char::from(b'a' + (mix(seed ^ index) % 26) as u8);
@@ -127,7 +83,7 @@ impl TestCluster {
             data_info_id: service(number),
             register_id: register_id(number),
             version,
-            timestamp: self.now.wall_ms.cast_signed(),
+            timestamp: wall_ms.cast_signed(),
             ..registration(0)
         };
         let boxes = Some([&*text].into_iter().collect());
@@ -141,48 +97,31 @@ impl TestCluster {
 
     /// Lets a millisecond pass, and runs turns until no node has work.
     fn run(&mut self) {
-        self.now.monotonic = self.now.monotonic + Duration::from_millis(1);
-        self.now.wall_ms += 1;
-        while NODES.map(|node| self.turn(node)).contains(&true) {}
+        self.nodes.set_time(self.nodes.now.monotonic + Duration::from_millis(1));
+        self.nodes.run();
     }
 
-    /// Sends each message in a frame of its own, which is the worst case.
-    fn turn(&mut self, node: NodeId) -> bool {
-        let engine = self.engines.get_mut(&node).expect("a node");
-        engine.set_time(self.now);
-        engine.route_data_effects();
-        engine.settle();
-        let was_due = engine.handle_due();
-        let output = std::mem::take(&mut engine.output);
-        let reports = output.owner_reports.iter();
-        self.in_sync_reports += reports.filter(|it| matches!(it, OwnerReport::InSync(_))).count();
-        for effect in &output.clients {
-            self.accepted += usize::from(matches!(
-                effect,
-                ClientEffect::Response { response: ClientResponse::Registered { .. }, .. }
-            ));
-        }
-        for (to, message) in &output.peers {
-            let (encoder, decoder) = self.links.get_mut(&(node, *to)).expect("a link");
-            let mut frame = Vec::new();
-            encoder.encode(message, &mut frame);
-            self.sent_bytes += HEADER_BYTES + frame.len();
-            self.sent.push((node, message.content.clone()));
-            let receiver = self.engines.get_mut(to).expect("a node");
-            let decoded = decoder.decode(&frame, |it| receiver.on_peer_message(node, it.into()));
-            assert_eq!(decoded, Ok(()));
-        }
-        was_due || !output.peers.is_empty()
+    fn turn(&mut self, node: NodeId) {
+        self.nodes.turn(self.nodes.index_of(node));
+    }
+
+    fn accepted(&self) -> usize {
+        let responses = self.nodes.responses.iter();
+        responses.filter(|(_, it)| matches!(it, ClientResponse::Registered { .. })).count()
+    }
+
+    fn in_sync_reports(&self) -> usize {
+        self.nodes.owner_reports.iter().filter(|it| matches!(it, OwnerReport::InSync(_))).count()
     }
 
     fn count_sent(&self, is_counted: impl Fn(NodeId, &PeerPayload) -> bool) -> usize {
-        self.sent.iter().filter(|(from, it)| is_counted(*from, it)).count()
+        self.nodes.links.sent.iter().filter(|(from, it)| is_counted(*from, it)).count()
     }
 
     /// Returns the publisher, after checking that all nodes have it in the same version of the list.
     fn replicated(&self, number: u64) -> &Publisher {
         let [first, second, third] = NODES.map(|node| {
-            let datum = self.engines[&node].data().datum(&service(number));
+            let datum = self.nodes.data(node).datum(&service(number));
             let datum = datum.expect("a copy");
             (datum.version(), datum.find(&register_id(number)))
         });
@@ -200,8 +139,8 @@ fn bytes_each() -> usize {
         cluster.run();
         cluster.replicated(number);
     }
-    assert_eq!(cluster.accepted as u64, COUNT);
-    cluster.sent_bytes / cluster.accepted
+    assert_eq!(cluster.accepted() as u64, COUNT);
+    cluster.nodes.links.sent_bytes / cluster.accepted()
 }
 
 #[test]
@@ -223,7 +162,7 @@ fn a_record_does_not_return_to_its_node_even_if_the_client_has_replaced_it() {
         cluster.run();
 
         assert_eq!(cluster.replicated(7).precedence.version, 3);
-        assert_eq!(cluster.accepted, 3);
+        assert_eq!(cluster.accepted(), 3);
         let retained =
             cluster.count_sent(|_, it| matches!(it, PeerPayload::RetainedEntries { .. }));
         let in_full = cluster.count_sent(|_, it| matches!(it, PeerPayload::ToReplica(_)));
@@ -243,7 +182,7 @@ fn changes_from_several_nodes_in_one_turn_reach_all_copies() {
 
     (0..30).for_each(|number| assert_eq!(cluster.replicated(number).precedence.version, 1));
     let gaps = cluster.count_sent(|_, it| matches!(it, PeerPayload::ReplicaGap(_)));
-    assert_eq!((cluster.accepted, gaps), (30, 0));
+    assert_eq!((cluster.accepted(), gaps), (30, 0));
 }
 
 #[test]
@@ -254,7 +193,7 @@ fn a_response_that_waits_for_no_replica_is_followed_by_the_whole_record() {
     cluster.run();
 
     let in_full = cluster.count_sent(|_, it| matches!(it, PeerPayload::ToReplica(_)));
-    assert_eq!((cluster.sent.len(), in_full), (3, 1));
+    assert_eq!((cluster.nodes.links.sent.len(), in_full), (3, 1));
 }
 
 #[test]
@@ -266,12 +205,12 @@ fn a_follower_acknowledges_changes_only_once_it_is_the_learner() {
 
     let mut learning = row(0);
     learning.followers[0].is_learner = true;
-    learning.followers[0].since = cluster.table_version.next();
+    learning.followers[0].since = cluster.nodes.links.table_version.next();
     cluster.install(vec![learning; 2]);
     cluster.run();
-    assert_eq!(cluster.in_sync_reports, 2, "both slots");
+    assert_eq!(cluster.in_sync_reports(), 2, "both slots");
 
     cluster.register(OWNER, 7, 2);
     cluster.run();
-    assert_eq!(cluster.accepted, 2);
+    assert_eq!(cluster.accepted(), 2);
 }

@@ -277,11 +277,11 @@ fn nothing_is_resent_to_an_owner_that_cannot_answer() {
     cluster.isolate(A);
     let local = cluster.open(A);
     cluster.publish(local, "local", 1);
-    let lost = cluster.lost_requests;
+    let lost = cluster.nodes.links.lost_requests;
 
     cluster.advance(20 * limits::RESEND_AFTER);
 
-    assert_eq!(cluster.lost_requests, lost);
+    assert_eq!(cluster.nodes.links.lost_requests, lost);
 }
 
 #[test]

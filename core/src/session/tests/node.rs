@@ -1,119 +1,27 @@
-//! A test node without sockets: one engine per core, and channels that deliver at once.
+//! The Bolt clients of a test node, as calls on the fixture of engines.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::cluster::exchange::ToData;
-use crate::data::journal::Journal;
+use crate::data;
 use crate::data::journal::replay::ReplayedService;
-use crate::data::{self, Data};
-use crate::engine::{ClientEffect, Engine, EngineOptions, FederationEffect, Observer};
+use crate::engine::tests::fixture::{TestEngines, TestSetup, texts};
 use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::meta::overrides::Ending;
-use crate::model::names::{
-    ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
-};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId, Scope};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
-use crate::protocol::bolt::{self, Decoded, Protocol};
-use crate::protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
-use crate::session::core_message::{CoreMessage, ToSocket};
+use crate::protocol::bolt::Protocol;
+use crate::protocol::sofa::Boxes;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, RegistrationKind, ReplyTo};
-use crate::session::{ClosedBy, Event, Session, SessionIdentity, SessionOptions};
+use crate::session::{ClosedBy, Event, Session, SessionOptions};
 use crate::stats::Stats;
-use crate::support::tables::Seed;
 
-/// The default zone of test clients.
-pub(super) const ZONE: &str = "zone-a";
+pub(super) use crate::engine::tests::fixture::{DecodedPush, ZONE};
 
-pub(super) struct TestSessionNode {
-    pub(super) now: Now,
-    pub(super) engines: Vec<Engine<OwnerFaults>>,
-    /// Drops the messages to owners.
-    pub(super) drops_owner_requests: bool,
-    /// Drops the messages from owners.
-    pub(super) drops_owner_replies: bool,
-    /// The connections whose send buffer is full.
-    pub(super) full: BTreeSet<ConnectId>,
-    /// Pushes are never reported as written to the kernel.
-    pub(super) kernel_is_stuck: bool,
-    pub(super) responses: Vec<(ConnectId, ClientResponse)>,
-    pub(super) pushes: Vec<DecodedPush>,
-    pub(super) closed: Vec<ConnectId>,
-    /// The clients whose registrations operators dropped.
-    pub(super) dropped_clients: Vec<SocketAddr>,
-    pub(super) resumed: Vec<ConnectId>,
-    pub(super) ended_overrides: Vec<Ending>,
-    /// The subscriptions in other data centers.
-    pub(super) followed: BTreeSet<(Name, DataInfoId)>,
-    pub(super) to_owners: Vec<ToData>,
-    /// The number of bodies sent between cores.
-    pub(super) bodies_sent: usize,
-    /// The size of the latest push.
-    pub(super) push_bytes: usize,
-    pub(super) channels: VecDeque<(CoreId, CoreId, CoreMessage)>,
-    /// Pauses all channels between cores.
-    pub(super) channels_are_paused: bool,
-    /// A core that does not read its channels.
-    pub(super) stalled_core: Option<CoreId>,
-    /// The pushes recorded by `settle_recording`.
-    pub(super) history: Vec<DecodedPush>,
-    slots: u32,
-}
-
-/// Records the messages to the owner shard, and drops messages in either direction on request.
-#[derive(Default)]
-pub(super) struct OwnerFaults {
-    drops_requests: bool,
-    drops_replies: bool,
-    requests: Vec<ToData>,
-}
-
-impl Observer for OwnerFaults {
-    fn on_data_event(&mut self, _: Now, _: &Data, event: &mut data::Event) -> bool {
-        let data::Event::FromSession { message, .. } = event else {
-            return true;
-        };
-        self.requests.push(message.clone());
-        !self.drops_requests
-    }
-
-    fn on_data_effect(&mut self, _: Now, effect: &mut data::Effect) -> bool {
-        match effect {
-            data::Effect::ToSession { .. } => !self.drops_replies,
-            data::Effect::Report(_) => false,
-            other => panic!("without a journal there is nothing else to do: {other:?}"),
-        }
-    }
-}
-
-/// A push as its client decodes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct DecodedPush {
-    pub(super) connect_id: ConnectId,
-    pub(super) request_id: u32,
-    pub(super) version: i64,
-    pub(super) scope: String,
-    /// The data center of the list.
-    pub(super) segment: String,
-    pub(super) register_ids: Vec<String>,
-    /// The published strings by zone.
-    pub(super) zones: BTreeMap<String, Vec<String>>,
-    /// A configuration value.
-    pub(super) value: Option<String>,
-}
-
-impl DecodedPush {
-    /// The published strings of the default zone.
-    pub(super) fn texts(&self) -> Vec<&str> {
-        let texts = self.zones.get(ZONE).into_iter().flatten();
-        texts.map(String::as_str).collect()
-    }
-}
+/// The engines of one standalone node, whose turns each run one round of timeouts.
+pub(super) type TestSessionNode = TestEngines;
 
 impl TestSessionNode {
     pub(super) fn new(cores: u16) -> Self {
@@ -130,39 +38,10 @@ impl TestSessionNode {
         rules: &SessionOptions,
         list_bytes_max: usize,
     ) -> Self {
-        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
-        let engine = |core| {
-            let me = NodeCore { node: NodeId(1), core: CoreId(core) };
-            let session =
-                Session::with_options(SessionIdentity::new(me, 77, cores), Seed(1), rules.clone());
-            let data = Data::new(Seed(2), DatumVersion::UNKNOWN, Journal::off());
-            let data = data.with_limits(list_bytes_max, Arc::clone(&rules.memory));
-            let options = EngineOptions { me, cores, seed: Seed(3) };
-            Engine::new(options, now, session, data, OwnerFaults::default())
-        };
-        Self {
-            now,
-            engines: (0..cores).map(engine).collect(),
-            drops_owner_requests: false,
-            drops_owner_replies: false,
-            full: BTreeSet::new(),
-            kernel_is_stuck: false,
-            responses: Vec::new(),
-            pushes: Vec::new(),
-            closed: Vec::new(),
-            dropped_clients: Vec::new(),
-            resumed: Vec::new(),
-            ended_overrides: Vec::new(),
-            followed: BTreeSet::new(),
-            to_owners: Vec::new(),
-            bodies_sent: 0,
-            push_bytes: 0,
-            channels: VecDeque::new(),
-            channels_are_paused: false,
-            stalled_core: None,
-            history: Vec::new(),
-            slots: 0,
-        }
+        let setup =
+            TestSetup { cores, session: rules.clone(), list_bytes_max, ..TestSetup::default() };
+        let engines = (0..cores).map(|core| setup.engine(NodeId(1), core));
+        Self { runs_single_rounds: true, ..Self::join(engines) }
     }
 
     /// Recovers a service as after a restart, with one publisher per string. All have the same
@@ -341,14 +220,10 @@ impl TestSessionNode {
     }
 
     pub(super) fn send_to_all(&mut self, event: impl Fn() -> Event) {
-        for core in 0..self.core_count() {
+        for core in 0..self.count() {
             self.send(core, event());
         }
         self.run();
-    }
-
-    pub(super) fn send(&mut self, core: u16, event: Event) {
-        self.drive(core, |engine| engine.enqueue(event));
     }
 
     pub(super) fn session(&self, core: usize) -> &Session {
@@ -358,43 +233,6 @@ impl TestSessionNode {
     /// The numbers of subscribers and configurators of a core, from a walk over all groups.
     pub(super) fn recount(&self, core: usize) -> [u64; 2] {
         self.session(core).connection_side.queries().recount()
-    }
-
-    /// Runs turns until nothing is due.
-    pub(super) fn run(&mut self) {
-        loop {
-            let mut is_quiet = true;
-            while !self.channels_are_paused
-                && let Some(next) =
-                    (self.channels.iter()).position(|(_, to, _)| Some(*to) != self.stalled_core)
-                && let Some((from, to, message)) = self.channels.remove(next)
-            {
-                is_quiet = false;
-                let message = Event::FromCore { core: from, message };
-                self.send(to.0, message);
-            }
-            for core in 0..self.core_count() {
-                is_quiet &= !self.turn(core);
-            }
-            if is_quiet {
-                return;
-            }
-        }
-    }
-
-    /// Advances the time, and fires each timer at its deadline.
-    pub(super) fn advance(&mut self, time: Duration) {
-        let end = self.now.monotonic + time;
-        while let Some(next) = self.next_timeout().filter(|&next| next <= end) {
-            self.set_time(next.max(self.now.monotonic));
-            self.run();
-        }
-        self.set_time(end);
-        self.run();
-    }
-
-    pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.engines.iter().filter_map(Engine::next_timeout).min()
     }
 
     pub(super) fn stats(&mut self) -> Stats {
@@ -489,65 +327,6 @@ impl TestSessionNode {
         connect_id
     }
 
-    fn core_count(&self) -> u16 {
-        u16::try_from(self.engines.len()).expect("few cores")
-    }
-
-    fn set_time(&mut self, to: Instant) {
-        let passed = to.since(self.now.monotonic);
-        self.now.monotonic = to;
-        self.now.wall_ms += u64::try_from(passed.as_millis()).expect("a short test");
-    }
-
-    /// Runs one round of timeouts on a core. Returns whether anything was due.
-    pub(super) fn turn(&mut self, core: u16) -> bool {
-        let due = self.engines[usize::from(core)].next_timeout();
-        self.drive(core, Engine::handle_timeouts);
-        due.is_some_and(|at| at <= self.now.monotonic)
-    }
-
-    /// Gives an input to the engine of a core, and carries out its output.
-    fn drive(&mut self, core: u16, input: impl FnOnce(&mut Engine<OwnerFaults>)) {
-        let engine = &mut self.engines[usize::from(core)];
-        engine.set_time(self.now);
-        engine.observer.drops_requests = self.drops_owner_requests;
-        engine.observer.drops_replies = self.drops_owner_replies;
-        input(engine);
-        engine.settle();
-        self.to_owners.append(&mut engine.observer.requests);
-        let output = std::mem::take(&mut engine.output);
-        assert!(output.peers.is_empty(), "this node is standalone");
-        self.dropped_clients.extend(output.taken_offline.concat());
-        self.ended_overrides.extend(output.ended_overrides);
-        for (to, message) in output.cores {
-            self.bodies_sent +=
-                usize::from(matches!(message, CoreMessage::ToSocket(ToSocket::Body { .. })));
-            self.channels.push_back((CoreId(core), to, message));
-        }
-        for effect in output.federation {
-            match effect {
-                FederationEffect::Follow { center, data_info_id } => {
-                    self.followed.insert((center, data_info_id))
-                }
-                FederationEffect::Unfollow { center, data_info_id } => {
-                    self.followed.remove(&(center, data_info_id))
-                }
-            };
-        }
-        for effect in output.clients {
-            match effect {
-                ClientEffect::Response { connect_id, response, .. } => {
-                    self.responses.push((connect_id, response))
-                }
-                ClientEffect::Push { connect_id, request_id } => {
-                    self.push(core, connect_id, request_id)
-                }
-                ClientEffect::Resume(connect_id) => self.resumed.push(connect_id),
-                ClientEffect::Close(connect_id) => self.closed.push(connect_id),
-            }
-        }
-    }
-
     /// Delivers a delayed message to the shard on the session's core.
     pub(super) fn send_to_shard(&mut self, session: NodeCore, message: ToData) {
         self.drive(session.core.0, |engine| {
@@ -555,65 +334,6 @@ impl TestSessionNode {
             engine.route_data_effects();
         });
     }
-
-    fn push(&mut self, core: u16, connect_id: ConnectId, request_id: u32) {
-        let session = self.engines[usize::from(core)].session();
-        if self.full.contains(&connect_id) {
-            session.on_blocked(connect_id, request_id);
-            return;
-        }
-        let mut bytes = Vec::new();
-        let Some(written) = session.write_push(connect_id, request_id, &mut bytes) else {
-            return;
-        };
-        bytes.extend_from_slice(&written.body);
-        bytes.extend(written.checksum.into_iter().flatten());
-        self.push_bytes = bytes.len();
-        self.pushes.push(read(connect_id, &bytes));
-        if !self.kernel_is_stuck {
-            let sent = Event::Sent { connect_id, request_id };
-            self.send(core, sent);
-        }
-    }
-}
-
-pub(super) fn read(connect_id: ConnectId, bytes: &[u8]) -> DecodedPush {
-    let Ok(Decoded::Frame { frame, len }) = bolt::decode(bytes) else {
-        panic!("a push is not a frame");
-    };
-    assert_eq!(len, bytes.len());
-    let request_id = frame.request_id;
-    if frame.class == received_config_data::CLASS.as_bytes() {
-        let push = ReceivedConfigData::decode(frame.content).expect("a value");
-        return DecodedPush {
-            connect_id,
-            request_id,
-            version: push.version.expect("never null"),
-            scope: String::new(),
-            segment: String::new(),
-            register_ids: push.configurator_regist_ids,
-            zones: BTreeMap::new(),
-            value: push.value,
-        };
-    }
-    let push = ReceivedData::decode(frame.content).expect("a push");
-    let zones = push.data.iter();
-    let register_ids = push.subscriber_regist_ids.into_iter();
-    DecodedPush {
-        connect_id,
-        request_id,
-        version: push.version.expect("never null"),
-        scope: push.scope.into_owned(),
-        segment: push.segment.into_owned(),
-        register_ids: register_ids.map(String::from).collect(),
-        zones: zones.map(|(zone, boxes)| (zone.clone(), texts(boxes))).collect(),
-        value: None,
-    }
-}
-
-fn texts(boxes: &Boxes) -> Vec<String> {
-    let texts = boxes.texts().flatten();
-    texts.map(|text| text.to_str().expect("plain text").into_owned()).collect()
 }
 
 pub(super) fn service(name: &str) -> DataInfoId {

@@ -1,32 +1,24 @@
-//! Three engines with one service, joined by links that deliver at once or are cut.
+//! A cluster of three nodes with one service: its clients, its members and its faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::link::Roles;
-use crate::cluster::peer_message::PeerPayload;
-use crate::cluster::slots::{
-    NodeState, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
-};
-use crate::data::Data;
-use crate::data::journal::Journal;
-use crate::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
+use crate::cluster::slots::{NodeState, SlotRow, SlotTableNode};
+use crate::engine::tests::fixture::{TestEngines, TestSetup, member};
 use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
 use crate::gateway::stored::{ListingEffect, ListingOptions};
 use crate::limits;
-use crate::machine::{Instant, Now};
 use crate::meta::MetaCommand;
 use crate::model::boxes::Boxes;
-use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, Scope};
+use crate::model::names::{ConnectId, CoreId, Incarnation, NodeId, Scope};
 use crate::model::version::DatumVersion;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
-use crate::session::tests::node::{ZONE, read, registration_info, request_event, service};
-use crate::session::{ClosedBy, Event, Session, SessionIdentity, SessionOptions};
+use crate::session::tests::node::{ZONE, registration_info, request_event, service};
+use crate::session::{ClosedBy, Event, SessionOptions};
 use crate::stats::Stats;
 use crate::support::budget::MemoryBudget;
-use crate::support::tables::Seed;
 
 pub(super) const A: NodeId = NodeId(1);
 pub(super) const B: NodeId = NodeId(2);
@@ -38,34 +30,14 @@ const SERVICE: &str = "s";
 pub(super) type Client = (NodeId, ConnectId);
 
 pub(super) struct TestCluster {
-    now: Now,
-    engines: BTreeMap<NodeId, Engine>,
+    pub(super) nodes: TestEngines,
     members: BTreeMap<NodeId, SlotTableNode>,
     row: SlotRow,
-    table_version: TableVersion,
-    cut: BTreeSet<NodeId>,
-    connections: u32,
-    responses: Vec<(Client, ClientResponse)>,
-    lists: BTreeMap<Client, Vec<(DatumVersion, Vec<String>)>>,
-    /// The number of requests to owners that a cut link has dropped.
-    pub(super) lost_requests: usize,
-    /// The sender of each request to end an override.
-    pub(super) ending_nodes: Vec<NodeId>,
+    lists: BTreeMap<ConnectId, Vec<(DatumVersion, Vec<String>)>>,
 }
 
 pub(super) fn replicated(owner: NodeId, replica: NodeId) -> SlotRow {
     SlotRow { first_replica: Some(replica), ..SlotRow::owned_by(owner) }
-}
-
-fn member(id: NodeId, incarnation: u64) -> SlotTableNode {
-    SlotTableNode {
-        id,
-        incarnation: Incarnation(incarnation),
-        roles: Roles::ALL,
-        weight: 1,
-        state: NodeState::Working,
-        has_previous_data: true,
-    }
 }
 
 impl TestCluster {
@@ -83,33 +55,19 @@ impl TestCluster {
         list_bytes_max: usize,
         budget_of: impl Fn(NodeId) -> Arc<MemoryBudget>,
     ) -> Self {
-        let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
-        let engine = |node| {
-            let core = CoreId(0);
-            let (me, cores, seed) = (NodeCore { node, core }, 1, Seed(1));
-            let memory = budget_of(node);
-            let options =
-                SessionOptions { memory: Arc::clone(&memory), ..SessionOptions::default() };
-            let session = Session::with_options(SessionIdentity::new(me, 7, cores), seed, options);
-            let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-            let data = data.with_limits(list_bytes_max, memory);
-            let options = EngineOptions { me, cores, seed };
-            let mut engine = Engine::new(options, now, session, data, NoObserver);
+        let incarnation = Incarnation(7);
+        let engines = NODES.map(|node| {
+            let session = SessionOptions { memory: budget_of(node), ..SessionOptions::default() };
+            let setup = TestSetup { cores: 1, incarnation, session, list_bytes_max };
+            let mut engine = setup.engine(node, 0);
             engine.stored().load(ListingOptions { zone: ZONE.into(), ..ListingOptions::default() });
-            (node, engine)
-        };
+            engine
+        });
         let mut cluster = Self {
-            now,
-            engines: NODES.map(engine).into(),
-            members: NODES.map(|node| (node, member(node, 7))).into(),
+            nodes: TestEngines { acknowledges_pushes: true, ..TestEngines::join(engines) },
+            members: NODES.map(|node| (node, member(node, incarnation))).into(),
             row,
-            table_version: TableVersion::default(),
-            cut: BTreeSet::new(),
-            connections: 0,
-            responses: Vec::new(),
             lists: BTreeMap::new(),
-            lost_requests: 0,
-            ending_nodes: Vec::new(),
         };
         cluster.commit_table();
         cluster
@@ -124,12 +82,12 @@ impl TestCluster {
     }
 
     fn open_with(&mut self, node: NodeId, first_slot: u32, generation: u32) -> Client {
-        self.connections += 1;
+        self.nodes.slots += 1;
         let connect_id =
-            ConnectId { core: CoreId(0), slot: first_slot + self.connections, generation };
+            ConnectId { core: CoreId(0), slot: first_slot + self.nodes.slots, generation };
         let opened = Event::Opened {
             connect_id,
-            stamp: self.connections.into(),
+            stamp: self.nodes.slots.into(),
             peer: ([10, 0, 0, 1], 4000).into(),
             local: ([10, 0, 0, 100], 9600).into(),
         };
@@ -172,7 +130,7 @@ impl TestCluster {
 
     /// Has one node apply a change of the settings.
     pub(super) fn apply(&mut self, node: NodeId, command: MetaCommand) {
-        self.engine(node).apply_setting(command);
+        self.nodes.engine(node).apply_setting(command);
         self.settle();
     }
 
@@ -186,10 +144,10 @@ impl TestCluster {
             ProbePolicy { networks: ProbeNetworks::default(), cluster: ClusterPorts::default() };
         let mut senders = BTreeSet::new();
         for &node in nodes {
-            self.engine(node).stored().run_round(None);
-            self.engine(node).stored().poll();
+            self.nodes.engine(node).stored().run_round(None);
+            self.nodes.engine(node).stored().poll();
             for _ in 0..limits::NACOS_HEALTH_CHECK_THRESHOLD {
-                let mut stored = self.engine(node).stored();
+                let mut stored = self.nodes.engine(node).stored();
                 stored.run_round(Some(&policy));
                 for effect in stored.poll() {
                     if let ListingEffect::Probe(probe) = effect {
@@ -217,13 +175,13 @@ impl TestCluster {
     }
 
     pub(super) fn responses(&self, client: Client) -> Vec<&ClientResponse> {
-        let responses = self.responses.iter().filter(|(to, _)| *to == client);
+        let responses = self.nodes.responses.iter().filter(|(to, _)| *to == client.1);
         responses.map(|(_, response)| response).collect()
     }
 
     /// The versions and sorted lists that a subscriber has received.
     pub(super) fn history(&self, client: Client) -> &[(DatumVersion, Vec<String>)] {
-        self.lists.get(&client).map_or(&[], Vec::as_slice)
+        self.lists.get(&client.1).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn list(&self, client: Client) -> &[String] {
@@ -235,16 +193,16 @@ impl TestCluster {
     }
 
     pub(super) fn owner_version(&self) -> DatumVersion {
-        let datum = self.engines[&self.row.owner].data().datum(&service(SERVICE));
+        let datum = self.nodes.data(self.row.owner).datum(&service(SERVICE));
         datum.expect("a datum").version()
     }
 
     pub(super) fn stats(&mut self, node: NodeId) -> Stats {
-        self.engine(node).session().refresh_stats().clone()
+        self.nodes.engine(node).session().refresh_stats().clone()
     }
 
     pub(super) fn cut(&mut self, node: NodeId) {
-        self.cut.insert(node);
+        self.nodes.links.cut.insert(node);
     }
 
     /// Cuts a node's links and lets it notice.
@@ -255,7 +213,7 @@ impl TestCluster {
     }
 
     pub(super) fn set_unreachable(&mut self, node: NodeId, others: &[NodeId]) {
-        self.engine(node).set_unreachable(others);
+        self.nodes.engine(node).set_unreachable(others);
         self.settle();
     }
 
@@ -272,13 +230,13 @@ impl TestCluster {
 
     /// Restores a node's links. A node that was declared dead rejoins as a new incarnation.
     pub(super) fn reconnect(&mut self, node: NodeId) {
-        self.cut.remove(&node);
+        self.nodes.links.cut.remove(&node);
         for other in NODES.into_iter().filter(|&it| it != node) {
-            self.engine(node).on_linked(other);
-            self.engine(other).on_linked(node);
+            self.nodes.engine(node).on_linked(other);
+            self.nodes.engine(other).on_linked(node);
         }
         self.settle();
-        self.members.entry(node).or_insert(member(node, 8));
+        self.members.entry(node).or_insert(member(node, Incarnation(8)));
         self.commit_table();
     }
 
@@ -288,19 +246,17 @@ impl TestCluster {
         self.advance(2 * limits::DEGRADED_SCAN_INTERVAL);
     }
 
-    /// Advances the time, and fires each timer at its deadline.
+    /// Advances the time, and records the pushes, whose versions must grow.
     pub(super) fn advance(&mut self, time: Duration) {
-        let end = self.now.monotonic + time;
-        loop {
-            self.run();
-            if self.now.monotonic == end {
-                return;
-            }
-            let timeouts = self.engines.values().filter_map(Engine::next_timeout);
-            let next = timeouts.min().map_or(end, |at| at.min(end));
-            let passed = next.since(self.now.monotonic).as_millis();
-            self.now.wall_ms += u64::try_from(passed).expect("a short test");
-            self.now.monotonic = next;
+        self.nodes.run();
+        self.nodes.advance(time);
+        for push in self.nodes.sent() {
+            let version = DatumVersion::new(push.version.cast_unsigned());
+            let mut list: Vec<_> = push.texts().into_iter().map(str::to_owned).collect();
+            list.sort();
+            let history = self.lists.entry(push.connect_id).or_default();
+            assert!(history.last().is_none_or(|(last, _)| *last < version));
+            history.push((version, list));
         }
     }
 
@@ -317,7 +273,7 @@ impl TestCluster {
     }
 
     pub(super) fn send(&mut self, node: NodeId, event: Event) {
-        self.engine(node).enqueue(event);
+        self.nodes.engine(node).enqueue(event);
         self.settle();
     }
 
@@ -326,80 +282,9 @@ impl TestCluster {
         self.advance(5 * limits::DEGRADED_MERGE_INTERVAL);
     }
 
-    fn engine(&mut self, node: NodeId) -> &mut Engine {
-        let engine = self.engines.get_mut(&node).expect("a node");
-        engine.set_time(self.now);
-        engine
-    }
-
-    /// Sends the next table to the members that are not cut off.
     fn commit_table(&mut self) {
-        self.table_version = self.table_version.next();
-        let nodes: Vec<_> = self.members.values().cloned().collect();
-        let sessions =
-            nodes.iter().map(|node| SessionNode { node: node.id, incarnation: node.incarnation });
-        let rows = vec![self.row.clone(); 2];
-        let table = SlotTable::new(self.table_version, nodes.clone(), sessions.collect(), rows);
-        let table = Arc::new(table);
-        for node in nodes {
-            if !self.cut.contains(&node.id) {
-                self.engine(node.id).install_table(node.incarnation, &table);
-            }
-        }
+        let members = self.members.values().cloned().collect();
+        self.nodes.install_table(members, vec![self.row.clone(); 2]);
         self.settle();
-    }
-
-    /// Runs turns until no node has work.
-    fn run(&mut self) {
-        while NODES.map(|node| self.turn(node)).contains(&true) {}
-    }
-
-    fn turn(&mut self, node: NodeId) -> bool {
-        let engine = self.engine(node);
-        engine.route_data_effects();
-        engine.settle();
-        let was_due = engine.handle_due();
-        let output = std::mem::take(&mut engine.output);
-        let has_worked = was_due || !output.peers.is_empty() || !output.clients.is_empty();
-        self.ending_nodes.extend(output.ended_overrides.iter().map(|_| node));
-        for (to, message) in output.peers {
-            if self.cut.contains(&node) || self.cut.contains(&to) {
-                self.lost_requests +=
-                    usize::from(matches!(message.content, PeerPayload::ToData(_)));
-            } else {
-                self.engine(to).on_peer_message(node, message);
-            }
-        }
-        for effect in output.clients {
-            match effect {
-                ClientEffect::Response { connect_id, response, .. } => {
-                    self.responses.push(((node, connect_id), response))
-                }
-                ClientEffect::Push { connect_id, request_id } => {
-                    self.push((node, connect_id), request_id)
-                }
-                ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
-            }
-        }
-        has_worked
-    }
-
-    /// Delivers and acknowledges a push, whose version must grow.
-    fn push(&mut self, client: Client, request_id: u32) {
-        let (node, connect_id) = client;
-        let (engine, mut bytes) = (self.engine(node), Vec::new());
-        let Some(written) = engine.session().write_push(connect_id, request_id, &mut bytes) else {
-            return;
-        };
-        bytes.extend_from_slice(&written.body);
-        engine.enqueue(Event::Sent { connect_id, request_id });
-        engine.enqueue(Event::Acknowledged { connect_id, request_id, is_delivered: true });
-        let push = read(connect_id, &bytes);
-        let version = DatumVersion::new(push.version.cast_unsigned());
-        let mut list: Vec<_> = push.texts().into_iter().map(str::to_owned).collect();
-        list.sort();
-        let history = self.lists.entry(client).or_default();
-        assert!(history.last().is_none_or(|(last, _)| *last < version));
-        history.push((version, list));
     }
 }

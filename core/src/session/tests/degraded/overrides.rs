@@ -90,7 +90,7 @@ fn only_an_owner_that_is_not_isolated_ends_an_override() {
 
         cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
 
-        assert_eq!(cluster.ending_nodes, expected);
+        assert_eq!(cluster.nodes.ending_nodes, expected);
     }
 }
 
@@ -122,11 +122,11 @@ fn an_override_outlasts_a_partition_that_hides_its_instance() {
     cluster.remove(A);
     cluster.apply(B, record(1, &[absent]));
     cluster.advance(5 * limits::OVERRIDE_TTL);
-    assert_eq!(cluster.ending_nodes, []);
+    assert_eq!(cluster.nodes.ending_nodes, []);
 
     cluster.apply(B, record(2, &[]));
     cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
-    assert_eq!(cluster.ending_nodes.first(), Some(&B));
+    assert_eq!(cluster.nodes.ending_nodes.first(), Some(&B));
 }
 
 /// The changes of the settings, and how many of them each node has applied.
