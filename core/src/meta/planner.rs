@@ -110,6 +110,10 @@ impl Planner {
         if changes.is_empty() && is_stable {
             changes.extend(plan::settled(table));
         }
+        // Each restart skews the first replicas, so a rolling update is not held up for them.
+        if changes.is_empty() && is_stable && refill == Refill::All {
+            changes = plan::balance_first_replicas(batch, table, &self.zones);
+        }
         changes.retain_mut(|change| self.keep_linked_handoffs(table, change));
         self.last = Some(LastPlan {
             table_version: table.version(),

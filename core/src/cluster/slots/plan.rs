@@ -8,6 +8,8 @@
 //! `InSync` and `Complete` are owners' reports; the other changes are planned here. A plan depends
 //! only on the latest table, so a new leader continues where the previous one stopped.
 
+mod first_replicas;
+
 use std::collections::BTreeMap;
 
 use super::Slot;
@@ -16,6 +18,8 @@ use super::batch::BatchLimits;
 use super::change::TableChange;
 use super::table::{NodeState, SlotRow, SlotTable};
 use crate::model::names::NodeId;
+
+pub(crate) use first_replicas::balance_first_replicas;
 
 /// Which missing replicas to rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use crate::cluster::link::Roles;
 use crate::limits;
 use crate::model::names::{Incarnation, mix};
 
+mod first_replicas;
 mod zones;
 
 const REPLICAS: usize = 3;

@@ -75,3 +75,20 @@ fn a_new_cluster_with_paused_rebalancing_is_ready_with_one_replica() {
 
     assert_healthy(&cluster);
 }
+
+#[test]
+fn the_founder_is_not_needed_by_every_slot_once_membership_is_stable() {
+    let mut cluster = TestCluster::of_three();
+
+    cluster.run_with_owners(62_000);
+
+    let table = cluster.state.slots().expect("a table");
+    for node in (0..3).map(id) {
+        let needing = table
+            .rows()
+            .filter(|(_, row)| row.owner == node || row.first_replica == Some(node))
+            .count();
+        assert!((4..=6).contains(&needing), "{node:?}: {needing} of 8 slots");
+    }
+    assert_healthy(&cluster);
+}
