@@ -5,6 +5,7 @@
 //! that was itself delayed, gives every node extra time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use super::cluster::NodeRecord;
 use crate::limits::{
@@ -19,11 +20,12 @@ use crate::model::names::NodeId;
 pub struct NodeLeases {
     /// The term in which this node is leader.
     term: Option<u64>,
-    /// Each node's incarnation and last renewal.
-    renewals: BTreeMap<NodeId, (u64, Instant)>,
+    renewals: BTreeMap<NodeId, NodeLease>,
     checked_at: Instant,
     /// The leases that were renewed up to this time last longer.
     extended_at: Option<Instant>,
+    /// The nodes from which no data link has received anything for a whole extended lease.
+    without_contact: Vec<NodeId>,
     /// Incarnations whose address refuses connections. Tracked even while this node is not leader.
     suspected: BTreeMap<NodeId, u64>,
     /// When nodes were declared down, within the last lease period.
@@ -32,11 +34,20 @@ pub struct NodeLeases {
     silent: VecDeque<(NodeId, u64)>,
 }
 
+#[derive(Debug)]
+struct NodeLease {
+    incarnation: u64,
+    /// The time of the last renewal, or else of this leader's first check.
+    renewed_at: Instant,
+    /// This leader has received a renewal.
+    is_renewed: bool,
+}
+
 impl NodeLeases {
     /// Records a lease renewal.
     pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64) {
         if let Some(lease) = self.renewals.get_mut(&node) {
-            *lease = (incarnation, now);
+            *lease = NodeLease { incarnation, renewed_at: now, is_renewed: true };
         }
         self.trust(node);
     }
@@ -44,6 +55,11 @@ impl NodeLeases {
     /// Lengthens each lease until its next renewal, because a node is starved of CPU.
     pub(crate) fn extend(&mut self, now: Instant) {
         self.extended_at = Some(now);
+    }
+
+    /// Sets the nodes from which no data link has received anything for a whole extended lease.
+    pub(crate) fn set_without_contact(&mut self, nodes: Vec<NodeId>) {
+        self.without_contact = nodes;
     }
 
     /// Marks a member's incarnation as down unless it renews, because nothing listens at its
@@ -84,15 +100,15 @@ impl NodeLeases {
         self.checked_at = now;
         if late > LEASE_CHECK_DELAY_MAX {
             // Renewals sent during the delay may still arrive.
-            self.renewals.values_mut().for_each(|(_, renewed_at)| *renewed_at = *renewed_at + late);
+            self.renewals.values_mut().for_each(|lease| lease.renewed_at = lease.renewed_at + late);
         }
         let nodes: BTreeMap<_, _> = nodes.map(|node| (node.id, node.incarnation)).collect();
         self.renewals.retain(|id, _| nodes.contains_key(id));
         self.suspected.retain(|id, incarnation| nodes.get(id) == Some(incarnation));
         for (&id, &incarnation) in &nodes {
-            let lease = self.renewals.entry(id).or_insert((incarnation, now));
-            if lease.0 != incarnation {
-                *lease = (incarnation, now);
+            if self.renewals.get(&id).is_none_or(|lease| lease.incarnation != incarnation) {
+                self.renewals
+                    .insert(id, NodeLease { incarnation, renewed_at: now, is_renewed: false });
             }
         }
         while self
@@ -104,13 +120,11 @@ impl NodeLeases {
         }
         let allowed = (nodes.len() / 3).max(1).saturating_sub(self.declared_down.len());
         let suspected = &self.suspected;
-        let silent = self.renewals.iter().filter(|(id, (_, renewed_at))| {
-            let is_extended = self.extended_at.is_some_and(|at| *renewed_at <= at);
-            let ttl = if is_extended { LEASE_TTL + LOAD_TIMEOUT_EXTENSION } else { LEASE_TTL };
-            now.since(*renewed_at) > ttl || suspected.contains_key(id)
+        let silent = self.renewals.iter().filter(|&(&id, lease)| {
+            now.since(lease.renewed_at) > self.ttl(id, lease) || suspected.contains_key(&id)
         });
         let gone: Vec<_> =
-            silent.map(|(&id, &(incarnation, _))| (id, incarnation)).take(allowed).collect();
+            silent.map(|(&id, lease)| (id, lease.incarnation)).take(allowed).collect();
         // Bounded by a third of the nodes.
         self.declared_down.extend(gone.iter().map(|_| now));
         let unsuspected = gone.iter().filter(|(id, _)| !suspected.contains_key(id));
@@ -118,6 +132,18 @@ impl NodeLeases {
         self.silent.extend(unsuspected);
         self.silent.drain(..self.silent.len().saturating_sub(ABSENT_NODES_MAX));
         gone
+    }
+
+    /// How long a lease lasts. The election that replaces a silent leader has already waited for
+    /// the extension, so that node does not get it a second time from the new leader.
+    fn ttl(&self, node: NodeId, lease: &NodeLease) -> Duration {
+        let is_extended = self.extended_at.is_some_and(|at| lease.renewed_at <= at);
+        let has_used_extension = !lease.is_renewed && self.without_contact.contains(&node);
+        if is_extended && !has_used_extension {
+            LEASE_TTL + LOAD_TIMEOUT_EXTENSION
+        } else {
+            LEASE_TTL
+        }
     }
 
     /// Whether this leader has declared the node down only because its lease expired.
@@ -128,8 +154,6 @@ impl NodeLeases {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::cluster::link::{Advertised, Roles};
 
@@ -203,6 +227,18 @@ mod tests {
 
         assert_eq!((new, late), (Vec::new(), Vec::new()));
         assert_eq!(leases.expired(at(9_300), 2, all.iter()), []);
+    }
+
+    #[test]
+    fn a_node_that_has_renewed_keeps_the_extension_without_data_links() {
+        let (all, mut leases) = (nodes(3), NodeLeases::default());
+        run(&mut leases, &all, 0..600, &[1, 2, 3]);
+
+        leases.extend(at(600));
+        leases.set_without_contact(vec![NodeId(3)]);
+
+        assert!(run(&mut leases, &all, 600..6_900, &[1, 2]).is_empty());
+        assert_eq!(run(&mut leases, &all, 6_900..7_200, &[1, 2]), [3]);
     }
 
     #[test]

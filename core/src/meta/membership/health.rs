@@ -150,6 +150,11 @@ impl Health {
         self.links.silent(time, limits::LINK_SUSPECT_AFTER)
     }
 
+    /// The peers from which no data link has received anything for at least this long.
+    pub(super) fn peers_without_contact(&self, at_least: Duration) -> Vec<NodeId> {
+        self.links.without_contact(at_least)
+    }
+
     pub(super) fn is_linked_to(&self, time: SteadyTime, node: NodeId) -> bool {
         self.links.is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }

@@ -115,6 +115,8 @@ impl Leader {
         if turn.load.cluster().is_slow {
             self.leases.extend(turn.now);
         }
+        let extended_ttl = limits::LEASE_TTL + limits::LOAD_TIMEOUT_EXTENSION;
+        self.leases.set_without_contact(health.peers_without_contact(extended_ttl));
         let expired = self.leases.expired(turn.now, term, others).into_iter();
         let mut failed: Vec<_> = expired.filter_map(|(id, _)| state.node(id)).collect();
         for &node in &failed {

@@ -20,6 +20,8 @@ pub(super) struct LinkWatch {
     /// This node's listed incarnation. The peers dial each incarnation separately.
     listed_as: Option<u64>,
     state_version: u64,
+    /// When a core last reported its links.
+    probed_at: SteadyTime,
     peers: BTreeMap<NodeId, PeerContact>,
 }
 
@@ -41,6 +43,16 @@ impl PeerContact {
     /// Until when all links are known to have worked. `None` if some never have.
     fn worked_until(&self) -> Option<SteadyTime> {
         self.outbound.iter().fold(self.inbound, |all, one| all.min(*one))
+    }
+
+    /// When any link last received something, or else when the watch began.
+    fn last_contact(&self) -> SteadyTime {
+        self.outbound
+            .iter()
+            .flatten()
+            .copied()
+            .chain(self.inbound)
+            .fold(self.watched_since, SteadyTime::max)
     }
 
     fn silent_for(&self, time: SteadyTime) -> Duration {
@@ -83,6 +95,7 @@ impl LinkWatch {
     }
 
     pub(super) fn on_probed(&mut self, time: SteadyTime, core: CoreId, links: &[PeerSilence]) {
+        self.probed_at = time;
         let counts = self.peers.values_mut().map(|it| &mut it.inbound_counts);
         counts.filter_map(|it| it.get_mut(core.index())).for_each(|count| *count = 0);
         for link in links {
@@ -122,6 +135,16 @@ impl LinkWatch {
     pub(super) fn is_working(&self, time: SteadyTime, node: NodeId, within: Duration) -> bool {
         let until = self.peers.get(&node).and_then(PeerContact::worked_until);
         until.is_some_and(|until| time.since(until) < within)
+    }
+
+    /// The peers from which no link has received anything for at least this long. The time since
+    /// the last probe does not count, because this node's own cores may be the slow ones.
+    pub(super) fn without_contact(&self, at_least: Duration) -> Vec<NodeId> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| self.probed_at.since(peer.last_contact()) >= at_least)
+            .map(|(&node, _)| node)
+            .collect()
     }
 
     /// The peers that have been silent for at least this long, in id order.

@@ -87,6 +87,50 @@ fn a_silent_node_is_removed_later_only_if_a_node_is_slow() {
 }
 
 #[test]
+fn a_silent_leader_gets_no_second_extension_after_the_election() {
+    let mut cluster = cluster_with(SLOW);
+    cluster.nodes[0].faults.insert(Fault::CutOff);
+    run_with(&mut cluster, SLOW, 5_500);
+
+    cluster.leader = Some(1);
+
+    run_with(&mut cluster, SLOW, 1_500);
+    assert!(cluster.is_member(0));
+    run_with(&mut cluster, SLOW, 500);
+    assert!(!cluster.is_member(0));
+    for node in 1..3 {
+        assert_eq!(problem(&cluster, node), None);
+        assert!(cluster.nodes[node].moves.is_empty());
+    }
+}
+
+#[test]
+fn a_node_that_falls_silent_at_an_election_gets_the_whole_extension() {
+    let mut cluster = cluster_with(SLOW);
+
+    cluster.nodes[0].faults.insert(Fault::CutOff);
+    cluster.leader = Some(1);
+
+    run_with(&mut cluster, SLOW, 6_000);
+    assert!(cluster.is_member(0));
+    run_with(&mut cluster, SLOW, 1_000);
+    assert!(!cluster.is_member(0));
+}
+
+#[test]
+fn a_new_leader_does_not_take_its_own_slow_core_for_a_silent_peer() {
+    let mut cluster = cluster_with(SLOW);
+    cluster.nodes[1].faults.insert(Fault::StalledCore);
+    run_with(&mut cluster, SLOW, 5_500);
+
+    cluster.nodes[0].faults.insert(Fault::CutOff);
+    cluster.leader = Some(1);
+    run_with(&mut cluster, SLOW, 3_000);
+
+    assert!(cluster.is_member(0));
+}
+
+#[test]
 fn a_slow_node_that_exits_is_removed_at_once() {
     let mut cluster = cluster_with(SLOW);
     let (node, incarnation) = (id(2), cluster.nodes[2].machine.me().incarnation);
