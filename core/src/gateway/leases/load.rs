@@ -21,6 +21,8 @@ pub(super) struct LeaseLoad {
     lags_until: Instant,
     /// By then, the clients whose renewals were delayed have sent another.
     recovers_until: Instant,
+    /// Until when renewals may be late because a lack of CPU delays the failover of a silent node.
+    slow_failover_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +35,10 @@ struct LinkedPeer {
 
 impl LeaseLoad {
     pub(super) fn on_probed(&mut self, now: Instant, links: &[PeerSilence]) {
+        let is_silent = |link: &PeerSilence| link.silent_for >= limits::LEASE_HOME_SILENCE_MAX;
+        if self.cluster.is_slow && links.iter().any(is_silent) {
+            self.slow_failover_until = now + limits::LEASE_OVERLOAD_RECOVERY;
+        }
         let previous = std::mem::take(&mut self.peers);
         for link in links.iter().filter(|it| it.is_outbound) {
             let linked_at = previous.get(&link.node).map_or(now, |it| it.linked_at);
@@ -70,13 +76,17 @@ impl LeaseLoad {
     }
 
     /// When a lease's deadline takes effect. No lease ends while its renewal may be unread on some node.
+    ///
+    /// Renewals may also go to a node that is cut off, or queue in their client behind a request
+    /// that waits for that node. Its removal restarts the timers, so deadlines are postponed by as
+    /// much as a lack of CPU delays the removal.
     pub(super) fn postpone(&self, due_at: Instant) -> Instant {
         let latest = due_at + limits::LEASE_OVERLOAD_DELAY_MAX;
         if self.cluster.delays_heartbeats {
-            latest
-        } else {
-            self.recovers_until.clamp(due_at, latest)
+            return latest;
         }
+        let after_failover = self.slow_failover_until.min(due_at + limits::LOAD_TIMEOUT_EXTENSION);
+        self.recovers_until.max(after_failover).clamp(due_at, latest)
     }
 
     /// Until when to expect the response to a request, or `None` if its recipient or its link may have failed.

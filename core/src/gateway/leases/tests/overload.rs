@@ -27,6 +27,15 @@ impl TestCluster {
         self.broadcast(|_| LeaseEvent::ClusterLoad(signs));
     }
 
+    /// Reports the silence of a node's links, while the cluster is starved of CPU or not.
+    fn probe_silence(&mut self, node: NodeId, silent_for: Duration, is_slow: bool) {
+        self.broadcast(|_| LeaseEvent::ClusterLoad(LoadSigns { is_slow, ..LoadSigns::default() }));
+        self.broadcast(|_| LeaseEvent::Probed {
+            links: vec![PeerSilence { node, is_outbound: true, silent_for }],
+            http_lag: Duration::ZERO,
+        });
+    }
+
     fn is_refused_as_busy(&self) -> bool {
         matches!(&self.reply, Some(Err(it)) if it.kind == RefusalKind::Busy)
     }
@@ -158,4 +167,37 @@ fn a_dead_instance_ends_in_an_overload_that_does_not() {
     cluster.wait_linked(1);
 
     assert_eq!(cluster.removals, [Cause::HeartbeatTimeout]);
+}
+
+#[test]
+fn an_instance_stays_healthy_through_a_failover_that_a_lack_of_cpu_delays() {
+    let (mut cluster, other) = with_instance();
+    cluster.wait(7_000);
+    cluster.probe_silence(NodeId(other), Duration::from_secs(2), true);
+    // The signs of a lost leader end with the election, which precedes its removal.
+    cluster.broadcast(|_| LeaseEvent::ClusterLoad(LoadSigns::default()));
+
+    cluster.wait(11_000);
+    cluster.kill(NodeId(other));
+    cluster.wait(10_000);
+
+    assert_eq!(cluster.texts(), [ADDRESS]);
+    assert_eq!(cluster.publishes, 1);
+}
+
+#[test]
+fn a_dead_instance_turns_unhealthy_later_only_with_both_a_slow_and_a_silent_node() {
+    for (is_slow, silent_ms, healthy_ms) in
+        [(true, 2_000, 20_000), (true, 1_000, 15_000), (false, 2_000, 15_000)]
+    {
+        let (mut cluster, other) = with_instance();
+        cluster.wait(7_000);
+
+        cluster.probe_silence(NodeId(other), Duration::from_millis(silent_ms), is_slow);
+
+        cluster.wait(healthy_ms - 7_100);
+        assert_eq!(cluster.texts(), [ADDRESS]);
+        cluster.wait(100);
+        assert_eq!(cluster.texts(), [UNHEALTHY]);
+    }
 }
