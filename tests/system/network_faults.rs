@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Cluster, Network, PacketFaults, Rollcall, eventually, http};
+use rollcall_tests::{Cluster, Network, PacketFaults, Registration, Rollcall, eventually, http};
 
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
@@ -20,6 +20,8 @@ struct Site {
 
 /// The log message of a node that has found a path cut, without waiting for a timeout.
 const PATH_CUT: &str = "the direct path to a peer is cut; switching to a relay";
+/// A little less than the 8 s that a node waits for the owner to confirm a registration.
+const RESPONSE_WAIT_MIN: Duration = Duration::from_secs(7);
 
 impl Site {
     /// Only the first node has the meta role, so the other two share nothing but data links.
@@ -65,6 +67,27 @@ fn wait_until_served(nodes: &[Rollcall], strings: &[&str]) {
     }
 }
 
+/// Changes all services during a fault. A host that is short of CPU detects the fault 5 s later, so
+/// one request may reach its response timeout. It is then sent again, as the SDKs do. Any further
+/// failure, or one that comes earlier, fails the test.
+fn publish_during_fault(client: &mut RawClient, name: &str, version: i64, value: &str) {
+    let mut has_retried = false;
+    for service in &services() {
+        let request = Registration::new(service, &format!("{name} of {service}"))
+            .version(version)
+            .publish(Some(&[value.into()]));
+        let sent_at = Instant::now();
+        let mut result = client.register(&request);
+        let has_timed_out =
+            !result.success && !result.refused && sent_at.elapsed() >= RESPONSE_WAIT_MIN;
+        if has_timed_out && !has_retried {
+            has_retried = true;
+            result = client.register(&request);
+        }
+        assert!(result.success && !result.refused, "refused: {result:?}");
+    }
+}
+
 /// Applies a fault to the node `lost` and later removes it. Asserts that every change reaches the
 /// reachable subscribers and that no list is shorter.
 fn assert_others_unaffected(
@@ -88,7 +111,7 @@ fn assert_others_unaffected(
     assert_all_receive(&mut watching, &[&first, &second, &far]);
 
     happens(&site.network);
-    changing.publish_all(&services(), &first, 2, "meanwhile");
+    publish_during_fault(&mut changing, &first, 2, "meanwhile");
     assert_all_receive(&mut watching, &["meanwhile", &second, &far]);
     ends(&site.network);
     site.wait_until_recovered();
@@ -142,7 +165,7 @@ fn assert_catches_up(site: &Site, time: &str, happens: impl Fn(&Network), ends: 
     while Instant::now() < end {
         version += 1;
         for (publisher, name) in publishers.iter_mut().zip(&names) {
-            publisher.publish_all(&services(), name, version, &format!("{name}, {version}"));
+            publish_during_fault(publisher, name, version, &format!("{name}, {version}"));
         }
     }
     ends(&site.network);
@@ -180,7 +203,7 @@ fn two_partitioned_nodes_relay_through_the_third() {
         let mut all_change = |when: &str, version: i64| {
             let changed = names.map(|name| format!("{name} {when} {one} and {other}"));
             for ((publisher, name), value) in publishers.iter_mut().zip(names).zip(&changed) {
-                publisher.publish_all(&services(), name, version, value);
+                publish_during_fault(publisher, name, version, value);
             }
             assert_all_receive(&mut watching, &changed.each_ref().map(String::as_str));
         };
@@ -202,7 +225,7 @@ fn a_cut_is_found_by_probing(site: &Site, cuts: &[(usize, usize)]) {
     assert_all_receive(&mut watching, &["first"]);
 
     cuts.iter().for_each(|&(from, to)| site.network.cut(from, to));
-    changing.publish_all(&services(), "first", 2, "relayed");
+    publish_during_fault(&mut changing, "first", 2, "relayed");
 
     assert_all_receive(&mut watching, &["relayed"]);
     for node in &site.nodes[1..] {
