@@ -44,23 +44,23 @@ pub(crate) enum Scenario {
     Followers(Followers),
     /// Up to ten million publishers and forty million subscriptions: memory, latency and restart
     /// time.
-    #[command(name = "capacity", alias = "box")]
-    Full(Full),
+    #[command(alias = "box")]
+    Capacity(Capacity),
     /// Registration and heartbeat latency during a continuous fan-out on the same core.
     Neighbours(Neighbours),
     /// Push latency while HTTP clients list all registrations in a loop.
-    #[command(name = "listings", alias = "curious")]
-    Curious(Curious),
+    #[command(alias = "curious")]
+    Listings(Listings),
     /// DNS query throughput and latency, compared with a UDP echo server.
     Dns(Dns),
     /// Push latency when some subscribers never read.
-    #[command(name = "stalled", alias = "deaf")]
-    Deaf(Deaf),
+    #[command(alias = "deaf")]
+    Stalled(Stalled),
     /// Two data-plane cores compared with one, sharing a single CPU.
     Cores(Cores),
     /// Two data-plane cores compared with one, each on its own CPU (needs four CPUs).
-    #[command(name = "scaling", alias = "apart")]
-    Apart(Apart),
+    #[command(alias = "apart")]
+    Scaling(Scaling),
     /// Journal overhead and recovery time after a kill.
     Journal(Journal),
     /// Measure all single-node performance goals in one run.
@@ -232,9 +232,9 @@ pub(crate) struct Followers {
     pub(crate) rest_ms: u64,
 }
 
-/// Options of `box`.
+/// Options of `capacity`.
 #[derive(Debug, Group)]
-pub(crate) struct Full {
+pub(crate) struct Capacity {
     /// Divide the full size by this number; 1 needs 16 GiB. The default is 8, or the largest size that fits this host.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=2_000))]
     pub(crate) part: Option<u16>,
@@ -296,13 +296,8 @@ pub(crate) struct Mixed {
     #[arg(long, default_value_t = 100)]
     pub(crate) deploys: usize,
     /// Percentage of clients that never read.
-    #[arg(
-        long = "stalled-percent",
-        alias = "deaf-percent",
-        value_name = "PERCENT",
-        default_value_t = 1
-    )]
-    pub(crate) deaf_percent: usize,
+    #[arg(long, alias = "deaf-percent", value_name = "PERCENT", default_value_t = 1)]
+    pub(crate) stalled_percent: usize,
     /// Duration of the run, in seconds.
     #[arg(long, default_value_t = 10)]
     pub(crate) seconds: u64,
@@ -329,9 +324,9 @@ pub(crate) struct Neighbours {
     pub(crate) load_ms: u64,
 }
 
-/// Options of `curious`.
+/// Options of `listings`.
 #[derive(Debug, Group)]
-pub(crate) struct Curious {
+pub(crate) struct Listings {
     /// Number of publishers that the queries list.
     #[arg(long, default_value_t = 300_000)]
     pub(crate) publishers: usize,
@@ -339,8 +334,8 @@ pub(crate) struct Curious {
     #[arg(long, default_value_t = 100_000)]
     pub(crate) services: usize,
     /// Number of HTTP clients that list everything in a loop.
-    #[arg(long = "readers", alias = "askers", value_name = "READERS", default_value_t = 8)]
-    pub(crate) askers: usize,
+    #[arg(long, alias = "askers", value_name = "READERS", default_value_t = 8)]
+    pub(crate) readers: usize,
     /// Load the console's front page once a second per HTTP client, instead of listing everything.
     #[arg(long)]
     pub(crate) console: bool,
@@ -352,20 +347,15 @@ pub(crate) struct Curious {
     pub(crate) load_ms: u64,
 }
 
-/// Options of `deaf`.
+/// Options of `stalled`.
 #[derive(Debug, Group)]
-pub(crate) struct Deaf {
+pub(crate) struct Stalled {
     /// Total number of subscribers.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
     /// Percentage of subscribers that never read.
-    #[arg(
-        long = "stalled-percent",
-        alias = "deaf-percent",
-        value_name = "PERCENT",
-        default_value_t = 1
-    )]
-    pub(crate) deaf_percent: usize,
+    #[arg(long, alias = "deaf-percent", value_name = "PERCENT", default_value_t = 1)]
+    pub(crate) stalled_percent: usize,
     /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
@@ -394,9 +384,9 @@ pub(crate) struct Cores {
     pub(crate) round_ms: u64,
 }
 
-/// Options of `apart`.
+/// Options of `scaling`.
 #[derive(Debug, Group)]
-pub(crate) struct Apart {
+pub(crate) struct Scaling {
     /// Number of connections that register, split between two threads.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,

@@ -105,15 +105,15 @@ fn run(
         Scenario::Nacos(options) => scenarios::nacos::run(common, options, layout, report),
         Scenario::Config(options) => scenarios::config_store::run(common, options, layout, report),
         Scenario::Followers(options) => scenarios::followers::run(common, options, layout, report),
-        Scenario::Full(options) => scenarios::full::run(common, options, layout, report),
+        Scenario::Capacity(options) => scenarios::capacity::run(common, options, layout, report),
         Scenario::Neighbours(options) => {
             scenarios::neighbours::run(common, options, layout, report)
         }
-        Scenario::Curious(options) => scenarios::curious::run(common, options, layout, report),
+        Scenario::Listings(options) => scenarios::listings::run(common, options, layout, report),
         Scenario::Dns(options) => scenarios::dns::run(common, options, layout, report),
-        Scenario::Deaf(options) => scenarios::deaf::run(common, options, layout, report),
+        Scenario::Stalled(options) => scenarios::stalled::run(common, options, layout, report),
         Scenario::Cores(options) => scenarios::cores::run(common, options, layout, report),
-        Scenario::Apart(options) => scenarios::apart::run(common, options, layout, report),
+        Scenario::Scaling(options) => scenarios::scaling::run(common, options, layout, report),
         Scenario::Journal(options) => scenarios::journal::run(common, options, layout, report),
         Scenario::Cluster(options) => scenarios::cluster::run(common, options, layout, report),
         Scenario::Goals(options) => scenarios::goals::run(common, options, layout, report),

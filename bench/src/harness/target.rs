@@ -28,7 +28,7 @@ pub(crate) use start::Startup;
 
 /// The time limit for a server to log that it is ready.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// The registration memory limit. It fits all of `box`, which exceeds a node's default limit on a
+/// The registration memory limit. It fits all of `capacity`, which exceeds a node's default limit on a
 /// host that is just large enough.
 const REGISTERED_BYTES_MAX: u64 = 14 << 30;
 /// The variables for the listeners that can be turned off.

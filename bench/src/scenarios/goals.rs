@@ -8,8 +8,8 @@ use std::io;
 use serde_json::{Value as Json, json};
 
 use crate::args::{
-    Apart, Cores, Curious, Deaf, Fanout, Goals, Idle, Journal, Nacos, Neighbours, Publish, Storm,
-    TEXT_BYTES,
+    Cores, Fanout, Goals, Idle, Journal, Listings, Nacos, Neighbours, Publish, Scaling, Stalled,
+    Storm, TEXT_BYTES,
 };
 use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
@@ -20,7 +20,7 @@ use crate::harness::steal_time::StealTime;
 use crate::report::goal::{at_least, at_most, figure, measurement};
 use crate::report::{Bound, Goal, Measured, Report, median, rounded};
 use crate::scenarios::{
-    apart, cores, curious, deaf, fanout, idle, journal, nacos, neighbours, publish, storm,
+    cores, fanout, idle, journal, listings, nacos, neighbours, publish, scaling, stalled, storm,
 };
 
 /// The third-party servers that goals are compared with.
@@ -253,12 +253,12 @@ fn cores_apart(
     if layout.dedicated.is_none() {
         return Ok(());
     }
-    let options = Apart {
+    let options = Scaling {
         connections: sizes.connections,
         outstanding: OUTSTANDING[1],
         round_ms: sizes.round_ms,
     };
-    apart::run(common, &options, layout, report)
+    scaling::run(common, &options, layout, report)
 }
 
 fn during_fan_out(
@@ -283,8 +283,9 @@ fn with_non_readers(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let options = Deaf { subscribers: sizes.many, deaf_percent: 1, payload: PAYLOAD, changes: 160 };
-    deaf::run(common, &options, layout, report)
+    let options =
+        Stalled { subscribers: sizes.many, stalled_percent: 1, payload: PAYLOAD, changes: 160 };
+    stalled::run(common, &options, layout, report)
 }
 
 fn with_journal(
@@ -431,8 +432,8 @@ fn evaluate_cores(layout: CpuLayout, report: &mut Report) {
     measurement(report, measure, "x", registration);
     let measure = "the same: server CPU per delivery";
     measurement(report, measure, "x", delivery);
-    let row = [("server", json!(apart::ONE_CORE))];
-    let faster = report.figure(apart::TITLE, &row, "rate_ratio");
+    let row = [("server", json!(scaling::ONE_CORE))];
+    let faster = report.figure(scaling::TITLE, &row, "rate_ratio");
     let measured = if layout.dedicated.is_some() {
         figure(faster)
     } else {
@@ -453,15 +454,15 @@ fn with_queries(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let options = Curious {
+    let options = Listings {
         console: false,
         publishers: 3 * sizes.records,
         services: sizes.records,
-        askers: QUERY_CLIENTS,
+        readers: QUERY_CLIENTS,
         rate: 250,
         load_ms: sizes.load_ms,
     };
-    curious::run(&compared_with(common, &[]), &options, layout, report)
+    listings::run(&compared_with(common, &[]), &options, layout, report)
 }
 
 fn evaluate_isolation(report: &mut Report) {
@@ -480,13 +481,13 @@ fn evaluate_isolation(report: &mut Report) {
     at_most(report, measure, " ms", heartbeat, 20.0, 3.0);
     let measure = "p99 of a registration while 17 MB go to 100 others, against that";
     at_most(report, measure, "x", with_long_list, 2.0, 1.0);
-    let row = [("server", json!(deaf::ALL_READ))];
-    let others = report.figure(deaf::TITLE, &row, "p99_ratio");
+    let row = [("server", json!(stalled::ALL_READ))];
+    let others = report.figure(stalled::TITLE, &row, "p99_ratio");
     let measure = "p99 of the others while 1 % of 1,000 never read, against all reading";
     at_most(report, measure, "x", others, 1.2, 1.1);
-    let pushes = |askers: usize| {
-        let row = [("askers", json!(askers))];
-        report.figure(curious::TITLE, &row, "push_p99_ms")
+    let pushes = |readers: usize| {
+        let row = [("askers", json!(readers))];
+        report.figure(listings::TITLE, &row, "push_p99_ms")
     };
     let slower = pushes(QUERY_CLIENTS).zip(pushes(0));
     let slower = slower.map(|(loaded, quiet)| rounded(loaded / quiet));

@@ -113,7 +113,7 @@ pub(crate) fn mixed(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let stalled_clients = (options.clients * options.deaf_percent.min(100)).div_ceil(100);
+    let stalled_clients = (options.clients * options.stalled_percent.min(100)).div_ceil(100);
     let clients = (options.clients - stalled_clients).max(1);
     let services = clients.div_ceil(CLIENTS_PER_SERVICE);
     let workload = Workload {
@@ -133,7 +133,7 @@ pub(crate) fn mixed(
             json!({
                 "clients": options.clients,
                 "deploys_per_second": options.deploys,
-                "deaf_percent": options.deaf_percent,
+                "deaf_percent": options.stalled_percent,
                 "server": it.target.name,
                 "pushes": it.total.count(Counter::Lists),
                 "repeats": it.total.count(Counter::RepeatedLists),

@@ -1,4 +1,4 @@
-//! The `box` scenario: one server holds the registrations of the largest SOFARegistry deployment,
+//! The `capacity` scenario: one server holds the registrations of the largest SOFARegistry deployment,
 //! or a fraction of them. It measures memory per item, performance under that load, and restart
 //! time after a kill.
 //!
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use rollcall_core::stats::Stats;
 use serde_json::json;
 
-use crate::args::{Full, Publish, TEXT_BYTES};
+use crate::args::{Capacity, Publish, TEXT_BYTES};
 use crate::harness::host::CpuLayout;
 use crate::harness::options::CommonOptions;
 use crate::harness::process;
@@ -42,7 +42,7 @@ const KILLED: &str = "box: killed, and started again";
 /// Fills a server step by step, compares it with an empty one, and kills it.
 pub(crate) fn run(
     common: &CommonOptions,
-    options: &Full,
+    options: &Capacity,
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {

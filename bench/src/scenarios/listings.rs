@@ -1,4 +1,4 @@
-//! The `curious` scenario: push latency while HTTP clients list everything in a loop, as anyone
+//! The `listings` scenario: push latency while HTTP clients list everything in a loop, as anyone
 //! with access to the read API can.
 //!
 //! Changes are published at fixed times by a real-time thread, because it shares its CPU with the
@@ -14,7 +14,7 @@ use rollcall_core::protocol::bolt::{Frame, Kind};
 use rollcall_core::protocol::sofa::{Boxes, ReceivedData};
 use serde_json::{Value as Json, json};
 
-use crate::args::Curious;
+use crate::args::Listings;
 use crate::harness::clients::{Clients, FrameHandler};
 use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{Meter, Window};
@@ -48,7 +48,7 @@ pub(crate) const TITLE: &str = "curious: pushes, while others list everything";
 /// Measures push latency without queries, then with them.
 pub(crate) fn run(
     common: &CommonOptions,
-    options: &Curious,
+    options: &Listings,
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
@@ -61,8 +61,8 @@ pub(crate) fn run(
         progress.begin("nobody asks");
         let quiet = measure_phase(&target, &registered, options, loaded / BASELINE_DIVISOR, 0)?;
         progress.step();
-        progress.begin(format_args!("{} list everything", options.askers));
-        let busy = measure_phase(&target, &registered, options, loaded, options.askers)?;
+        progress.begin(format_args!("{} list everything", options.readers));
+        let busy = measure_phase(&target, &registered, options, loaded, options.readers)?;
         drop(progress);
         write_rows(&target, options, &quiet, report);
         write_rows(&target, options, &busy, report);
@@ -83,7 +83,7 @@ struct Registered {
 }
 
 impl Registered {
-    fn set_up(target: &Target, options: &Curious) -> io::Result<Self> {
+    fn set_up(target: &Target, options: &Listings) -> io::Result<Self> {
         let (mut clients, mut passive) = (Clients::new()?, PassiveClients::default());
         let connections = options.publishers.div_ceil(PUBLISHERS_EACH);
         let connections = clients.connect(target.address, connections)?;
@@ -94,7 +94,7 @@ impl Registered {
             for number in first..last {
                 let registration = Registration {
                     data_id: format!(
-                        "com.example.Curious{}:1.0@DEFAULT",
+                        "com.example.Listings{}:1.0@DEFAULT",
                         number % options.services
                     ),
                     register_id: wire::register_id(1, number),
@@ -154,7 +154,7 @@ struct QueryResults {
 fn measure_phase(
     target: &Target,
     registered: &Registered,
-    options: &Curious,
+    options: &Listings,
     duration: Duration,
     query_clients: usize,
 ) -> io::Result<QueryPhase> {
@@ -365,7 +365,7 @@ impl FrameHandler for Pushes {
     }
 }
 
-fn write_rows(target: &Target, options: &Curious, seen: &QueryPhase, report: &mut Report) {
+fn write_rows(target: &Target, options: &Listings, seen: &QueryPhase, report: &mut Report) {
     let QueryPhase { query_clients, pushes, queries: results, scrapes, resident_kib, window } =
         seen;
     report.row(
@@ -404,12 +404,12 @@ fn write_rows(target: &Target, options: &Curious, seen: &QueryPhase, report: &mu
     }
 }
 
-fn draw(target: &Target, options: &Curious, quiet: &Pushes, busy: &Pushes, report: &mut Report) {
+fn draw(target: &Target, options: &Listings, quiet: &Pushes, busy: &Pushes, report: &mut Report) {
     report.headline(
         format!("{} ms", format_number(quantile_ms(&busy.times, 0.99))),
         format!(
             "p99 of a push while {} list {} publishers",
-            options.askers,
+            options.readers,
             format_number(options.publishers as f64)
         ),
         format!("alone {} ms", format_number(quantile_ms(&quiet.times, 0.99))),

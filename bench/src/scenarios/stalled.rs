@@ -1,11 +1,11 @@
-//! The `deaf` scenario: how subscribers that never read affect the others. It compares two
+//! The `stalled` scenario: how subscribers that never read affect the others. It compares two
 //! identical servers, one with such subscribers and one without.
 
 use std::io;
 
 use serde_json::json;
 
-use crate::args::Deaf;
+use crate::args::Stalled;
 use crate::harness::host::CpuLayout;
 use crate::harness::meter;
 use crate::harness::options::CommonOptions;
@@ -21,7 +21,7 @@ pub(crate) const ALL_READ: &str = "all read";
 /// Measures both servers in alternating rounds.
 pub(crate) fn run(
     common: &CommonOptions,
-    options: &Deaf,
+    options: &Stalled,
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
@@ -30,13 +30,13 @@ pub(crate) fn run(
         payload: options.payload,
         length: RoundLength::exactly(options.changes),
     };
-    let deaf = (options.subscribers * options.deaf_percent).div_ceil(100);
+    let stalled = (options.subscribers * options.stalled_percent).div_ceil(100);
     let mut benches = Vec::new();
-    for (name, deaf) in [(format!("{deaf} never read"), deaf), (ALL_READ.to_owned(), 0)] {
+    for (name, stalled) in [(format!("{stalled} never read"), stalled), (ALL_READ.to_owned(), 0)] {
         let mut target = Target::start(common.spawn, layout, common.cores)?;
         target.name = name;
         let mut bench = FanoutBench::set_up(target, options.subscribers)?;
-        bench.stop_reading(deaf)?;
+        bench.stop_reading(stalled)?;
         benches.push(bench);
     }
     fanout::alternate(&mut benches, load, common.rounds)?;
@@ -44,7 +44,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-fn write_rows(benches: &[FanoutBench], options: &Deaf, report: &mut Report) {
+fn write_rows(benches: &[FanoutBench], options: &Stalled, report: &mut Report) {
     let first = &benches[0];
     for bench in benches {
         let rounds = &bench.rounds;

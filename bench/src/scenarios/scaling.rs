@@ -1,4 +1,4 @@
-//! The `apart` scenario: registration throughput with two data cores and with one, each core on its
+//! The `scaling` scenario: registration throughput with two data cores and with one, each core on its
 //! own CPU.
 //!
 //! Two threads on two more CPUs generate the load, so that they are not the bottleneck. The
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::args::{Apart, Publish, TEXT_BYTES};
+use crate::args::{Publish, Scaling, TEXT_BYTES};
 use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{self, Window};
 use crate::harness::options::CommonOptions;
@@ -27,26 +27,26 @@ pub(crate) const ONE_CORE: &str = "1 core";
 /// Measures both servers in alternating rounds.
 pub(crate) fn run(
     common: &CommonOptions,
-    options: &Apart,
+    options: &Scaling,
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let apart = layout.dedicated.ok_or_else(|| {
+    let dedicated = layout.dedicated.ok_or_else(|| {
         io::Error::other(format!("two cores on a CPU each need 4 CPUs, here are {}", layout.cpus))
     })?;
-    let layout = layout.with_dedicated(apart);
+    let layout = layout.with_dedicated(dedicated);
     let mut servers = Vec::new();
     for (cores, name) in [(2, "2 cores"), (1, ONE_CORE)] {
         let mut target = Target::start(common.spawn, layout, cores)?;
         name.clone_into(&mut target.name);
         servers.push(LoadedServer::set_up(target, cores, options)?);
     }
-    let progress = Progress::new("apart", common.rounds * servers.len());
+    let progress = Progress::new("scaling", common.rounds * servers.len());
     let length = Duration::from_millis(options.round_ms);
     for round in 0..common.rounds {
         for server in &mut servers {
             progress.begin(format_args!("round {}, {}", round + 1, server.target.name));
-            server.round(apart.clients, length)?;
+            server.round(dedicated.clients, length)?;
             progress.step();
         }
     }
@@ -65,7 +65,7 @@ struct LoadedServer {
 }
 
 impl LoadedServer {
-    fn set_up(target: Target, cores: usize, options: &Apart) -> io::Result<Self> {
+    fn set_up(target: Target, cores: usize, options: &Scaling) -> io::Result<Self> {
         let connections = (options.connections / 2).max(1);
         let publish = Publish {
             connections,
