@@ -8,18 +8,23 @@
 //!
 //! A *topic* is a service or a config entry. An entry is modeled as a service with one provider, its
 //! writer, so the same code writes, follows and checks both.
+//!
+//! [`phases`] runs a workload from start to end. A scenario that causes faults or times single changes
+//! drives the same clients step by step, as a [`fleet`].
 
 mod client;
 pub(crate) mod cluster;
 mod context;
 pub(crate) mod findings;
+pub(crate) mod fleet;
 mod ledger;
 mod link;
 mod list;
 pub(crate) mod monitor;
+pub(crate) mod observer;
 pub(crate) mod output;
 pub(crate) mod phases;
-mod plan;
+pub(crate) mod plan;
 mod probe;
 mod ramp;
 mod ramp_pacer;

@@ -1,6 +1,7 @@
 //! The benchmark scenarios, one module per subcommand.
 
 pub(crate) mod burst;
+mod bystanders;
 pub(crate) mod capacity;
 pub(crate) mod cluster;
 pub(crate) mod config_store;

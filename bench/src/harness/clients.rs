@@ -173,12 +173,6 @@ impl Clients {
         })
     }
 
-    /// Returns the local addresses, by which the server identifies the connections.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        let streams = self.connections.iter().filter_map(|state| state.stream.as_ref());
-        streams.filter_map(|stream| stream.local_addr().ok())
-    }
-
     /// Sends Bolt requests, and repeats those that are refused temporarily. The handler gets only their final responses.
     pub(crate) fn register(&mut self, connection: usize, frames: &[u8]) -> io::Result<()> {
         let frames = self.retries.track(connection, frames);
@@ -278,23 +272,6 @@ impl Clients {
             self.poll(left, handler)?;
         }
         Ok(true)
-    }
-
-    /// Handles input until none has arrived for `quiet`, but for no longer than `within`.
-    pub(crate) fn drain<H: ByteHandler>(
-        &mut self,
-        quiet: Duration,
-        within: Duration,
-        handler: &mut H,
-    ) -> io::Result<()> {
-        let end = Instant::now() + within;
-        let mut last_input = Instant::now();
-        while last_input.elapsed() < quiet && Instant::now() < end {
-            if self.poll(quiet.saturating_sub(last_input.elapsed()), handler)? > 0 {
-                last_input = Instant::now();
-            }
-        }
-        Ok(())
     }
 
     fn flush(&mut self, connection: usize) -> io::Result<()> {

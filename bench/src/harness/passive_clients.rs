@@ -25,8 +25,6 @@ pub(crate) struct PassiveClients {
     pub(crate) refused: usize,
     /// Pushes received.
     pub(crate) pushes: usize,
-    /// The content of all requests of the server, which are nearly all pushes.
-    pub(crate) pushed_bytes: usize,
     /// Heartbeat responses received.
     pub(crate) heartbeats: usize,
     /// Connections closed by the server.
@@ -40,7 +38,7 @@ impl Default for PassiveClients {
             accepted: 0,
             refused: 0,
             pushes: 0,
-            pushed_bytes: 0,
+
             heartbeats: 0,
             closed: 0,
         }
@@ -93,7 +91,6 @@ impl FrameHandler for PassiveClients {
         match frame.kind {
             Kind::Request { .. } => {
                 self.pushes += usize::from(frame.class == received_data::CLASS.as_bytes());
-                self.pushed_bytes += frame.content.len();
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
             Kind::Response { status: Status::Success } if is_accepted(frame) => self.accepted += 1,

@@ -93,14 +93,9 @@ impl Registration {
 
     /// Appends a frame that subscribes with data center scope.
     pub(crate) fn subscribe(&self, request_id: u32, out: &mut Vec<u8>) {
-        self.subscribe_in(Scope::DataCenter, request_id, out);
-    }
-
-    /// Appends a frame that subscribes with the given scope.
-    pub(crate) fn subscribe_in(&self, scope: Scope, request_id: u32, out: &mut Vec<u8>) {
         let message = SubscriberRegister {
             base: self.base(),
-            scope,
+            scope: Scope::DataCenter,
             accept_encoding: None,
             accept_multi: false,
         };

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::context::Run;
 use super::link::{Failure, Link, Push, Request};
 use super::list::Arrival;
+use super::observer::{Attachment, ClientStatus};
 use super::tally::Timing;
 use super::workload::Protocol;
 use caller::{Caller, backoff};
@@ -26,6 +27,8 @@ use providers::Providers;
 use ramp_calls::RampCalls;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a client of a fleet waits after a failed connection attempt.
+const FLEET_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) struct Client {
     caller: Rc<Caller>,
@@ -34,7 +37,9 @@ pub(super) struct Client {
     pub(super) ramp_calls: Option<Rc<RampCalls>>,
     consumers: RefCell<BTreeMap<usize, Rc<Consumer>>>,
     must_reconnect: Notify,
-    /// Since when it has been without a link that it had.
+    attachment: Cell<Option<Attachment>>,
+    disconnects: Cell<usize>,
+    /// When it lost its link, until it has the next one.
     lost_at: Cell<Option<Instant>>,
 }
 
@@ -48,10 +53,48 @@ impl Client {
             caller,
             consumers: RefCell::default(),
             must_reconnect: Notify::new(),
+            attachment: Cell::new(None),
+            disconnects: Cell::new(0),
             lost_at: Cell::new(None),
         });
-        spawn_local(Rc::clone(&client).stay_connected());
+        if !run.is_observed() {
+            spawn_local(Rc::clone(&client).stay_connected());
+        }
         client
+    }
+
+    /// Connects a client of a fleet, which then registers and subscribes at once.
+    pub(super) fn join(self: &Rc<Self>) {
+        spawn_local(Rc::clone(self).stay_connected());
+        self.subscribe();
+    }
+
+    pub(super) fn status(&self) -> ClientStatus {
+        let later = |one: Option<Instant>, other: Option<Instant>| Some(one?.max(other?));
+        let attachment = self.attachment.get();
+        let consumers = self.consumers.borrow();
+        let registered_at = later(attachment.map(|it| it.since), self.providers.answered_at());
+        let answered_at =
+            consumers.values().map(|it| it.answered_at.get()).fold(registered_at, later);
+        ClientStatus {
+            attachment,
+            address: self.caller.dialer.local_address.get(),
+            answered_at,
+            served_at: consumers.values().map(|it| it.served_at()).fold(answered_at, later),
+            disconnects: self.disconnects.get(),
+        }
+    }
+
+    pub(super) fn ping(&self, due_at: Instant) {
+        let caller = Rc::clone(&self.caller);
+        caller.dialer.thread().begin();
+        spawn_local(async move {
+            match caller.call(&caller.link().await, Request::Ping).await {
+                Ok(_) => caller.record(Timing::Heartbeat, due_at),
+                Err(_) => caller.run().count_wrong(),
+            }
+            caller.dialer.thread().end();
+        });
     }
 
     pub(super) fn subscribe(&self) {
@@ -89,10 +132,12 @@ impl Client {
         self.consumers.take().values().for_each(|it| it.stop());
     }
 
-    /// Returns whether it had one. The reconnect is an operation that must succeed like any other.
+    /// Returns whether it had a link. The reconnect is an operation that must succeed like any other.
     fn lose_link(&self, at: Instant) -> bool {
         let had_link = self.caller.set_link(None);
         if had_link {
+            self.attachment.set(None);
+            self.disconnects.update(|it| it + 1);
             self.lost_at.set(Some(at));
             self.caller.dialer.thread().begin();
         }
@@ -108,7 +153,7 @@ impl Client {
             if caller.dialer.is_stalled.get() {
                 return;
             }
-            self.lose_link(Instant::now());
+            let had_link = self.lose_link(Instant::now());
             // Like the SDKs, it follows a redirect only to a server in its list.
             let redirect = ending.as_ref().ok().and_then(|to| {
                 nodes.iter().position(|it| it.address(Protocol::Http).to_string() == *to)
@@ -122,15 +167,30 @@ impl Client {
                 caller.dialer.count_error(&failure.at(nodes[node].address(caller.role().protocol)));
             }
             // The clients of a lost node spread over the others.
-            let stride = if failures == 0 {
+            let stride = if had_link && caller.run().is_observed() {
+                caller.number % (nodes.len() - 1).max(1)
+            } else if failures == 0 {
                 caller.role().first_node / nodes.len() % (nodes.len() - 1).max(1)
             } else {
                 0
             };
             node = redirect.unwrap_or((node + 1 + stride) % nodes.len());
-            if failures >= nodes.len() {
+            if caller.run().is_observed() {
+                node = self.await_turn(had_link).await.unwrap_or(node);
+            } else if failures >= nodes.len() {
                 backoff(failures / nodes.len()).await;
             }
+        }
+    }
+
+    /// Waits as long as the scenario of a fleet has set. Returns a node, if the client uses server discovery.
+    async fn await_turn(&self, had_link: bool) -> Option<usize> {
+        let caller = &self.caller;
+        let delay = caller.run().observer()?.reconnect_delay(caller.number);
+        sleep(if had_link { delay } else { FLEET_RETRY_DELAY }).await;
+        match caller.role().protocol {
+            Protocol::Bolt => caller.run().observer()?.choose_node(caller.number),
+            Protocol::Grpc | Protocol::Http => None,
         }
     }
 
@@ -143,6 +203,7 @@ impl Client {
         .await?;
         let link = Rc::new(link);
         caller.set_link(Some(Rc::clone(&link)));
+        self.attachment.set(Some(Attachment { node, since: Instant::now() }));
         if let Some(lost_at) = self.lost_at.take() {
             caller.dialer.thread().end();
             caller.record(Timing::Reconnect, lost_at);
@@ -183,8 +244,8 @@ impl Client {
             (Some(consumer), Push::List(_, list)) => {
                 consumer.on_list(&list, Arrival { node, requested_at: None, at: Instant::now() })
             }
-            (Some(consumer), Push::ConfigChanged(_)) => consumer.refresh(),
-            (None, _) => {}
+            (Some(consumer), Push::ConfigChanged(_)) => consumer.on_notification(),
+            (None, _) => self.caller.run().count_wrong(),
         }
     }
 }

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 
 use super::workload::Protocol;
-use crate::harness::endpoint::Endpoint;
+use crate::harness::clients::Address;
+use crate::harness::endpoint::{BOLT_PORT, Endpoint, GRPC_PORT, NACOS_HTTP_PORT};
 use crate::harness::target::Target;
 use crate::harness::tls;
+
+/// The default ports, in the order of [`Protocol`].
+pub(crate) const DEFAULT_PORTS: [u16; 3] = [BOLT_PORT, GRPC_PORT, NACOS_HTTP_PORT];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -52,6 +56,19 @@ pub(crate) struct Cluster {
     pub(crate) metrics_port: Option<u16>,
     /// A process in whose network namespace the nodes are.
     pub(crate) netns_pid: Option<u32>,
+    /// The server may refuse a registration on a fresh connection, as SOFARegistry does.
+    pub(crate) may_refuse_at_first: bool,
+}
+
+impl Cluster {
+    /// The nodes on the hosts of these addresses.
+    pub(crate) fn with_default_ports(addresses: impl IntoIterator<Item = Address>) -> Self {
+        let mut cluster = Self::default();
+        for address in addresses {
+            cluster.nodes.extend(Node::all_of(&address.socket.into(), DEFAULT_PORTS));
+        }
+        cluster
+    }
 }
 
 impl From<&Target> for Cluster {
@@ -63,6 +80,7 @@ impl From<&Target> for Cluster {
             tls: target.address.is_tls.then(tls::unverified_config),
             pids: Vec::from_iter(target.pid()),
             netns_pid: target.address.netns_pid,
+            may_refuse_at_first: target.kind.has_weaker_guarantees(),
             ..Self::default()
         }
     }

@@ -10,6 +10,7 @@ use super::cluster::Cluster;
 use super::findings::Findings;
 use super::ledger::Ledger;
 use super::list::Scanner;
+use super::observer::Observer;
 use super::plan::Plan;
 use super::ramp::slices::Slices;
 use super::tally::Tally;
@@ -20,6 +21,8 @@ pub(super) struct Run {
     pub(super) scanner: Scanner,
     ledgers: Vec<RwLock<Ledger>>,
     pub(super) findings: Mutex<Findings>,
+    /// Only the run of a fleet has one.
+    observer: Option<Mutex<Observer>>,
     /// The Nacos access token, and when to renew it.
     pub(super) token: Mutex<Option<(Arc<str>, Instant)>>,
     /// The first refusal for lack of a permission.
@@ -50,17 +53,38 @@ impl Run {
             ledgers: (0..plan.topics())
                 .map(|it| RwLock::new(Ledger::new(plan.providers_of(it))))
                 .collect(),
-            threads: (0..threads.clamp(1, plan.clients.len()))
+            threads: (0..threads.min(plan.clients.len()).max(1))
                 .map(|_| ThreadState::default())
                 .collect(),
             plan,
             cluster,
             findings: Mutex::default(),
+            observer: None,
             token: Mutex::default(),
             denial: OnceLock::new(),
             measured_from: OnceLock::new(),
             has_faults: AtomicBool::new(false),
             is_cleaning_up: AtomicBool::new(false),
+        }
+    }
+
+    /// Makes this the run of a fleet.
+    pub(super) fn observed(self) -> Self {
+        Self { observer: Some(Mutex::default()), ..self }
+    }
+
+    pub(super) fn is_observed(&self) -> bool {
+        self.observer.is_some()
+    }
+
+    pub(super) fn observer(&self) -> Option<MutexGuard<'_, Observer>> {
+        self.observer.as_ref().map(lock)
+    }
+
+    /// Counts a refusal or a misaddressed push as a fault of a fleet.
+    pub(super) fn count_wrong(&self) {
+        if let Some(mut observer) = self.observer() {
+            observer.faults.wrong += 1;
         }
     }
 

@@ -13,7 +13,7 @@ use super::workload::Protocol;
 use bolt::BoltLink;
 use grpc::GrpcLink;
 use http::HttpLink;
-pub(super) use message::{Driver, Failure, Push, Reply, Request, TIMEOUT, within};
+pub(super) use message::{APP, Driver, Failure, GROUP, Push, Reply, Request, TIMEOUT, within};
 pub(super) use socket::Dialer;
 
 pub(super) enum Link {
@@ -32,10 +32,10 @@ impl Link {
     ) -> Result<(Self, Driver), Failure> {
         let dialer = Rc::clone(dialer);
         match protocol {
-            Protocol::Bolt => within(TIMEOUT, BoltLink::open(dialer, node, on_push))
+            Protocol::Bolt => within(dialer.timeout(), BoltLink::open(dialer, node, on_push))
                 .await
                 .map(|(it, driver)| (Self::Bolt(it), driver)),
-            Protocol::Grpc => within(TIMEOUT, GrpcLink::open(dialer, node, on_push))
+            Protocol::Grpc => within(dialer.timeout(), GrpcLink::open(dialer, node, on_push))
                 .await
                 .map(|(it, driver)| (Self::Grpc(it), driver)),
             Protocol::Http => {
@@ -59,8 +59,8 @@ impl Link {
 
     pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
         match self {
-            Self::Bolt(link) => within(TIMEOUT, link.call(request)).await,
-            Self::Grpc(link) => within(TIMEOUT, link.call(request)).await,
+            Self::Bolt(link) => within(link.dialer.timeout(), link.call(request)).await,
+            Self::Grpc(link) => within(link.dialer.timeout(), link.call(request)).await,
             Self::Http(link) => Box::pin(link.call(request)).await,
         }
     }

@@ -76,16 +76,13 @@ pub(crate) fn execute(
     let run = Arc::new(Run::new(plan, cluster.clone(), threads));
     let warnings = probe(&run)?;
     warnings.iter().for_each(|it| eprintln!("warning: {it}"));
-    thread::scope(|scope| {
-        let phases =
-            Phases { run: &run, workers: Workers::start(scope, &run)?, status: StatusLine::new() };
-        let outcome = phases.set_up().and_then(|()| phases.measure());
-        let leftover = phases.clean_up();
-        let mut outcome =
-            outcome.inspect_err(|_| leftover.iter().for_each(|it| eprintln!("warning: {it}")))?;
-        outcome.warnings = warnings.into_iter().chain(leftover).collect();
-        Ok(outcome)
-    })
+    let phases = Phases { run: &run, workers: Workers::start(&run)?, status: StatusLine::new() };
+    let outcome = phases.set_up().and_then(|()| phases.measure());
+    let leftover = phases.clean_up();
+    let mut outcome =
+        outcome.inspect_err(|_| leftover.iter().for_each(|it| eprintln!("warning: {it}")))?;
+    outcome.warnings = warnings.into_iter().chain(leftover).collect();
+    Ok(outcome)
 }
 
 struct Phases<'a> {

@@ -1,9 +1,15 @@
 //! Turns a workload into names and roles: which client provides and consumes which topic.
 
+mod spec;
+
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use super::workload::{CLIENTS_MAX, Metadata, Protocol, Workload};
+use crate::harness::wire;
+use spec::ClientOptions;
+pub(super) use spec::ClientRole;
+pub(crate) use spec::FleetSpec;
 
 /// The checker keeps 16 bytes for each provider in each consumer's list.
 const LIST_ENTRIES_MAX: usize = 200_000_000;
@@ -34,20 +40,10 @@ impl Instance {
     }
 }
 
-/// What one client does.
-#[derive(Debug)]
-pub(super) struct ClientRole {
-    pub(super) protocol: Protocol,
-    /// The node that it connects to first, modulo the number of nodes.
-    pub(super) first_node: usize,
-    /// Topics with the client's index in each. A gRPC connection has at most one instance of a service.
-    pub(super) provides: Vec<(usize, usize)>,
-    pub(super) consumes: Vec<usize>,
-}
-
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) workload: Workload,
+    pub(super) options: ClientOptions,
     /// Random, and part of every name and id.
     pub(super) run_id: u32,
     pub(super) namespace: String,
@@ -60,6 +56,8 @@ pub(super) struct Plan {
     pub(super) nacos_clients: Vec<usize>,
     /// The number of providers before each service, and then their total.
     offsets: Vec<usize>,
+    /// The client of each provider, and then the writer of each config entry.
+    provider_clients: Vec<usize>,
     /// The metadata that all instances have, to be appended to a URL query and to a JSON object.
     pub(super) metadata_query: String,
     pub(super) metadata_members: String,
@@ -82,22 +80,42 @@ impl Plan {
                 "the workload needs {largest} clients and {entries} list entries: limits are {CLIENTS_MAX} and {LIST_ENTRIES_MAX}"
             ));
         }
+        let mut plan = Self::with_clients(roles(&workload), workload, run_id, namespace);
+        plan.assign_services(&providers, &consumers);
+        plan.assign_configs().map(|()| plan)
+    }
+
+    pub(super) fn from_spec(spec: FleetSpec, run_id: u32) -> Self {
+        let workload = Workload { clients: spec.clients.len(), ..spec.workload };
+        let mut plan = Self::with_clients(spec.clients, workload, run_id, None);
+        for providers in &spec.providers[..plan.workload.services] {
+            plan.offsets.push(plan.provider_count() + providers.len());
+        }
+        Self { options: spec.options, provider_clients: spec.providers.concat(), ..plan }
+    }
+
+    fn with_clients(
+        clients: Vec<ClientRole>,
+        workload: Workload,
+        run_id: u32,
+        namespace: Option<&str>,
+    ) -> Self {
         let metadata_query = metadata(&workload);
         let pairs = metadata_query.split('&').filter_map(|it| it.split_once('='));
-        let mut plan = Self {
+        Self {
+            options: ClientOptions::default(),
             run_id,
             namespace: namespace.map_or_else(|| format!("bench-{run_id:08x}"), str::to_owned),
             prefix: format!("bench-{run_id:08x}-"),
             mark_prefix: format!("z{run_id:08x}_"),
-            clients: roles(&workload),
+            clients,
             nacos_clients: Vec::new(),
             offsets: vec![0],
+            provider_clients: Vec::new(),
             metadata_members: pairs.map(|(key, value)| format!(r#","{key}":"{value}""#)).collect(),
             metadata_query,
             workload,
-        };
-        plan.assign_services(&providers, &consumers);
-        plan.assign_configs().map(|()| plan)
+        }
     }
 
     fn assign_services(&mut self, providers: &[usize], consumers: &[usize]) {
@@ -106,6 +124,7 @@ impl Plan {
             self.offsets.push(self.offsets[service] + size);
             for (index, turn) in (0..size).zip(&mut turns) {
                 self.clients[turn % count].provides.push((service, index));
+                self.provider_clients.push(turn % count);
             }
         }
         for (service, &size) in consumers.iter().enumerate() {
@@ -132,7 +151,8 @@ impl Plan {
             ));
         }
         for topic in self.workload.services..self.topics() {
-            let writer = self.client_of(topic, 0);
+            let writer = self.nacos_clients[topic % self.nacos_clients.len()];
+            self.provider_clients.push(writer);
             self.clients[writer].provides.push((topic, 0));
             for &client in turns.by_ref().take(listeners) {
                 self.clients[client].consumes.push(topic);
@@ -168,11 +188,16 @@ impl Plan {
         (service, number - self.offsets[service])
     }
 
+    /// The number of providers of all services.
+    pub(super) fn provider_count(&self) -> usize {
+        self.offsets[self.offsets.len() - 1]
+    }
+
     pub(super) fn client_of(&self, topic: usize, index: usize) -> usize {
-        if self.is_config(topic) {
-            return self.nacos_clients[topic % self.nacos_clients.len()];
+        match topic.checked_sub(self.workload.services) {
+            Some(entry) => self.provider_clients[self.provider_count() + entry],
+            None => self.provider_clients[self.offsets[topic] + index],
         }
-        (self.offsets[topic] + index) % self.workload.clients
     }
 
     pub(super) fn ip(&self, topic: usize, index: usize) -> Ipv4Addr {
@@ -200,6 +225,21 @@ impl Plan {
             let _ = write!(mark, "{variant}");
         }
         mark
+    }
+
+    pub(super) fn bolt_value(&self, it: Instance) -> String {
+        let ip = self.ip(it.topic, it.index);
+        let mut url = format!("{ip}:{}?bench={}{}", it.port(), self.mark(it), self.metadata_query);
+        if url.len() < self.options.value_bytes {
+            let provider = (self.offsets[it.topic] + it.index) as u64;
+            url += "&random=";
+            url += &wire::random_text(
+                (provider << 32) | u64::from(it.revision),
+                self.options.value_bytes,
+            );
+            url.truncate(self.options.value_bytes);
+        }
+        url
     }
 
     pub(super) fn metadata_json(&self, it: Instance) -> String {
@@ -265,6 +305,20 @@ fn metadata(workload: &Workload) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_spec_keeps_its_placement_of_providers_and_writers() {
+        let mut spec = FleetSpec::new(2, 1);
+        spec.add_client(Protocol::Bolt, 0, [1, 0, 1], []);
+        spec.add_client(Protocol::Grpc, 1, [1, 2], [0]);
+
+        let plan = Plan::from_spec(spec, 1);
+
+        assert_eq!([0, 1, 2].map(|topic| plan.providers_of(topic)), [1, 3, 1]);
+        assert_eq!([0, 1, 2].map(|index| plan.client_of(1, index)), [0, 0, 1]);
+        assert_eq!(plan.client_of(2, 0), 1);
+        assert_eq!(plan.clients[0].provides, [(0, 0), (1, 0), (1, 1)]);
+    }
 
     #[test]
     fn a_skew_keeps_the_totals_and_no_client_provides_a_service_twice() {

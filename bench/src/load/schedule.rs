@@ -12,7 +12,12 @@ const STRIDE: u128 = 2_654_435_761;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     Change(usize, Step),
+    /// A change whose acknowledgement and deliveries the observer records.
+    TimedChange(usize),
     Query(usize),
+    Ping,
+    /// A client of a fleet connects, registers and subscribes.
+    Join,
     Reconnect,
     /// This many operations of a ramp.
     Ramp(usize),
@@ -21,6 +26,7 @@ pub(super) enum Operation {
 #[derive(Clone, Copy)]
 enum Source {
     Changes,
+    Pings,
     Queries,
     Reconnects,
     Storms,
@@ -30,9 +36,9 @@ enum Source {
 
 /// Yields each operation with its time from the start and its client.
 pub(super) fn operations(plan: &Plan) -> impl Iterator<Item = (Duration, (usize, Operation))> {
-    use Source::{Changes, ConfigReads, ConfigWrites, Queries, Reconnects, Storms};
+    use Source::{Changes, ConfigReads, ConfigWrites, Pings, Queries, Reconnects, Storms};
     let mut counts =
-        [Changes, Queries, Reconnects, Storms, ConfigReads, ConfigWrites].map(|it| (it, 0));
+        [Changes, Pings, Queries, Reconnects, Storms, ConfigReads, ConfigWrites].map(|it| (it, 0));
     std::iter::from_fn(move || {
         let due = counts.iter_mut().filter_map(|it| Some((it.0.due(plan, it.1)?, it)));
         let (time, (source, count)) = due.min_by_key(|(time, _)| *time)?;
@@ -46,20 +52,21 @@ impl Source {
         let (workload, count) = (&plan.workload, number as f64);
         let seconds = match self {
             Self::Changes
-                if workload.change == ChangeKind::Deregister
-                    && number >= workload.services * workload.providers =>
+                if workload.change == ChangeKind::Deregister && number >= plan.provider_count() =>
             {
                 return None;
             }
             Self::Storms if workload.storm_interval == 0.0 => return None,
             Self::Changes => count / workload.change_rate,
+            // At equal rates, a ping falls halfway between two changes.
+            Self::Pings => (count + 0.5) / plan.options.ping_rate,
             Self::Queries => count / workload.query_rate,
             Self::Reconnects => count / workload.reconnect_rate,
             Self::Storms => (number / workload.clients) as f64 * workload.storm_interval,
             Self::ConfigReads => count / workload.config_read_rate,
             Self::ConfigWrites => count / workload.config_write_rate,
         };
-        // A rate of 0 gives NaN, which is not less.
+        // A rate of 0 gives NaN or infinity, so that nothing is due.
         (seconds < workload.duration).then(|| Duration::from_secs_f64(seconds))
     }
 
@@ -80,8 +87,9 @@ impl Source {
                     ChangeKind::Update | ChangeKind::Register => (number, Step::Register),
                     ChangeKind::Deregister => (number, Step::Deregister),
                 };
-                change(plan.provider(pick(turn, workload.services * workload.providers)), step)
+                change(plan.provider(pick(turn, plan.provider_count())), step)
             }
+            Self::Pings => (number % workload.clients, Operation::Ping),
             Self::Queries => query(pick(number, workload.services)),
             Self::Reconnects | Self::Storms => (number % workload.clients, Operation::Reconnect),
             Self::ConfigReads => query(workload.services + pick(number, workload.configs)),

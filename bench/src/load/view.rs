@@ -90,6 +90,16 @@ impl View {
         self.current_at == Some(ledger.changes)
     }
 
+    /// Whether the list lacks any provider of the topic.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.entries.iter().any(|it| it.listed == 0)
+    }
+
+    /// Whether the list has a foreign instance, or older content of a provider than the previous one.
+    pub(super) fn has_wrong_content(&self) -> bool {
+        self.has_foreign || self.entries.iter().any(|it| it.listed > 0 && it.is_undone)
+    }
+
     pub(super) fn on_list(
         &mut self,
         ledger: &Ledger,

@@ -3,7 +3,7 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::thread::Scope;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot};
@@ -12,6 +12,8 @@ use tokio::time::MissedTickBehavior;
 
 use super::client::Client;
 use super::context::Run;
+use super::ledger::Step;
+use super::observer::ClientStatus;
 use super::schedule::Operation;
 use super::tally::Timing;
 
@@ -32,27 +34,36 @@ pub(super) enum Order {
 enum Command {
     One { client: usize, operation: Operation, due_at: Instant },
     All(Order, oneshot::Sender<usize>),
+    Inspect(oneshot::Sender<Vec<ClientStatus>>),
 }
 
 /// The threads end when this is dropped.
 pub(super) struct Workers {
     run: Arc<Run>,
     queues: Vec<mpsc::Sender<Command>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Workers {
-    /// Starts the clients, which connect and register.
-    pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, run: &'a Arc<Run>) -> io::Result<Self> {
-        let mut queues = Vec::new();
+    /// Starts the clients, which connect and register. Those of a fleet wait until they join.
+    pub(super) fn start(run: &Arc<Run>) -> io::Result<Self> {
+        let mut workers = Self { run: Arc::clone(run), queues: Vec::new(), threads: Vec::new() };
         for thread in 0..run.threads.len() {
-            let (runtime, (queue, commands)) = (runtime()?, mpsc::channel(PENDING_MAX));
+            let runtime = runtime()?;
+            let run = Arc::clone(run);
+            let (queue, commands) = mpsc::channel(PENDING_MAX);
+            let work = move || LocalSet::new().block_on(&runtime, serve(&run, thread, commands));
             let builder = std::thread::Builder::new().name(format!("clients-{thread}"));
-            builder.spawn_scoped(scope, move || {
-                LocalSet::new().block_on(&runtime, serve(run, thread, commands))
-            })?;
-            queues.push(queue);
+            workers.threads.push(builder.spawn(work)?);
+            workers.queues.push(queue);
         }
-        Ok(Self { run: Arc::clone(run), queues })
+        Ok(workers)
+    }
+
+    /// Queues an operation, and waits while the queue is full.
+    pub(super) fn send(&self, client: usize, operation: Operation, due_at: Instant) {
+        let queue = &self.queues[client % self.queues.len()];
+        let _ = queue.blocking_send(Command::One { client, operation, due_at });
     }
 
     /// Returns false if the client's thread has too many operations in progress.
@@ -64,13 +75,31 @@ impl Workers {
 
     /// Returns when all clients have begun to carry out the order, with the number of lists that lack a change.
     pub(super) fn order(&self, order: Order) -> usize {
-        let ask = |queue: &mpsc::Sender<Command>| {
+        self.ask(|reply| Command::All(order, reply)).iter().sum()
+    }
+
+    /// The state of all clients, thread by thread.
+    pub(super) fn inspect(&self) -> Vec<ClientStatus> {
+        self.ask(Command::Inspect).concat()
+    }
+
+    fn ask<T>(&self, command: impl Fn(oneshot::Sender<T>) -> Command) -> Vec<T> {
+        let send = |queue: &mpsc::Sender<Command>| {
             let (reply, answer) = oneshot::channel();
-            let _ = queue.blocking_send(Command::All(order, reply));
+            let _ = queue.blocking_send(command(reply));
             answer
         };
-        let answers = Vec::from_iter(self.queues.iter().map(ask));
-        answers.into_iter().map(|it| it.blocking_recv().expect("the thread runs")).sum()
+        let answers = Vec::from_iter(self.queues.iter().map(send));
+        answers.into_iter().map(|it| it.blocking_recv().expect("the thread runs")).collect()
+    }
+}
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        self.queues.clear();
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -101,6 +130,14 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                     Operation::Change(topic, step) => {
                         client.providers.change(topic, step, Some(due_at))
                     }
+                    Operation::TimedChange(topic) => {
+                        if let Some(mut observer) = run.observer() {
+                            observer.changes.on_send(topic);
+                        }
+                        client.providers.change(topic, Step::Register, Some(due_at));
+                    }
+                    Operation::Ping => client.ping(due_at),
+                    Operation::Join => client.join(),
                     Operation::Query(topic) => client.query(topic, due_at),
                     Operation::Reconnect => client.reconnect(due_at),
                     Operation::Ramp(count) => {
@@ -109,6 +146,9 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                 }
             }
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),
+            Some(Command::Inspect(reply)) => {
+                let _ = reply.send(clients.iter().map(|it| it.status()).collect());
+            }
             None => return,
         }
     }

@@ -3,7 +3,6 @@
 //! The published value is split across the metadata of a service's instances. The server pushes the
 //! whole service on a stream, and clients acknowledge each push.
 
-pub(crate) mod config_store;
 mod connection;
 pub(crate) mod payload;
 mod rates;

@@ -5,8 +5,7 @@
 //! step failed. The others start nodes of their own.
 
 mod centers;
-mod change_probe;
-mod fleet;
+mod discovery;
 mod floor;
 mod footprint;
 mod goals;
@@ -19,13 +18,13 @@ mod many_cores;
 mod memory_limit;
 mod node_kills;
 pub(super) mod nodes;
-mod population;
 mod resends;
 mod rolling;
 mod sizes;
 mod slow_links;
 mod takeover;
 mod traffic;
+mod workloads;
 mod zones;
 
 use std::io;
@@ -35,7 +34,7 @@ use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
 use crate::harness::options::CommonOptions;
 use crate::report::Report;
-use nodes::{ALL_ROLES, Nodes};
+use nodes::{ALL_ROLES, NodeSpec, Nodes};
 use sizes::{Sizes, StepContext};
 
 type Step = fn(&StepContext<'_>, &mut Nodes, &mut Report) -> io::Result<()>;
@@ -69,7 +68,7 @@ const SEPARATE_STEPS: [(&str, SeparateStep); 14] = [
 const UPGRADE: &str = "nodes are upgraded";
 
 /// The steps that run on three nodes with all roles, in order.
-const STEPS: [(&str, Step); 10] = [
+const STEPS: [(&str, Step); 6] = [
     ("idle nodes", |context, nodes, report| footprint::idle(nodes, context.sizes.rest, report)),
     ("memory of copies", |context, nodes, report| {
         footprint::memory(nodes, context.sizes.publishers, context.sizes.rest / 5, report)
@@ -88,6 +87,10 @@ const STEPS: [(&str, Step); 10] = [
         let options = load::options(context.sizes.connections, context.sizes.round_ms);
         load::sustained(nodes, &options, context.sizes.load, report)
     }),
+];
+
+/// The steps that follow on three such nodes whose Nacos ports are open too.
+const FAULT_STEPS: [(&str, Step); 4] = [
     ("an owner is killed", |context, nodes, report| {
         for round in 0..context.sizes.kills {
             takeover::run(nodes, round, false, report)?;
@@ -128,24 +131,14 @@ pub(crate) fn run(
         Sizes::full(common, options)
     };
     let context = StepContext { common, sizes, layout };
-    let mut left = None;
+
     let only = &options.only;
     let is_selected = |what: &str| only.is_empty() || only.iter().any(|it| what.contains(&**it));
-    for (what, step) in STEPS.into_iter().filter(|(what, _)| is_selected(what)) {
-        interrupt::check()?;
-        eprintln!("== {what}");
-        let nodes = left.take().map_or_else(|| Nodes::start(&[ALL_ROLES; 3], layout), Ok);
-        let result = nodes.and_then(|mut nodes| {
-            step(&context, &mut nodes, report)?;
-            nodes.wait_until_empty()?;
-            Ok(nodes)
-        });
-        match result {
-            Ok(nodes) => left = Some(nodes),
-            Err(error) => report.problem(format!("{what}: {error}")),
-        }
+    let spec = NodeSpec::new(ALL_ROLES);
+    for (steps, spec) in [(&STEPS[..], spec.clone()), (&FAULT_STEPS[..], spec.with_all_ports())] {
+        let selected = steps.iter().copied().filter(|(what, _)| is_selected(what));
+        run_on_shared_nodes(&context, selected, &vec![spec; 3], report)?;
     }
-    drop(left);
     let can_run = |what: &str| what != UPGRADE || std::env::var_os("ROLLCALL_OTHER").is_some();
     for (what, step) in SEPARATE_STEPS {
         if is_selected(what) && can_run(what) {
@@ -159,10 +152,39 @@ pub(crate) fn run(
     Ok(())
 }
 
+/// Runs each step on the nodes of the previous one, or on new nodes after a failure.
+fn run_on_shared_nodes(
+    context: &StepContext<'_>,
+    steps: impl Iterator<Item = (&'static str, Step)>,
+    specs: &[NodeSpec],
+    report: &mut Report,
+) -> io::Result<()> {
+    let mut reusable = None;
+    for (what, step) in steps {
+        interrupt::check()?;
+        eprintln!("== {what}");
+        let nodes = reusable.take().map_or_else(|| Nodes::start_with(specs, context.layout), Ok);
+        let result = nodes.and_then(|mut nodes| {
+            step(context, &mut nodes, report)?;
+            nodes.wait_until_empty()?;
+            Ok(nodes)
+        });
+        match result {
+            Ok(nodes) => reusable = Some(nodes),
+            Err(error) => report.problem(format!("{what}: {error}")),
+        }
+    }
+    Ok(())
+}
+
 /// Fails if a value of `--only` selects no step.
 fn check_selection(only: &[String]) -> io::Result<()> {
-    let names = STEPS.iter().map(|(name, _)| *name);
-    let names: Vec<_> = names.chain(SEPARATE_STEPS.map(|(name, _)| name)).collect();
+    let names: Vec<_> = STEPS
+        .iter()
+        .chain(&FAULT_STEPS)
+        .map(|(name, _)| *name)
+        .chain(SEPARATE_STEPS.map(|(name, _)| name))
+        .collect();
     let is_unknown = |text: &&String| !names.iter().any(|name| name.contains(text.as_str()));
     only.iter().find(is_unknown).map_or(Ok(()), |text| {
         let names = names.join("; ");

@@ -8,27 +8,25 @@ use hdrhistogram::Histogram;
 use serde_json::json;
 
 use crate::args::ConfigStoreArgs;
-use crate::harness::clients::{Address, Clients};
 use crate::harness::host::CpuLayout;
+use crate::harness::interrupt::sleep_until;
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{latency_histogram, nanos};
-use crate::harness::wire;
-use crate::peers::nacos::config_store::{ConfigClients, ConfigStep};
+use crate::load::cluster::Cluster;
+use crate::load::fleet::Fleet;
+use crate::load::observer::Receipt;
+use crate::load::plan::FleetSpec;
+use crate::load::workload::Protocol;
 use crate::report::goal::at_most;
 use crate::report::{Plot, Report, quantile_ms, rounded};
 use crate::scenarios::cluster::nodes::{ALL_ROLES, Nodes};
 
 const TITLE: &str = "config: a change until all listeners have it";
-/// The steps, which take turns, with their names in the plot.
-const STEPS: [(ConfigStep, &str); 4] = [
-    (ConfigStep::NamingPush, "naming push"),
-    (ConfigStep::Commit, "commit"),
-    (ConfigStep::Notified, "notified"),
-    (ConfigStep::Fetched, "fetched"),
-];
+/// The names of the timed changes, which take turns.
+const STEPS: [&str; 4] = ["naming push", "commit", "notified", "fetched"];
 /// The goals, by the number of nodes and the column.
 const GOALS: [(usize, &str, &str); 4] = [
     (1, "notified_ratio", "config change notified, against a naming push plus a commit, 1 node"),
@@ -36,11 +34,10 @@ const GOALS: [(usize, &str, &str); 4] = [
     (3, "notified_ratio", "config change notified, against a naming push plus a commit, 3 nodes"),
     (3, "fetched_ratio", "config change fetched, against a naming push plus a commit, 3 nodes"),
 ];
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between changes, in which the servers handle the acknowledgements.
 const QUIET: Duration = Duration::from_millis(30);
-/// How many listeners connect at a time.
-const SET_UP_BATCH: usize = 100;
+/// The topic of the only service. Two config entries for each node follow it.
+const SERVICE: usize = 0;
 
 pub(crate) fn run(
     common: &CommonOptions,
@@ -49,10 +46,10 @@ pub(crate) fn run(
     report: &mut Report,
 ) -> io::Result<()> {
     let single = Target::start(Kind::ForNacos, layout, common.cores)?;
-    measure(&[single.address], options, report)?;
+    measure(Cluster::from(&single), options, report)?;
     drop(single);
     let nodes = Nodes::start_as(Kind::ForNacos, &[ALL_ROLES; 3], layout)?;
-    measure(&nodes.grpc_addresses(), options, report)?;
+    measure(nodes.cluster(), options, report)?;
     for (nodes, column, goal) in GOALS {
         let ratio = report.figure(TITLE, &[("nodes", json!(nodes))], column);
         at_most(report, goal, "x", ratio, 2.0, 1.0);
@@ -60,23 +57,34 @@ pub(crate) fn run(
     Ok(())
 }
 
-fn measure(servers: &[Address], options: &ConfigStoreArgs, report: &mut Report) -> io::Result<()> {
-    let nodes = servers.len();
+fn measure(cluster: Cluster, options: &ConfigStoreArgs, report: &mut Report) -> io::Result<()> {
+    let nodes = cluster.nodes.len();
     let progress = Progress::new(format!("config changes, nodes: {nodes}"), options.changes + 1);
-    let mut bench = ConfigBench::set_up(servers, options.listeners)?;
+    let mut fleet = Fleet::new(workload(nodes, options), cluster)?;
+    fleet.join(nodes);
+    fleet.await_served()?;
+    fleet.set_up(options.listeners)?;
     let mut times: [Histogram<u64>; 4] = STEPS.map(|_| latency_histogram());
     // The first round warms up.
     for round in 0..=options.changes {
-        for ((step, _), times) in STEPS.into_iter().zip(&mut times) {
-            // The entries are written on each node in turn. An instance belongs to one connection.
-            let writer = if step == ConfigStep::NamingPush { 0 } else { round % nodes };
-            let time = bench.change(step, writer, options.payload)?;
+        let writer = round % nodes;
+        let steps = [
+            (SERVICE, Receipt::Content),
+            (unlistened_entry(writer), Receipt::Content),
+            (listened_entry(writer), Receipt::Notification),
+            (listened_entry(writer), Receipt::Content),
+        ];
+        for ((topic, receipt), times) in steps.into_iter().zip(&mut times) {
+            sleep_until(Instant::now() + QUIET)?;
+            let delivery = fleet.change(&[topic], receipt)?.remove(0);
+            let time = delivery.received.into_values().max().unwrap_or(delivery.acknowledged);
             if round > 0 {
                 times.saturating_record(nanos(time));
             }
         }
         progress.step();
     }
+    fleet.check()?;
     let [push, commit, notified, fetched] = times.each_ref().map(|it| quantile_ms(it, 0.5));
     report.row(
         TITLE,
@@ -92,67 +100,39 @@ fn measure(servers: &[Address], options: &ConfigStoreArgs, report: &mut Report) 
             "fetched_ratio": rounded(fetched / (push + commit)),
         }),
     );
-    let series = STEPS.map(|(_, name)| name).into_iter().zip(&times);
+    let series = STEPS.into_iter().zip(&times);
     let plot = Plot::distribution(format!("Nodes: {nodes}"), "ms", series);
     report.plot(TITLE, plot);
     Ok(())
 }
 
-/// One writer on each node, and the listeners spread over the nodes.
-struct ConfigBench {
-    sockets: Clients,
-    clients: ConfigClients,
-    writers: usize,
-    changes: u64,
+/// One writer on each node, and then the listeners, spread over the nodes. The listeners also subscribe
+/// to the service, so that both kinds of push are measured on the same connections.
+fn workload(nodes: usize, options: &ConfigStoreArgs) -> FleetSpec {
+    let mut spec = FleetSpec::new(1, 2 * nodes);
+    spec.workload.metadata_bytes = options.payload;
+    spec.workload.config_bytes = options.payload;
+    for node in 0..nodes {
+        let service = (node == 0).then_some(SERVICE);
+        let topics = service.into_iter().chain([listened_entry(node), unlistened_entry(node)]);
+        spec.add_client(Protocol::Grpc, node, topics, []);
+    }
+    for listener in 0..options.listeners {
+        spec.add_client(
+            Protocol::Grpc,
+            listener % nodes,
+            [],
+            (0..nodes).map(listened_entry).chain([SERVICE]),
+        );
+    }
+    spec
 }
 
-impl ConfigBench {
-    fn set_up(servers: &[Address], listeners: usize) -> io::Result<Self> {
-        let mut bench = Self {
-            sockets: Clients::new()?,
-            clients: ConfigClients::default(),
-            writers: servers.len(),
-            changes: 0,
-        };
-        for (connection, &server) in (0..bench.writers + listeners).zip(servers.iter().cycle()) {
-            bench.sockets.connect(server, 1)?;
-            let first_bytes = bench.clients.open(connection >= bench.writers);
-            bench.sockets.send(connection, &first_bytes)?;
-            if connection % SET_UP_BATCH == 0 {
-                bench.wait("calls have no response", |it| it.unanswered)?;
-            }
-        }
-        bench.settle()?;
-        Ok(bench)
-    }
+fn listened_entry(writer: usize) -> usize {
+    1 + 2 * writer
+}
 
-    /// Makes a change, and returns how long it took to arrive.
-    fn change(&mut self, step: ConfigStep, writer: usize, bytes: usize) -> io::Result<Duration> {
-        self.changes += 1;
-        let text = wire::text(self.changes, bytes);
-        let request = self.clients.change(step, text, writer, self.writers);
-        let start = Instant::now();
-        self.sockets.send(writer, &request)?;
-        self.wait("clients lack a change", |it| it.behind)?;
-        let time = start.elapsed();
-        self.settle()?;
-        Ok(time)
-    }
-
-    fn settle(&mut self) -> io::Result<()> {
-        self.wait("calls have no response", |it| it.unanswered)?;
-        self.sockets.drain(QUIET, TIMEOUT, &mut self.clients)
-    }
-
-    /// Waits until a count is zero.
-    fn wait(&mut self, what: &str, count: fn(&ConfigClients) -> usize) -> io::Result<()> {
-        let is_over = |it: &ConfigClients| count(it) == 0 || it.closed > 0;
-        self.sockets.poll_until(TIMEOUT, &mut self.clients, is_over)?;
-        match (count(&self.clients), self.clients.closed) {
-            (0, 0) => Ok(()),
-            (left, closed) => {
-                Err(io::Error::other(format!("{left} {what}; {closed} connections ended")))
-            }
-        }
-    }
+/// A change of this entry ends with its commit, because it has no listeners.
+fn unlistened_entry(writer: usize) -> usize {
+    2 + 2 * writer
 }

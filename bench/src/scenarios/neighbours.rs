@@ -1,43 +1,28 @@
 //! The `neighbours` scenario: registration and heartbeat latency on separate connections during a
 //! continuous fan-out on the same core.
-//!
-//! Requests are sent at fixed times by a real-time thread, because it shares its CPU with the
-//! thread that receives the pushes. This keeps the load generator's own delay out of the result.
-//! Latency counts from the due time.
 
 use std::io;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hdrhistogram::Histogram;
-use rollcall_core::protocol::bolt::{Frame, Kind};
-use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
+use super::bystanders::{Bystanders, Latencies, Timed};
 use crate::args::Neighbours;
-use crate::harness::clients::{Address, Clients, FrameHandler};
-use crate::harness::host::{self, CpuLayout};
-use crate::harness::meter::{Meter, Window};
+use crate::harness::clients::Clients;
+use crate::harness::host::CpuLayout;
 use crate::harness::options::CommonOptions;
-use crate::harness::passive_clients::{PassiveClients, is_accepted};
+use crate::harness::passive_clients::PassiveClients;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
+use crate::load::cluster::Cluster;
 use crate::report::{Plot, Report, bytes, format_number, quantile_ms, rounded};
 use crate::scenarios::fanout::FanoutBench;
 
-/// Connections that send the measured requests. There are enough that none has two in flight when
-/// the server is slow.
-const CONNECTIONS: usize = 100;
-/// The time limit for the last responses.
+/// The time limit for one push of the long list to all its subscribers.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The baseline lasts the load duration divided by this.
 const BASELINE_DIVISOR: u32 = 4;
-/// The registration id kind of each phase. Versions restart in each phase, so the ids must differ.
-const QUIET: u16 = 4;
-const BUSY: u16 = 5;
-const LISTED: u16 = 6;
 /// The value size of each publisher in the long list, and the number of its subscribers.
 const LISTED_TEXT: usize = 1_700;
 const LONG_LIST_SUBSCRIBERS: usize = 100;
@@ -64,14 +49,12 @@ pub(crate) fn run(
         let mut bench = FanoutBench::set_up(target, options.subscribers)?;
         progress.step();
         progress.begin("others alone");
-        let (address, rate) = (bench.target.address, options.rate);
-        let meter = Meter::start(&bench.target);
-        let quiet = measure_phase(meter, address, rate, loaded / BASELINE_DIVISOR, QUIET, None)?;
+        let cluster = Cluster::from(&bench.target);
+        let quiet = measure_phase(&cluster, options.rate, loaded / BASELINE_DIVISOR, None)?;
         progress.step();
         progress.begin("others while it pushes");
-        let meter = Meter::start(&bench.target);
         let mut push = || bench.deliver(options.payload).map(|_| options.subscribers);
-        let busy = measure_phase(meter, address, rate, loaded, BUSY, Some(&mut push))?;
+        let busy = measure_phase(&cluster, options.rate, loaded, Some(&mut push))?;
         progress.step();
         let size = PushSize { subscribers: options.subscribers, bytes: options.payload };
         write_rows(&bench.target, size, "none", &quiet, report);
@@ -79,9 +62,8 @@ pub(crate) fn run(
         if options.listed > 0 {
             progress.begin("others while it pushes a long list");
             let mut list = LongList::set_up(&bench.target, options.listed)?;
-            let meter = Meter::start(&bench.target);
             let long_list =
-                measure_phase(meter, address, rate, loaded, LISTED, Some(&mut || list.push()))?;
+                measure_phase(&cluster, options.rate, loaded, Some(&mut || list.push()))?;
             let size = PushSize {
                 subscribers: LONG_LIST_SUBSCRIBERS,
                 bytes: options.listed * LISTED_TEXT,
@@ -98,9 +80,8 @@ pub(crate) fn run(
 
 /// The measurements of one phase.
 struct LatencyPhase {
-    latencies: RequestLatencies,
+    latencies: Latencies,
     pushes: usize,
-    window: Window,
 }
 
 /// Publishes a change, waits until all subscribers have it, and returns the number of pushes.
@@ -108,22 +89,20 @@ type Push<'a> = &'a mut dyn FnMut() -> io::Result<usize>;
 
 /// Measures request latency for the given time while calling `push`, if any, in a loop.
 fn measure_phase(
-    meter: Meter,
-    address: Address,
+    cluster: &Cluster,
     rate: u32,
     duration: Duration,
-    kind: u16,
     mut push: Option<Push<'_>>,
 ) -> io::Result<LatencyPhase> {
-    let mut pushes = 0;
-    let latencies = thread::scope(|scope| {
-        let others = scope.spawn(move || RequestLatencies::measure(address, rate, duration, kind));
-        while let Some(push) = push.as_mut().filter(|_| !others.is_finished()) {
+    let bystanders = Bystanders { timed: Timed::Heartbeats, rate, duration };
+    let (latencies, pushes) = bystanders.measure(cluster.clone(), |is_over| {
+        let mut pushes = 0;
+        while let Some(push) = push.as_mut().filter(|_| !is_over()) {
             pushes += push()?;
         }
-        others.join().unwrap_or_else(|_| Err(io::Error::other("the thread of the others panicked")))
+        Ok(pushes)
     })?;
-    Ok(LatencyPhase { latencies, pushes, window: meter.stop() })
+    Ok(LatencyPhase { latencies, pushes })
 }
 
 /// A service with a long list, which every push carries in full.
@@ -182,96 +161,6 @@ fn publish(publisher: usize, text: usize, version: usize, frames: &mut Vec<u8>) 
     listed(7, publisher, version).publish(0, &boxes, frames);
 }
 
-/// The measured requests and their latencies.
-struct RequestLatencies {
-    due: Vec<Instant>,
-    registration: Histogram<u64>,
-    heartbeat: Histogram<u64>,
-    timeline: Timeline,
-    unanswered: usize,
-    wrong: usize,
-    is_realtime: bool,
-}
-
-impl RequestLatencies {
-    /// Sends registrations and heartbeats alternately, each at `rate` per second.
-    fn measure(address: Address, rate: u32, duration: Duration, kind: u16) -> io::Result<Self> {
-        let mut latencies = Self {
-            due: Vec::new(),
-            registration: latency_histogram(),
-            heartbeat: latency_histogram(),
-            timeline: Timeline::default(),
-            unanswered: 0,
-            wrong: 0,
-            is_realtime: host::set_realtime_priority(),
-        };
-        let mut clients = Clients::new()?;
-        clients.connect(address, CONNECTIONS)?;
-        let period = Duration::from_secs(1) / (2 * rate.max(1));
-        let start = Instant::now();
-        latencies.timeline.begin();
-        for number in 0.. {
-            let due = start + period * number;
-            if due > start + duration {
-                break;
-            }
-            while Instant::now() < due {
-                clients.poll(due.saturating_duration_since(Instant::now()), &mut latencies)?;
-            }
-            latencies.due.push(due);
-            latencies.unanswered += 1;
-            clients.register(number as usize % CONNECTIONS, &encode_request(number, kind))?;
-        }
-        clients.poll_until(TIMEOUT, &mut latencies, |latencies| latencies.unanswered == 0)?;
-        Ok(latencies)
-    }
-}
-
-/// Encodes a registration for even numbers and a heartbeat for odd ones. The number is the request
-/// id.
-fn encode_request(number: u32, kind: u16) -> Vec<u8> {
-    let mut frame = Vec::new();
-    if number % 2 == 1 {
-        wire::heartbeat(number, &mut frame);
-        return frame;
-    }
-    let boxes: Boxes = [wire::text(u64::from(number), 64).as_str()].into_iter().collect();
-    let client = number as usize % CONNECTIONS;
-    let registration = Registration {
-        data_id: format!("com.example.Neighbour{client}:1.0@DEFAULT"),
-        register_id: wire::register_id(kind, client),
-        version: i64::from(number) + 1,
-    };
-    registration.publish(number, &boxes, &mut frame);
-    frame
-}
-
-impl FrameHandler for RequestLatencies {
-    fn on_frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
-        let times = match frame.kind {
-            Kind::Response { .. } if is_accepted(frame) => &mut self.registration,
-            Kind::HeartbeatAck { .. } => &mut self.heartbeat,
-            _ => {
-                self.wrong += 1;
-                return;
-            }
-        };
-        let Some(due) = self.due.get(frame.request_id as usize) else {
-            self.wrong += 1;
-            return;
-        };
-        let now = Instant::now();
-        let nanos = nanos(now - *due);
-        times.saturating_record(nanos);
-        self.timeline.record(now, nanos);
-        self.unanswered -= 1;
-    }
-
-    fn on_close(&mut self, _: usize) {
-        self.wrong += 1;
-    }
-}
-
 /// The size of the fan-out that runs in the background.
 #[derive(Clone, Copy)]
 struct PushSize {
@@ -288,7 +177,8 @@ fn write_rows(
 ) {
     let name = target.name.as_str();
     let PushSize { subscribers, bytes } = size;
-    let LatencyPhase { latencies, pushes, window } = seen;
+    let LatencyPhase { latencies, pushes } = seen;
+    let window = latencies.window;
     report.row(
         TITLE,
         json!({
@@ -306,24 +196,14 @@ fn write_rows(
             "client_busy": rounded(window.client_busy()),
         }),
     );
-    if latencies.wrong + latencies.unanswered > 0 {
-        report.problem(format!(
-            "{name}: {} of the others were refused or cut, {} never answered",
-            latencies.wrong, latencies.unanswered
-        ));
-    }
-    if !latencies.is_realtime {
-        report.doubt(format!(
-            "{name}: no real-time priority for the others' thread: its latencies include the time in which the client receives pushes"
-        ));
-    }
+    latencies.report_problems(target, report);
 }
 
 fn draw(
     bench: &FanoutBench,
     options: &Neighbours,
-    quiet: &RequestLatencies,
-    busy: &RequestLatencies,
+    quiet: &Latencies,
+    busy: &Latencies,
     report: &mut Report,
 ) {
     let many = format!(

@@ -13,12 +13,10 @@ use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
 use crate::harness::{interrupt, tls};
-use crate::load::cluster::{Cluster, Key, Node};
+use crate::load::cluster::{Cluster, DEFAULT_PORTS, Key, Node};
 use crate::load::result::RunResult;
 use crate::load::workload::{ProtocolMix, Workload};
 use crate::load::{output, phases};
-
-const DEFAULT_PORTS: [u16; 3] = [BOLT_PORT, GRPC_PORT, NACOS_HTTP_PORT];
 
 /// Combines the preset, the file and the flags. Refuses the flags that would have no effect.
 pub(crate) fn workload(
@@ -135,7 +133,7 @@ pub(crate) fn compare(common: &CommonOptions, options: &Compare) -> io::Result<(
 }
 
 fn local_cluster(nodes: &Nodes) -> Cluster {
-    let mut cluster = Cluster::default();
+    let mut cluster = nodes.cluster();
     for (_, node) in nodes.running() {
         eprintln!(
             "started {} at {} with pid {}",
@@ -143,7 +141,6 @@ fn local_cluster(nodes: &Nodes) -> Cluster {
             node.address.socket.ip(),
             node.pid().unwrap_or_default()
         );
-        cluster.nodes.extend(Node::all_of(&node.address.socket.into(), DEFAULT_PORTS));
         cluster.pids.extend(node.pid());
     }
     cluster

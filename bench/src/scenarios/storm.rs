@@ -4,7 +4,7 @@
 //! Partial lists are acknowledged and ignored. One thread runs all clients, so requests are encoded
 //! in advance, and pushes are compared as bytes instead of decoded where possible.
 
-pub(crate) mod list;
+mod list;
 
 use std::io;
 use std::time::{Duration, Instant};

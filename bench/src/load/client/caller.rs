@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, watch};
 
+use crate::harness::timeline::nanos;
 use crate::load::context::Run;
 use crate::load::link::{Dialer, Failure, Link, Reply, Request};
 use crate::load::plan::ClientRole;
@@ -39,7 +40,7 @@ impl Caller {
             number,
             dialer: Dialer::new(run, Some(number)),
             link: watch::Sender::new(None),
-            permits: Semaphore::new(calls_max),
+            permits: Semaphore::new(run.plan.options.calls_max.unwrap_or(calls_max)),
             was_answered: Cell::new(false),
         }
     }
@@ -59,6 +60,9 @@ impl Caller {
 
     /// Records a latency. An operation of the setup does not count in the measurement, even if it ends there.
     pub(super) fn record(&self, timing: Timing, due_at: Instant) {
+        if let Some(mut observer) = self.run().observer() {
+            observer.timelines.latencies.record(Instant::now(), nanos(due_at.elapsed()));
+        }
         let mut tally = self.dialer.thread().tally();
         if self.run().measured_from.get().is_none_or(|&from| due_at >= from) {
             tally.record(timing, due_at.elapsed());

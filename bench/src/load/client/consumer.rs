@@ -9,9 +9,11 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, spawn_local};
 
 use super::caller::{Caller, backoff};
+use crate::harness::timeline::nanos;
 use crate::load::context::lock;
 use crate::load::link::{Failure, Reply, Request, TIMEOUT, within};
 use crate::load::list::{Arrival, List};
+use crate::load::observer::{Observer, Receipt, SeenVersions};
 use crate::load::tally::{Counter, Timing};
 use crate::load::view::{Observations, View};
 use crate::load::workload::Protocol;
@@ -26,6 +28,11 @@ pub(super) struct Consumer {
     is_due: Notify,
     /// Its first subscription has not succeeded yet.
     is_pending: Cell<bool>,
+    /// When its subscription on the current link succeeded.
+    pub(super) answered_at: Cell<Option<Instant>>,
+    /// Since when the lists on that link have had every change. Only a fleet records this and the versions.
+    current_since: Cell<Option<Instant>>,
+    versions: RefCell<SeenVersions>,
     task: Cell<Option<AbortHandle>>,
 }
 
@@ -38,6 +45,9 @@ impl Consumer {
             view: RefCell::new(new_view(caller, topic)),
             is_due: Notify::new(),
             is_pending: Cell::new(true),
+            answered_at: Cell::new(None),
+            current_since: Cell::new(None),
+            versions: RefCell::default(),
             task: Cell::new(None),
         });
         this.task.set(Some(spawn_local(Rc::clone(&this).follow()).abort_handle()));
@@ -46,12 +56,34 @@ impl Consumer {
 
     /// Subscribes again, after a reconnect or a config notification.
     pub(super) fn refresh(&self) {
+        self.answered_at.set(None);
+        self.current_since.set(None);
         self.is_due.notify_one();
     }
 
+    /// An SDK queries the entry and listens again. A fleet times the steps apart, and does only what the change asks for.
+    pub(super) fn on_notification(&self) {
+        let Some(mut observer) = self.caller.run().observer() else {
+            return self.refresh();
+        };
+        match observer.changes.receipt {
+            Receipt::Content => self.is_due.notify_one(),
+            Receipt::Notification => {
+                observer.changes.on_receipt(self.topic, self.caller.number, Instant::now())
+            }
+        }
+    }
+
+    /// Since when it has had a list with every change from the current link.
+    pub(super) fn served_at(&self) -> Option<Instant> {
+        let ledger = self.caller.run().ledger(self.topic);
+        self.current_since.get().filter(|_| self.view.borrow().is_current(&ledger))
+    }
+
     pub(super) fn on_list(&self, list: &List, arrival: Arrival) {
-        let (run, mut view, mut seen) =
-            (self.caller.run(), self.view.borrow_mut(), Observations::default());
+        let run = self.caller.run();
+        let mut view = self.view.borrow_mut();
+        let mut seen = Observations::default();
         let ledger = run.ledger(self.topic);
         view.on_list(&ledger, list, arrival, &mut seen);
         let timing = match self.poll_interval() {
@@ -64,8 +96,38 @@ impl Consumer {
         tally.add(Counter::Lists, 1);
         tally.add(Counter::RepeatedLists, seen.is_repeat.into());
         tally.add(Counter::LaggingLists, (!view.is_current(&ledger)).into());
-        drop((tally, ledger));
+        drop((tally, ledger, view));
+        if let Some(mut observer) = run.observer() {
+            for &delay in &seen.delays {
+                observer.timelines.latencies.record(arrival.at, nanos(delay));
+            }
+            self.observe(&mut observer, list, arrival);
+        }
         report(&self.caller, seen);
+    }
+
+    /// Applies a fleet's checks to the list that the view has just received.
+    fn observe(&self, observer: &mut Observer, list: &List, arrival: Arrival) {
+        let run = self.caller.run();
+        let view = self.view.borrow();
+        observer.timelines.lists.record(arrival.at, 0);
+        if view.is_incomplete() && run.measured_from.get().is_some() {
+            observer.faults.shorter += 1;
+            observer.timelines.shorter_lists.record(arrival.at, 0);
+        }
+        observer.faults.wrong += u64::from(view.has_wrong_content());
+        let version = list.version.unwrap_or(0);
+        let is_back = self.versions.borrow_mut().on_list(version, arrival.requested_at.is_none());
+        observer.faults.versions_back += u64::from(is_back);
+        let highest =
+            observer.highest_versions.entry((self.topic, self.caller.role().protocol)).or_default();
+        *highest = version.max(*highest);
+
+        let is_current = view.is_current(&run.ledger(self.topic));
+        self.current_since.update(|since| is_current.then(|| since.unwrap_or(arrival.at)));
+        if is_current {
+            observer.changes.on_receipt(self.topic, self.caller.number, arrival.at);
+        }
     }
 
     /// Returns whether the list has every change.
@@ -116,6 +178,10 @@ impl Consumer {
         let (caller, link) = (&self.caller, self.caller.link().await);
         let (is_config, requested_at) =
             (caller.run().plan.is_config(self.topic), Some(Instant::now()));
+        if let Some(observer) = caller.run().observer() {
+            let floor = observer.version_floors.get(&(self.topic, caller.role().protocol));
+            self.versions.borrow_mut().on_request(floor.copied().unwrap_or(0));
+        }
         let reply = caller
             .call(
                 &link,
@@ -125,11 +191,16 @@ impl Consumer {
         if let Some(list) = &reply.list {
             self.on_list(list, Arrival { node: reply.node, requested_at, at: Instant::now() });
         }
+        let is_listening = caller.run().is_observed() && self.answered_at.get().is_some();
         if !is_config {
             caller.record(self.poll_interval().map_or(Timing::Subscribe, |_| Timing::Poll), due_at);
-        } else if caller.call(&link, Request::Listen(self.topic, &reply.md5)).await?.is_outdated {
+        } else if !is_listening
+            && caller.call(&link, Request::Listen(self.topic, &reply.md5)).await?.is_outdated
+        {
             self.refresh();
+            return Ok(());
         }
+        self.answered_at.set(Some(Instant::now()));
         Ok(())
     }
 }

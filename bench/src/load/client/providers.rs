@@ -41,6 +41,8 @@ pub(in crate::load) struct Providers {
     /// The positions of those with work, each at most once.
     queue: RefCell<VecDeque<usize>>,
     tasks: Cell<usize>,
+    /// When a task last ran out of work.
+    finished_at: Cell<Instant>,
 }
 
 impl Providers {
@@ -55,43 +57,52 @@ impl Providers {
             all: all.collect(),
             queue: RefCell::default(),
             tasks: Cell::new(0),
+            finished_at: Cell::new(Instant::now()),
         });
         let plan = &caller.run().plan;
-        for provider in this
-            .all
-            .iter()
-            .filter(|it| plan.workload.change != ChangeKind::Register || plan.is_config(it.topic))
-        {
-            this.change(provider.topic, Step::Register, None);
+        for (position, provider) in this.all.iter().enumerate() {
+            if plan.workload.change != ChangeKind::Register || plan.is_config(provider.topic) {
+                this.change_at(position, Step::Register, None);
+            }
         }
         this
     }
 
+    /// Since when every request has had its response.
+    pub(super) fn answered_at(&self) -> Option<Instant> {
+        (self.tasks.get() == 0).then(|| self.finished_at.get())
+    }
+
+    /// Changes this client's first provider of a topic.
     pub(in crate::load) fn change(
         self: &Rc<Self>,
         topic: usize,
         step: Step,
         due_at: Option<Instant>,
     ) {
-        let position = self.position_of(topic);
-        self.caller.run().ledger_mut(topic).push(self.all[position].index, step, due_at);
+        self.change_at(self.position_of(topic), step, due_at);
+    }
+
+    fn change_at(self: &Rc<Self>, position: usize, step: Step, due_at: Option<Instant>) {
+        let provider = &self.all[position];
+        self.caller.run().ledger_mut(provider.topic).push(provider.index, step, due_at);
         self.caller.dialer.thread().begin();
         self.wake(position);
     }
 
     pub(super) fn on_disconnect(self: &Rc<Self>, due_at: Instant) {
-        for (_, provider) in self.instances() {
+        for (position, provider) in self.instances() {
             if self.make_obsolete(provider) {
-                self.change(provider.topic, Step::Disconnect, None);
-                self.change(provider.topic, Step::Register, Some(due_at));
+                self.change_at(position, Step::Disconnect, None);
+                self.change_at(position, Step::Register, Some(due_at));
             }
         }
     }
 
     pub(in crate::load) fn deregister_all(self: &Rc<Self>) {
-        for provider in &self.all {
+        for (position, provider) in self.all.iter().enumerate() {
             if self.make_obsolete(provider) {
-                self.change(provider.topic, Step::Deregister, None);
+                self.change_at(position, Step::Deregister, None);
             }
         }
     }
@@ -156,7 +167,7 @@ impl Providers {
             return;
         }
         self.queue.borrow_mut().push_back(position);
-        if self.tasks.get() < CALLS_MAX {
+        if self.tasks.get() < self.caller.run().plan.options.calls_max.unwrap_or(CALLS_MAX) {
             self.tasks.update(|it| it + 1);
             spawn_local(Rc::clone(self).work());
         }
@@ -184,6 +195,7 @@ impl Providers {
             }
         }
         self.tasks.update(|it| it - 1);
+        self.finished_at.set(Instant::now());
     }
 
     fn next_revision(&self, provider: &Provider) -> Option<Revision> {
@@ -222,6 +234,9 @@ impl Providers {
             run.ledger_mut(provider.topic).providers[provider.index]
                 .acknowledge(instance.revision, Instant::now());
             revision.due_at.into_iter().for_each(|at| self.caller.record(timing, at));
+            if let Some(mut observer) = run.observer() {
+                observer.changes.on_acknowledgement(provider.topic);
+            }
         }
         provider.done.set(instance.revision);
         self.caller.dialer.thread().end();

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use rollcall_core::auth::Signer;
 use rollcall_core::model::names::Scope;
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{Decoded, Frame, Kind, decode_within};
 use rollcall_core::protocol::sofa::{
     BaseRegister, Boxes, EventType, PublisherRegister, ReceivedData, RegisterResponse,
@@ -14,10 +15,12 @@ use rollcall_core::protocol::sofa::{
 };
 
 use super::connection::{CallCodec, CallConnection, CallSender, Responder};
-use super::message::{Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
+use super::message::{APP, Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
 use super::socket::Dialer;
 use crate::harness::wire;
-use crate::load::list::{List, Scanner};
+use crate::load::list::List;
+use crate::load::plan::Plan;
+use crate::load::tally::Counter;
 use crate::load::workload::Protocol;
 
 /// Room for a request, apart from its metadata.
@@ -27,7 +30,7 @@ const FRAME_BYTES: usize = 768;
 type Zones = Vec<(String, Boxes)>;
 
 pub(in crate::load) struct BoltLink {
-    dialer: Rc<Dialer>,
+    pub(super) dialer: Rc<Dialer>,
     calls: CallSender<Reply>,
 }
 
@@ -68,19 +71,13 @@ impl BoltLink {
         };
         match request {
             Request::Register(it) | Request::Deregister(it) => {
-                let mut base = self.registration(it.topic, it.generation + 1, now_ms);
+                let id = register_id(&run.plan, it.topic, it.index, it.generation + 1);
+                let mut base = self.registration(it.topic, id, now_ms);
                 base.version = Some(i64::from(it.revision) + i64::from(it.variant));
                 if matches!(request, Request::Deregister(_)) {
                     base.event_type = EventType::Unregister;
                 }
-                let plan = &run.plan;
-                let url = format!(
-                    "{}:{}?bench={}{}",
-                    plan.ip(it.topic, it.index),
-                    it.port(),
-                    plan.mark(it),
-                    plan.metadata_query
-                );
+                let url = run.plan.bolt_value(it);
                 wire::head(0, publisher_register::CLASS).write(&mut frame, |out| {
                     PublisherRegister { base, boxes: [url.as_str()].into_iter().collect() }
                         .encode(out);
@@ -89,18 +86,16 @@ impl BoltLink {
             }
             Request::Subscribe(topic) => {
                 wire::head(0, subscriber_register::CLASS).write(&mut frame, |out| {
-                    let mut base = self.registration(topic, 0, now_ms);
+                    let id = subscriber_id(&self.dialer, topic);
+                    let mut base = self.registration(topic, id, now_ms);
                     if run.plan.workload.ramp {
                         // A server may ignore a subscription whose version it already has.
                         base.version = base.timestamp;
                     }
-                    SubscriberRegister {
-                        base,
-                        scope: Scope::DataCenter,
-                        accept_encoding: None,
-                        accept_multi: false,
-                    }
-                    .encode(out);
+                    let scope =
+                        if run.plan.options.is_global { Scope::Global } else { Scope::DataCenter };
+                    SubscriberRegister { base, scope, accept_encoding: None, accept_multi: false }
+                        .encode(out);
                     sign(out);
                 })
             }
@@ -112,19 +107,12 @@ impl BoltLink {
         frame
     }
 
-    /// `number` distinguishes this client's registrations in one service.
-    fn registration(&self, topic: usize, number: u32, now_ms: u64) -> BaseRegister<'_> {
-        let (plan, client) = (&self.dialer.run.plan, self.dialer.client.unwrap_or(0));
-        let id = format!(
-            "{:08x}-{:04x}-4000-{:04x}-{client:06x}{topic:06x}",
-            plan.run_id,
-            number >> 16,
-            number & 0xffff
-        );
+    fn registration(&self, topic: usize, id: String, now_ms: u64) -> BaseRegister<'_> {
+        let plan = &self.dialer.run.plan;
         BaseRegister {
             instance_id: Some(plan.namespace.as_str().into()),
             zone: Some(wire::ZONE.into()),
-            app_name: Some("rollcall-bench".into()),
+            app_name: Some(APP.into()),
             data_id: Some(plan.name(topic).into()),
             group: Some(GROUP.into()),
             regist_id: Some(id.into()),
@@ -133,6 +121,20 @@ impl BoltLink {
             ..BaseRegister::default()
         }
     }
+}
+
+/// `member` is a provider's index or a consumer's client. `number` is 0 for a consumer, and counts a provider's generations.
+fn register_id(plan: &Plan, topic: usize, member: usize, number: u32) -> String {
+    format!(
+        "{:08x}-{:04x}-4000-{:04x}-{member:06x}{topic:06x}",
+        plan.run_id,
+        number >> 16,
+        number & 0xffff
+    )
+}
+
+fn subscriber_id(dialer: &Dialer, topic: usize) -> String {
+    register_id(&dialer.run.plan, topic, dialer.client.unwrap_or(0), 0)
 }
 
 /// Matches responses with their calls, and acknowledges pushes.
@@ -170,32 +172,58 @@ impl<F: Fn(Push)> CallCodec for BoltCalls<F> {
         {
             used += len;
             if frame.class == received_data::CLASS.as_bytes() {
-                (self.on_push)(read_push(&self.dialer.run.scanner, frame.content)?);
+                let push = read_push(&self.dialer, frame.content)
+                    .inspect_err(|_| self.dialer.run.count_wrong())?;
+                if let Some(push) = push {
+                    (self.on_push)(push);
+                }
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             } else if matches!(frame.kind, Kind::Response { .. } | Kind::HeartbeatAck { .. })
                 && let Some(responder) = self.waiting.remove(&frame.request_id)
             {
-                let _ = responder.send(read_response(&frame));
+                let _ = responder
+                    .send(read_response(&frame).or_else(|it| on_refusal(&self.dialer, it)));
             }
         }
         Ok(used)
     }
 }
 
-fn read_push(scanner: &Scanner, content: &[u8]) -> Result<Push, Failure> {
+/// Returns `None` for the empty list that a global subscriber gets from a data center without the service.
+fn read_push(dialer: &Dialer, content: &[u8]) -> Result<Option<Push>, Failure> {
     thread_local! {
         /// The consumers of a service receive the same list one after another.
         static LAST: RefCell<(Zones, Option<List>)> = RefCell::default();
     }
 
+    let run = &dialer.run;
     let push = ReceivedData::decode(content)?;
-    let topic = scanner.topic(push.data_id.as_bytes()).ok_or("a push names an unknown service")?;
+    let topic =
+        run.scanner.topic(push.data_id.as_bytes()).ok_or("a push names an unknown service")?;
+    if run.is_observed() && push.subscriber_regist_ids != [subscriber_id(dialer, topic).as_str()] {
+        run.count_wrong();
+    }
+    if run.plan.options.is_global && push.version == Some(DatumVersion::UNKNOWN.wire()) {
+        return Ok(None);
+    }
     LAST.with_borrow_mut(|(data, list)| {
         list.take_if(|it| it.version != push.version || *data != push.data);
-        let list = list.get_or_insert_with(|| scanner.bolt(&push)).clone();
+        let list = list.get_or_insert_with(|| run.scanner.bolt(&push)).clone();
         *data = push.data;
-        Ok(Push::List(topic, list))
+        Ok(Some(Push::List(topic, list)))
     })
+}
+
+/// Counts a refusal, unless it is for overload. A final one ends its call as a success does.
+fn on_refusal(dialer: &Dialer, failure: Failure) -> Result<Reply, Failure> {
+    if failure.is_overload() {
+        return Err(failure);
+    }
+    dialer.thread().tally().add(Counter::Refusals, 1);
+    if !dialer.run.cluster.may_refuse_at_first || dialer.run.measured_from.get().is_some() {
+        dialer.run.count_wrong();
+    }
+    if dialer.run.plan.options.is_refusal_final { Ok(Reply::default()) } else { Err(failure) }
 }
 
 fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {

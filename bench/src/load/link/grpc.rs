@@ -30,7 +30,7 @@ const CONFIG_NOT_FOUND: i64 = 300;
 const INSTANCE_REQUEST_BYTES: usize = 448;
 
 pub(in crate::load) struct GrpcLink {
-    dialer: Rc<Dialer>,
+    pub(super) dialer: Rc<Dialer>,
     node: usize,
     calls: CallSender<Vec<u8>>,
 }

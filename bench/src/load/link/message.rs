@@ -10,7 +10,9 @@ use crate::load::list::List;
 use crate::load::plan::Instance;
 
 /// The group of all services and config entries.
-pub(super) const GROUP: &str = "DEFAULT_GROUP";
+pub(in crate::load) const GROUP: &str = "DEFAULT_GROUP";
+/// The application name of all Bolt clients.
+pub(in crate::load) const APP: &str = "rollcall-bench";
 /// The timeout of the SDKs for a connection attempt or a call.
 pub(in crate::load) const TIMEOUT: Duration = Duration::from_secs(3);
 /// A larger response or push ends its connection.

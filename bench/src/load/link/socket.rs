@@ -7,16 +7,20 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::message::Failure;
+use super::message::{Failure, TIMEOUT};
 use crate::load::context::{Run, ThreadState};
 use crate::load::tally::Counter;
 use crate::load::workload::Protocol;
+
+/// A scenario measures how long a response takes, so its clients wait far longer than an SDK.
+const FLEET_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
@@ -29,11 +33,18 @@ pub(in crate::load) struct Dialer {
     pub(super) client: Option<usize>,
     /// Its connections are not read any more.
     pub(in crate::load) is_stalled: Cell<bool>,
+    /// The local address of its latest connection.
+    pub(in crate::load) local_address: Cell<Option<SocketAddr>>,
 }
 
 impl Dialer {
     pub(in crate::load) fn new(run: &Arc<Run>, client: Option<usize>) -> Rc<Self> {
-        Rc::new(Self { run: Arc::clone(run), client, is_stalled: Cell::new(false) })
+        Rc::new(Self {
+            run: Arc::clone(run),
+            client,
+            is_stalled: Cell::new(false),
+            local_address: Cell::new(None),
+        })
     }
 
     pub(in crate::load) fn thread(&self) -> &ThreadState {
@@ -47,6 +58,11 @@ impl Dialer {
         if failure.is_denial {
             self.run.denial.get_or_init(|| failure.reason.clone());
         }
+    }
+
+    /// The time limit for a connection attempt or a call.
+    pub(super) fn timeout(&self) -> Duration {
+        if self.run.is_observed() { FLEET_TIMEOUT } else { TIMEOUT }
     }
 
     pub(super) fn address(&self, node: usize, protocol: Protocol) -> SocketAddr {
@@ -69,6 +85,7 @@ impl Dialer {
     ) -> Result<Box<dyn Stream>, Failure> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        self.local_address.set(stream.local_addr().ok());
         let socket = Socket { stream, dialer: Rc::clone(self) };
         let Some(config) = &self.run.cluster.tls else {
             return Ok(Box::new(socket));

@@ -4,17 +4,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
 
 use serde_json::json;
 
-use super::change_probe::ChangeProbe;
-use super::latency::data_ids;
+use super::workloads::Probe;
 use crate::harness::clients::loopback;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::target::{self, LaunchSettings, Target};
 use crate::harness::timeline::{latency_histogram, nanos};
+use crate::load::cluster::Cluster;
+use crate::load::observer::Receipt;
 use crate::report::{Report, quantile_ms, rounded};
 
 /// The title of this step's table.
@@ -31,19 +31,21 @@ pub(super) fn run(layout: CpuLayout, changes: usize, report: &mut Report) -> io:
     let (west, east) = (west?, east?);
     let [(west_name, west_octet), (_, east_octet)] = CENTERS;
     add_remote_center(east_octet, west_name, west_octet)?;
-    let services = data_ids("Center", SERVICES);
-    let mut probe =
-        ChangeProbe::open(services.clone(), west.address, &[west.address, east.address])?;
+    let probe = Probe {
+        services: SERVICES,
+        publisher: 0,
+        nacos_subscribers: &[],
+        bolt_subscribers: &[0, 1],
+    };
+    let fleet = probe.start(Cluster::with_default_ports([west.address, east.address]))?;
     let mut latencies = [latency_histogram(), latency_histogram()];
-    for data_id in services.iter().cycle().take(changes) {
-        let from = Instant::now();
-        probe.change(|changed| changed == data_id)?;
-        probe.await_delivery()?;
-        for (times, at) in latencies.iter_mut().zip(probe.delivered_at(data_id)) {
-            let took = at.expect("it was waited for") - from;
-            times.saturating_record(nanos(took));
+    for change in 0..changes {
+        let delivery = fleet.change(&[change % SERVICES], Receipt::Content)?.remove(0);
+        for (times, time) in latencies.iter_mut().zip(delivery.received.into_values()) {
+            times.saturating_record(nanos(time));
         }
     }
+    fleet.check()?;
     let near = quantile_ms(&latencies[0], 0.5);
     for (label, times) in ["the same center", OTHER].into_iter().zip(&latencies) {
         let p50 = quantile_ms(times, 0.5);

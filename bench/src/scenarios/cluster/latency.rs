@@ -1,6 +1,7 @@
 //! Publishes one change at a time at one node, and measures the latency of the response and of the
 //! push on each node.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,12 +9,14 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::change_probe::ChangeProbe;
 use super::floor::{Floor, HOPS};
 use super::nodes::Nodes;
 use super::traffic::TrafficMeter;
+use super::workloads::Probe;
 use crate::harness::host::CpuLayout;
-use crate::harness::timeline::{Timeline, latency_histogram, nanos};
+use crate::harness::timeline::{latency_histogram, nanos};
+use crate::load::fleet::Fleet;
+use crate::load::observer::Receipt;
 use crate::report::{Plot, Report, quantile_ms, rounded};
 
 /// The table titles.
@@ -41,7 +44,7 @@ pub(super) fn run(
     report: &mut Report,
 ) -> io::Result<()> {
     let (mut floor, mut floor_times) = (Floor::start(layout)?, latency_histogram());
-    let mut probe = LatencyProbe::open(nodes, &[0, 1, 2], "Path")?;
+    let mut probe = LatencyProbe::open(nodes, &[0, 1, 2])?;
     let meter = TrafficMeter::start(nodes)?;
     probe.run_until(|done, _| {
         // The nodes are still handling the acknowledgements of the last pushes.
@@ -71,40 +74,30 @@ pub(super) fn run(
 
 /// Publishes changes at the first of several nodes and records their latencies.
 pub(super) struct LatencyProbe {
-    probe: ChangeProbe,
-    /// Each service with the index of its owner among those nodes.
-    services: Vec<(String, usize)>,
-    times: Vec<EventLatencies>,
-    /// When each change reached all subscribers, and its latency.
-    timeline: Timeline,
-}
-
-struct EventLatencies {
-    owner: &'static str,
-    event: &'static str,
-    times: Histogram<u64>,
+    fleet: Fleet,
+    /// The nodes of the subscribers.
+    at: Vec<usize>,
+    /// The node that owns each service.
+    owners: Vec<usize>,
+    /// The latencies, by the labels of the owner and of the event.
+    times: BTreeMap<(&'static str, &'static str), Histogram<u64>>,
 }
 
 impl LatencyProbe {
     /// Sets up a subscriber at each of the given nodes.
-    pub(super) fn open(nodes: &Nodes, at: &[usize], name: &str) -> io::Result<Self> {
-        let data_ids = data_ids(name, SERVICES);
-        let addresses: Vec<_> = at.iter().map(|&number| nodes.address(number)).collect();
-        let probe = ChangeProbe::open(data_ids.clone(), addresses[0], &addresses)?;
-        let owners = nodes.owners(&data_ids)?;
-        let index = |data_id: &String| at.iter().position(|at| owners.get(data_id) == Some(at));
-        let services = data_ids.into_iter().map(|data_id| {
-            let unowned = || io::Error::other(format!("no node says that it owns {data_id}"));
-            let index = index(&data_id).ok_or_else(unowned)?;
-            Ok((data_id, index))
-        });
-        let mut timeline = Timeline::default();
-        timeline.begin();
+    pub(super) fn open(nodes: &Nodes, at: &[usize]) -> io::Result<Self> {
+        let probe = Probe {
+            services: SERVICES,
+            publisher: at[0],
+            nacos_subscribers: &[],
+            bolt_subscribers: at,
+        };
+        let fleet = probe.start(nodes.cluster())?;
         Ok(Self {
-            services: services.collect::<io::Result<_>>()?,
-            probe,
-            times: Vec::new(),
-            timeline,
+            owners: nodes.owners_of(&fleet)?,
+            fleet,
+            at: at.to_vec(),
+            times: BTreeMap::new(),
         })
     }
 
@@ -119,39 +112,29 @@ impl LatencyProbe {
             if is_over(done, start.elapsed())? {
                 break;
             }
-            let (data_id, owner) = self.services[done % self.services.len()].clone();
-            let from = Instant::now();
-            self.probe.change(|changed| changed == data_id)?;
-            self.probe.await_delivery()?;
-            self.timeline.record(Instant::now(), nanos(from.elapsed()));
-            let owner_label = if owner == 0 { LOCAL_OWNER } else { REMOTE_OWNER };
-            self.record(owner_label, ANSWERED, from, self.probe.acknowledged_at(&data_id));
-            for (index, delivered_at) in self.probe.delivered_at(&data_id).into_iter().enumerate() {
-                let event = match index {
-                    0 => PUSHED_LOCALLY,
-                    _ if index == owner => PUSHED_AT_OWNER,
-                    _ => PUSHED_AT_THIRD_NODE,
-                };
-                self.record(owner_label, event, from, delivered_at);
-            }
+            self.time_change(done % SERVICES)?;
         }
-        Ok(())
+        self.fleet.check()
     }
 
-    fn record(
-        &mut self,
-        owner: &'static str,
-        event: &'static str,
-        from: Instant,
-        to: Option<Instant>,
-    ) {
-        let is_it = |times: &EventLatencies| (times.owner, times.event) == (owner, event);
-        let index = self.times.iter().position(is_it).unwrap_or_else(|| {
-            self.times.push(EventLatencies { owner, event, times: latency_histogram() });
-            self.times.len() - 1
-        });
-        let took = to.expect("it was waited for") - from;
-        self.times[index].times.saturating_record(nanos(took));
+    fn time_change(&mut self, service: usize) -> io::Result<()> {
+        let delivery = self.fleet.change(&[service], Receipt::Content)?.remove(0);
+        let owner = self.owners[service];
+        let owned_by = if owner == self.at[0] { LOCAL_OWNER } else { REMOTE_OWNER };
+        let mut record = |event, time| {
+            let times = self.times.entry((owned_by, event)).or_insert_with(latency_histogram);
+            times.saturating_record(nanos(time));
+        };
+        record(ANSWERED, delivery.acknowledged);
+        for (&node, time) in self.at.iter().zip(delivery.received.into_values()) {
+            let event = match node {
+                _ if node == self.at[0] => PUSHED_LOCALLY,
+                _ if node == owner => PUSHED_AT_OWNER,
+                _ => PUSHED_AT_THIRD_NODE,
+            };
+            record(event, time);
+        }
+        Ok(())
     }
 
     /// Plots latency over time, with `events` as markers.
@@ -161,7 +144,7 @@ impl LatencyProbe {
         events: &[(Instant, String)],
         report: &mut Report,
     ) {
-        let slowest = self.timeline.slowest_ms("slowest of every 50 ms");
+        let slowest = self.fleet.take_timelines().latencies.slowest_ms("slowest of every 50 ms");
         let plot = Plot::over_time("A change until all have it".to_owned(), "ms", vec![slowest]);
         report.plot(title, plot.with_events(events));
     }
@@ -169,33 +152,34 @@ impl LatencyProbe {
     /// Returns the latencies of all pushes and clears the recorded latencies.
     pub(super) fn take_push_latencies(&mut self) -> Histogram<u64> {
         let mut all = latency_histogram();
-        for taken in self.times.drain(..).filter(|it| it.event != ANSWERED) {
-            all.add(taken.times).expect("of the same range");
+        for ((_, event), times) in std::mem::take(&mut self.times) {
+            if event != ANSWERED {
+                all += times;
+            }
         }
         all
     }
 
-    fn write_rows(&mut self, report: &mut Report) {
-        self.times.sort_by_key(|it| (it.owner, it.event));
-        for it in &self.times {
+    fn write_rows(&self, report: &mut Report) {
+        for ((owned_by, event), times) in &self.times {
             report.row(
                 TITLE,
                 json!({
-                    "owned_by": it.owner,
-                    "event": it.event,
-                    "p50_ms": quantile_ms(&it.times, 0.5),
-                    "p99_ms": quantile_ms(&it.times, 0.99),
-                    "best_ms": quantile_ms(&it.times, 0.0),
-                    "changes": it.times.len(),
+                    "owned_by": owned_by,
+                    "event": event,
+                    "p50_ms": quantile_ms(times, 0.5),
+                    "p99_ms": quantile_ms(times, 0.99),
+                    "best_ms": quantile_ms(times, 0.0),
+                    "changes": times.len(),
                 }),
             );
         }
     }
 
     fn draw(&self, report: &mut Report) {
-        let elsewhere = self.times.iter().filter(|it| it.owner == REMOTE_OWNER);
+        let elsewhere = self.times.iter().filter(|((owned_by, _), _)| *owned_by == REMOTE_OWNER);
         let title = format!("From the publish, services owned by {REMOTE_OWNER}");
-        let series = elsewhere.map(|it| (it.event, &it.times));
+        let series = elsewhere.map(|((_, event), times)| (*event, times));
         report.plot(TITLE, Plot::distribution(title, "ms", series));
     }
 }

@@ -19,7 +19,7 @@ const ROLES: [&str; 6] = ["meta", "meta", "meta", "session,data", "session,data"
 /// baseline of a fifth of that time.
 pub(super) fn run(layout: CpuLayout, length: Duration, report: &mut Report) -> io::Result<()> {
     let mut nodes = Nodes::start(&ROLES, layout)?;
-    let mut probe = LatencyProbe::open(&nodes, &[3, 4, 5], "Leaderless")?;
+    let mut probe = LatencyProbe::open(&nodes, &[3, 4, 5])?;
     let mut p50_before = None;
     for (what, length) in [("three meta nodes", length / 5), (WITHOUT, length)] {
         if what == WITHOUT {

@@ -6,15 +6,17 @@ use std::io;
 use serde_json::json;
 
 use super::nodes::{NodeSpec, Nodes};
-use super::population::Population;
 use super::sizes::StepContext;
-use super::traffic::TrafficMeter;
+use super::traffic::{TrafficMeter, require_calm};
+use crate::load::fleet::Fleet;
+use crate::load::tally::Counter;
 use crate::report::{Report, rounded};
 
 /// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: memory limit";
 const DATA_NODE: usize = 1;
 const SUBSCRIBING_NODE: usize = 2;
+const PUBLISHING_NODES: [usize; 2] = [3, 4];
 const MIB: f64 = (1 << 20) as f64;
 
 /// Publishes at two unlimited session nodes, and subscribes to everything at the limited one.
@@ -32,20 +34,21 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     let before = [DATA_NODE, SUBSCRIBING_NODE].map(resident_kib);
     let meter = TrafficMeter::start(&nodes)?;
 
-    let mut population =
-        Population::publish(sizes.oversized, &[nodes.address(3), nodes.address(4)])?;
-    let (accepted, refused) = (population.passive.accepted, population.passive.refused);
-    population.subscribe(&[nodes.address(SUBSCRIBING_NODE)])?;
-    population.run_until_calm(&nodes, sizes.calm)?;
+    let mut spec = sizes.oversized.spec(&PUBLISHING_NODES, &[SUBSCRIBING_NODE]);
+    spec.options.is_refusal_final = true;
+    let mut fleet = Fleet::new(spec, nodes.cluster())?;
+    let refused_publishers = count_refusals(&mut fleet, PUBLISHING_NODES.len())?;
+    let refused_subscribers = count_refusals(&mut fleet, 1)?;
+    require_calm(&nodes, sizes.calm)?;
 
     let stored = node(DATA_NODE).metric("rollcall_stored_publishers")? as usize;
-    let subscribers = population.passive.accepted - accepted;
     let rows = [
-        ("data", DATA_NODE, accepted, refused, accepted.saturating_sub(stored)),
-        ("session", SUBSCRIBING_NODE, subscribers, population.passive.refused - refused, 0),
+        ("data", DATA_NODE, sizes.oversized.publishers(), refused_publishers),
+        ("session", SUBSCRIBING_NODE, sizes.oversized.services, refused_subscribers),
     ];
     let link_bytes = meter.read(&nodes)?.bytes;
-    for ((role, number, accepted, refused, lost), before) in rows.into_iter().zip(before) {
+    for ((role, number, offered, refused), before) in rows.into_iter().zip(before) {
+        let accepted = offered.saturating_sub(refused);
         let held = node(number).metrics()?.sum("rollcall_published_bytes", &[r#"of="held""#]);
         report.row(
             TITLE,
@@ -57,10 +60,18 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
                 "grown_mib": rounded(resident_kib(number).saturating_sub(before) as f64 / 1024.0),
                 "accepted": accepted,
                 "refused": refused,
-                "lost": (number == DATA_NODE).then_some(lost),
+                "lost": (number == DATA_NODE).then_some(accepted.saturating_sub(stored)),
                 "link_bytes": link_bytes,
             }),
         );
     }
     Ok(())
+}
+
+/// Joins the next clients, and returns how many of their requests are refused.
+fn count_refusals(fleet: &mut Fleet, clients: usize) -> io::Result<usize> {
+    let before = fleet.count(Counter::Refusals);
+    fleet.join(clients);
+    fleet.await_all("responses", |it| it.answered_at.is_some())?;
+    Ok((fleet.count(Counter::Refusals) - before) as usize)
 }

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::fleet::Fleet;
+use super::discovery::Discovery;
 use super::nodes::Nodes;
-use super::rolling::keep_running;
+use super::workloads::{applications, with_faults};
+use crate::harness::interrupt::sleep_until;
 use crate::report::{Report, ms};
 
 /// The table title for killing one node.
@@ -36,29 +37,28 @@ pub(super) fn kill_one(
     report: &mut Report,
 ) -> io::Result<()> {
     let victim = (nodes.leader()? + 1) % 3;
-    let others = [(victim + 1) % 3, (victim + 2) % 3].map(|number| nodes.address(number));
-    let mut at = vec![nodes.address(victim); 18];
-    at.extend(others);
-    let mut fleet = Fleet::connect(clients.div_ceil(18) * 20, &at)?;
+    let mut at = vec![victim; 18];
+    at.extend([(victim + 1) % 3, (victim + 2) % 3]);
+    let fleet = applications(nodes.cluster(), &at, clients.div_ceil(18) * 20, 0)?;
+    fleet.set_reconnect_spread(RECONNECT_SPREAD);
 
+    let killed = Instant::now();
     nodes.kill(&[victim]);
-    fleet.await_disconnects(clients.div_ceil(18) * 18)?;
-    let back = fleet.reconnect(&others, RECONNECT_SPREAD, |_| Ok(true))?;
+    let moved = fleet.await_all("another node", |client| {
+        client.attachment.is_some_and(|it| it.node != victim)
+    })?;
+    let connected =
+        moved.iter().filter_map(|it| Some(it.attachment?.since)).fold(killed, Instant::max);
+    let served = fleet.await_served()?;
     nodes.spawn(victim)?;
     nodes.settle()?;
-    keep_running(nodes, &mut fleet, after)?;
+    Discovery::start(nodes, &fleet).wait_for(nodes, after)?;
 
-    let faults = fleet.take_faults();
-    report.row(
-        ONE_TITLE,
-        json!({
-            "clients": clients.div_ceil(18) * 18,
-            "all_served_after_last_reconnect_ms": ms(back.served.saturating_duration_since(back.connected)),
-            "shorter": faults.shorter,
-            "versions_back": faults.version_regressions,
-            "wrong": faults.wrong,
-        }),
-    );
+    let row = json!({
+        "clients": clients.div_ceil(18) * 18,
+        "all_served_after_last_reconnect_ms": ms(served - connected),
+    });
+    report.row(ONE_TITLE, with_faults(row, &fleet));
     Ok(())
 }
 
@@ -71,41 +71,35 @@ pub(super) fn kill_all(
     after: Duration,
     report: &mut Report,
 ) -> io::Result<()> {
-    let addresses = nodes.addresses();
-    let mut fleet = Fleet::connect(clients, &addresses)?;
+    let newcomers = times * nodes.count() * NEW_CLIENTS;
+    let mut fleet = applications(nodes.cluster(), &[0, 1, 2], clients, newcomers)?;
     for time in 0..times {
         let order = START_ORDERS[time % START_ORDERS.len()];
         let gap = START_GAP_MAX * u32::try_from(time * 37 % 100).expect("below a hundred") / 200;
+        fleet.set_reconnect_spread(RECONNECT_SPREAD);
         fleet.remember_versions();
         let killed = Instant::now();
         nodes.kill(&[0, 1, 2]);
-        let mut started = 0;
-        let back = fleet.reconnect(&addresses, RECONNECT_SPREAD, |fleet| {
-            let due = killed + gap * u32::try_from(started).expect("three at most");
-            if started < order.len() && Instant::now() >= due {
-                nodes.spawn(order[started])?;
-                started += 1;
-                fleet.add_subscribers(NEW_CLIENTS);
-            }
-            Ok(started == order.len())
+        for (turn, number) in (0..).zip(order) {
+            sleep_until(killed + gap * turn)?;
+            nodes.spawn(number)?;
+            fleet.join(NEW_CLIENTS);
+        }
+        fleet.await_all("a new connection", |client| {
+            client.attachment.is_some_and(|it| it.since > killed)
         })?;
+        let served = fleet.await_served()?;
         let settled = nodes.settle()?;
         let watched = if time + 1 == times { after } else { QUIET };
-        keep_running(nodes, &mut fleet, watched)?;
-        let faults = fleet.take_faults();
-        report.row(
-            ALL_TITLE,
-            json!({
-                "time": time + 1,
-                "started": order.map(|number| (number + 1).to_string()).join(" "),
-                "gap_ms": ms(gap),
-                "all_served_ms": ms(back.served - killed),
-                "settled_ms": ms(settled),
-                "shorter": faults.shorter,
-                "versions_back": faults.version_regressions,
-                "wrong": faults.wrong,
-            }),
-        );
+        Discovery::start(nodes, &fleet).wait_for(nodes, watched)?;
+        let row = json!({
+            "time": time + 1,
+            "started": order.map(|number| (number + 1).to_string()).join(" "),
+            "gap_ms": ms(gap),
+            "all_served_ms": ms(served - killed),
+            "settled_ms": ms(settled),
+        });
+        report.row(ALL_TITLE, with_faults(row, &fleet));
     }
     Ok(())
 }

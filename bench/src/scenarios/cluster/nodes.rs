@@ -20,6 +20,8 @@ use crate::harness::kind::Kind;
 use crate::harness::link_proxy::LinkProxy;
 use crate::harness::target::{self, LaunchSettings, Starting, Target};
 use crate::harness::wire::GROUP;
+use crate::load::cluster::Cluster;
+use crate::load::fleet::Fleet;
 pub(in crate::scenarios) use spec::NodeSpec;
 
 /// The `--roles` value for a node with all roles.
@@ -33,6 +35,8 @@ const FIRST_OCTET: u8 = 200;
 /// The time limit for slot assignment to finish.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval between checks of a step's condition, which cost the measured nodes CPU time.
+const CONDITION_INTERVAL: Duration = Duration::from_millis(100);
 /// Gives a debug build fewer slots, which it balances much sooner. It suits only nodes with one core.
 const TEST_SLOTS: &str = "ROLLCALL_TEST_SLOTS";
 
@@ -236,17 +240,34 @@ impl Nodes {
         Target::running_nacos((self.nodes[number].address, GRPC_PORT).into(), NACOS_HTTP_PORT)
     }
 
-    /// Returns the session servers from the discovery endpoint of a running node.
-    pub(super) fn servers(&self) -> io::Result<Vec<Address>> {
+    /// Returns the indexes of the session servers, from the discovery endpoint of a running node.
+    pub(super) fn servers(&self) -> Vec<usize> {
         let mut running = self.running();
         // A node that is shutting down does not respond.
         let response = running.find_map(|(number, _)| {
             let port = SocketAddr::from((self.nodes[number].address, DISCOVERY_PORT));
             target::get(port, "/api/servers/query").ok()
         });
-        let addresses = response.unwrap_or_default();
-        let addresses = addresses.split(';').filter_map(|it| it.parse().ok());
-        Ok(addresses.map(|it: SocketAddr| it.into()).collect())
+        let index = |server: &str| {
+            (0..self.count()).find(|&it| server.parse() == Ok(self.address(it).socket))
+        };
+        response.unwrap_or_default().split(';').filter_map(index).collect()
+    }
+
+    /// Waits until a condition holds. `what` describes it for the error.
+    pub(super) fn wait_until(
+        &self,
+        what: &str,
+        mut is_done: impl FnMut(&Self) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        let start = Instant::now();
+        while !is_done(self)? {
+            if start.elapsed() > SETTLE_TIMEOUT {
+                return Err(io::Error::other(format!("waited {SETTLE_TIMEOUT:?} until {what}")));
+            }
+            interrupt::sleep_until(Instant::now() + CONDITION_INTERVAL)?;
+        }
+        Ok(())
     }
 
     /// Waits until all started nodes are ready.
@@ -281,17 +302,9 @@ impl Nodes {
 
     /// Waits until no publishers are left, so that they do not affect the next step.
     pub(super) fn wait_until_empty(&self) -> io::Result<()> {
-        let start = Instant::now();
-        while start.elapsed() < SETTLE_TIMEOUT {
-            interrupt::check()?;
-            let stored = self.running();
-            let stored = stored.map(|(_, node)| node.metric("rollcall_stored_publishers"));
-            if stored.sum::<io::Result<u64>>()? == 0 {
-                return Ok(());
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        Err(io::Error::other("publishers outlive their clients"))
+        self.wait_until("the publishers have left with their clients", |nodes| {
+            Ok(nodes.sum("rollcall_stored_publishers", &[])? == Some(0.0))
+        })
     }
 
     /// Returns a node that does not yet report rebalancing as finished.
@@ -341,15 +354,9 @@ impl Nodes {
         SocketAddr::from((self.nodes[number].address, BOLT_PORT)).into()
     }
 
-    /// Returns the Bolt addresses of all nodes.
-    pub(super) fn addresses(&self) -> Vec<Address> {
-        (0..self.count()).map(|number| self.address(number)).collect()
-    }
-
-    /// Returns the Nacos gRPC addresses of all nodes, which must be of the kind `ForNacos`.
-    pub(in crate::scenarios) fn grpc_addresses(&self) -> Vec<Address> {
-        let address = |node: &Node| SocketAddr::from((node.address, GRPC_PORT)).into();
-        self.nodes.iter().map(address).collect()
+    /// Returns all nodes for the clients of the workload engine.
+    pub(in crate::scenarios) fn cluster(&self) -> Cluster {
+        Cluster::with_default_ports((0..self.count()).map(|number| self.address(number)))
     }
 
     /// Returns the index of the Raft leader.
@@ -373,15 +380,23 @@ impl Nodes {
         data_ids.iter().map(owner).collect()
     }
 
+    /// The same for the services of a fleet.
+    pub(super) fn owners_of(&self, fleet: &Fleet) -> io::Result<Vec<usize>> {
+        fleet.services().map(|id| Ok(self.holders_of(&id)?[0])).collect()
+    }
+
     /// Returns the indexes of the nodes that store a service: its owner, then its replicas.
     pub(super) fn holders(&self, data_id: &str) -> io::Result<Vec<usize>> {
-        let id = DataInfoId::new(data_id, "", GROUP).to_string();
-        let path = format!("/api/servers/slot?dataInfoId={}", id.replace('#', "%23"));
+        self.holders_of(&DataInfoId::new(data_id, "", GROUP))
+    }
+
+    fn holders_of(&self, id: &DataInfoId) -> io::Result<Vec<usize>> {
+        let path = format!("/api/servers/slot?dataInfoId={}", id.to_string().replace('#', "%23"));
         let response = json(self.first_running()?.1, &path)?;
         let replicas = response["copies"].as_array().into_iter().flatten();
         let holders = std::iter::once(&response["owner"]).chain(replicas);
         let index = |holder: &Json| self.nodes.iter().position(|it| holder["name"] == *it.name);
-        let unowned = || io::Error::other(format!("nobody owns {data_id}: {response}"));
+        let unowned = || io::Error::other(format!("nobody owns {id}: {response}"));
         holders.map(index).collect::<Option<_>>().ok_or_else(unowned)
     }
 

@@ -7,9 +7,9 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
-use super::population::Population;
 use super::sizes::StepContext;
-use super::traffic::{TrafficMeter, await_calm};
+use super::traffic::{TrafficMeter, await_calm, require_calm};
+use crate::load::tally::Counter;
 use crate::report::{Report, ms, rounded};
 
 /// The table titles.
@@ -27,28 +27,29 @@ const RECONNECTS: &str = "rollcall_link_reconnects_total";
 pub(super) fn restart(context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
     let (size, calm) = (context.sizes.resident, context.sizes.calm);
     let mut nodes = Nodes::start_with(&vec![NodeSpec::steady(ALL_ROLES); 3], context.layout)?;
-    let mut population = Population::publish(size, &[nodes.address(0)])?;
-    population.subscribe(&[nodes.address(0), nodes.address(1)])?;
-    population.await_lists()?;
-    population.run_until_calm(&nodes, calm)?;
+    let subscribing = [0, 1];
+    let fleet = size.start(nodes.cluster(), &[0], &subscribing)?;
+    require_calm(&nodes, calm)?;
 
-    let (meter, pushes) = (TrafficMeter::start(&nodes)?, population.passive.pushes);
+    let meter = TrafficMeter::start(&nodes)?;
+    let pushes = fleet.count(Counter::Lists);
     let stopped = Instant::now();
     nodes.terminate(2);
-    population.run_until("the node has stopped", || Nodes::has_exited(2)(&nodes))?;
+    nodes.wait_until("the node has stopped", Nodes::has_exited(2))?;
     nodes.spawn(2)?;
     nodes.all_ready()?;
-    population
-        .run_until("the slots are balanced", || Ok(nodes.owns_slots(2)? && nodes.is_settled()?))?;
+    nodes.wait_until("the slots are balanced", |nodes| {
+        Ok(nodes.owns_slots(2)? && nodes.is_settled()?)
+    })?;
     let settled = stopped.elapsed();
-    population.run_until_calm(&nodes, calm)?;
+    require_calm(&nodes, calm)?;
 
     let traffic = meter.read(&nodes)?;
     report.row(
         RESTART_TITLE,
         json!({
-            "subscriptions": population.subscriptions,
-            "pushes": population.passive.pushes - pushes,
+            "subscriptions": subscribing.len() * size.services,
+            "pushes": fleet.count(Counter::Lists) - pushes,
             "data_bytes": size.data_bytes(),
             "link_bytes": traffic.bytes,
             "link_messages": traffic.messages,
@@ -57,7 +58,7 @@ pub(super) fn restart(context: &StepContext<'_>, report: &mut Report) -> io::Res
             "settled_ms": ms(settled),
         }),
     );
-    population.check()
+    fleet.check()
 }
 
 /// For each core count, resets one data link between two nodes, and then all of them.
@@ -75,33 +76,32 @@ fn reset_links_of(cores: usize, context: &StepContext<'_>, report: &mut Report) 
     await_calm(&nodes, sizes.calm, sizes.observe_for)?;
     // From here on, the data links carry the most.
     proxies.iter().for_each(|proxy| proxy.clear_counts());
-    let both = [nodes.address(1), nodes.address(2)];
-    let mut population = Population::publish(sizes.resident, &both)?;
-    population.subscribe(&both)?;
-    population.await_lists()?;
-    population.run_until_calm(&nodes, sizes.calm)?;
+    let fleet = sizes.resident.start(nodes.cluster(), &[1, 2], &[1, 2])?;
+    require_calm(&nodes, sizes.calm)?;
     // Half of the registrations go to the other node's owner. Each list goes to the other node's
     // subscriber, and to its replica if it has one.
     let crossings = if sizes.peer_roles.contains("data") { 2.5 } else { 1.5 };
 
     for (label, proxies, count) in [(ONE_LINK, &proxies[1..], 1), (ALL_LINKS, &proxies[..], cores)]
     {
-        let (meter, pushes) = (TrafficMeter::start(&nodes)?, population.passive.pushes);
+        let meter = TrafficMeter::start(&nodes)?;
+        let pushes = fleet.count(Counter::Lists);
         let (links, reconnects) = (proxies.len() * count, nodes.sum(RECONNECTS, &[])?);
         proxies.iter().for_each(|proxy| proxy.reset_busiest(count));
-        population
-            .run_until("a link is up again", || Ok(nodes.sum(RECONNECTS, &[])? > reconnects))?;
-        population.run_until_calm(&nodes, sizes.calm)?;
-        population.run_until("the replicas are in sync", || nodes.is_settled())?;
+        nodes.wait_until("a link is up again", |nodes| {
+            Ok(nodes.sum(RECONNECTS, &[])? > reconnects)
+        })?;
+        require_calm(&nodes, sizes.calm)?;
+        nodes.wait_until("the replicas are in sync", Nodes::is_settled)?;
         let traffic = meter.read(&nodes)?;
-        let needed = population.record_bytes * crossings * links as f64 / (2 * cores) as f64;
+        let needed = fleet.record_bytes() as f64 * crossings * links as f64 / (2 * cores) as f64;
         report.row(
             RESET_TITLE,
             json!({
                 "cores": cores,
                 "reset": label,
                 "links": links,
-                "pushes": population.passive.pushes - pushes,
+                "pushes": fleet.count(Counter::Lists) - pushes,
                 "needed_bytes": needed.round(),
                 "link_bytes": traffic.bytes,
                 "link_messages": traffic.messages,
@@ -110,7 +110,7 @@ fn reset_links_of(cores: usize, context: &StepContext<'_>, report: &mut Report) 
             }),
         );
     }
-    population.check()
+    fleet.check()
 }
 
 /// Kills one of three data nodes. Each session node has publishers and subscribes to everything.
@@ -120,32 +120,32 @@ pub(super) fn kill(context: &StepContext<'_>, report: &mut Report) -> io::Result
     specs.extend(vec![NodeSpec::steady("data"); DATA_NODES]);
     specs.extend(vec![NodeSpec::steady("session"); sizes.session_nodes]);
     let mut nodes = Nodes::start_with(&specs, context.layout)?;
-    let sessions = nodes.addresses().split_off(1 + DATA_NODES);
-    let mut population = Population::publish(sizes.watched, &sessions)?;
-    population.subscribe(&sessions)?;
-    population.await_lists()?;
-    let (victim, owners) = (DATA_NODES, nodes.owners(&population.services)?);
-    let moved = owners.values().filter(|owner| **owner == victim).count();
-    population.run_until_calm(&nodes, sizes.calm)?;
+    let sessions = Vec::from_iter(1 + DATA_NODES..nodes.count());
+    let fleet = sizes.watched.start(nodes.cluster(), &sessions, &sessions)?;
+    let victim = DATA_NODES;
+    let owners = nodes.owners_of(&fleet)?;
+    let moved = owners.iter().filter(|owner| **owner == victim).count();
+    require_calm(&nodes, sizes.calm)?;
 
-    let (meter, pushes) = (TrafficMeter::start(&nodes)?, population.passive.pushes);
+    let meter = TrafficMeter::start(&nodes)?;
+    let pushes = fleet.count(Counter::Lists);
     let killed = Instant::now();
     nodes.kill(&[victim]);
-    population.run_until("every slot has an owner", || nodes.has_recovered())?;
+    nodes.wait_until("every slot has an owner", Nodes::has_recovered)?;
     let recovered = killed.elapsed();
-    population.run_until_calm(&nodes, sizes.calm)?;
+    require_calm(&nodes, sizes.calm)?;
 
     let traffic = meter.read(&nodes)?;
     // Each registration of a moved service goes to its new owner, and from there to the remaining
     // replica and to each session node.
     let crossings = 1 + (DATA_NODES - 2) + sizes.session_nodes;
-    let needed = population.record_bytes * (moved * crossings) as f64 / owners.len() as f64;
+    let needed = fleet.record_bytes() as f64 * (moved * crossings) as f64 / owners.len() as f64;
     report.row(
         KILL_TITLE,
         json!({
             "nodes": nodes.count(),
-            "subscriptions": population.subscriptions,
-            "pushes": population.passive.pushes - pushes,
+            "subscriptions": sessions.len() * owners.len(),
+            "pushes": fleet.count(Counter::Lists) - pushes,
             "needed_bytes": needed.round(),
             "link_bytes": traffic.bytes,
             "link_messages": traffic.messages,
@@ -154,5 +154,5 @@ pub(super) fn kill(context: &StepContext<'_>, report: &mut Report) -> io::Result
             "recovered_ms": ms(recovered),
         }),
     );
-    population.check()
+    fleet.check()
 }

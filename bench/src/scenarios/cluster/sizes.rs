@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::population::PopulationSize;
+use super::workloads::Population;
 use crate::args::Cluster;
 use crate::harness::host::CpuLayout;
 use crate::harness::options::CommonOptions;
@@ -35,16 +35,16 @@ pub(super) struct Sizes {
     /// How long the nodes must be nearly silent before a fault, and before its cost is read.
     pub(super) calm: Duration,
     /// The lists during a restart and a link reset.
-    pub(super) resident: PopulationSize,
+    pub(super) resident: Population,
     /// The lists that every session node of the large cluster watches.
-    pub(super) watched: PopulationSize,
+    pub(super) watched: Population,
     pub(super) session_nodes: usize,
     /// The lists that cross the slow link.
-    pub(super) slow_lists: PopulationSize,
+    pub(super) slow_lists: Population,
     /// The changes that are published for the slow peer.
     pub(super) slow_changes: usize,
     /// What is offered to nodes with `memory_limit_bytes`.
-    pub(super) oversized: PopulationSize,
+    pub(super) oversized: Population,
     pub(super) memory_limit_bytes: usize,
     pub(super) zones: usize,
     pub(super) nodes_per_zone: usize,
@@ -148,6 +148,6 @@ impl Sizes {
     }
 }
 
-fn population(services: usize, publishers_each: usize, value_bytes: usize) -> PopulationSize {
-    PopulationSize { services, publishers_each, value_bytes }
+fn population(services: usize, publishers_each: usize, value_bytes: usize) -> Population {
+    Population { services, publishers_each, value_bytes }
 }

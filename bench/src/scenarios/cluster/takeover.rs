@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::change_probe::ChangeProbe;
-use super::latency::data_ids;
 use super::nodes::{self, Nodes};
+use super::workloads::Probe;
 use crate::harness::target::Target;
+use crate::load::observer::{Delivery, Receipt};
 use crate::report::{Report, median, ms};
 
 /// The title of this step's table.
@@ -32,26 +32,30 @@ pub(super) fn run(
     let leader = nodes.leader()?;
     let victim = if kills_leader { leader } else { (leader + 1) % 3 };
     let others = [(victim + 1) % 3, (victim + 2) % 3];
-    let addresses = others.map(|number| nodes.address(number));
-    let data_ids = data_ids(&format!("Takeover{round}{kills_leader}"), SERVICES);
-    let mut probe = ChangeProbe::open(data_ids.clone(), addresses[0], &addresses)?;
-    let owners = nodes.owners(&data_ids)?;
-    let is_owned = |data_id: &str| owners.get(data_id) == Some(&victim);
+    let probe = Probe {
+        services: SERVICES,
+        publisher: others[0],
+        nacos_subscribers: &others,
+        bolt_subscribers: &others,
+    };
+    let fleet = probe.start(nodes.cluster())?;
+    let owners = nodes.owners_of(&fleet)?;
+    let owned = Vec::from_iter((0..SERVICES).filter(|&service| owners[service] == victim));
 
     let killed = Instant::now();
     nodes.kill(&[victim]);
     let left = others.map(|number| nodes.up(number).expect("it was not killed"));
     let (delivered, elected) = thread::scope(|scope| {
         let elected = scope.spawn(|| kills_leader.then(|| await_election(&left)).transpose());
-        let delivered = probe.change(is_owned).and_then(|()| probe.await_delivery());
+        let delivered = fleet.change(&owned, Receipt::Content);
         (delivered, elected.join().expect("it only asks"))
     });
-    delivered?;
     let elected = elected?;
-    let first = |data_id: &String| probe.delivered_at(data_id).into_iter().flatten().min();
-    let owned = data_ids.iter().filter(|data_id| is_owned(data_id));
-    let mut took: Vec<_> = owned.filter_map(first).map(|at| ms(at - killed)).collect();
+    let first_push = |it: &Delivery| Some(it.sent_at + *it.received.values().min()?);
+    let mut took: Vec<_> =
+        delivered?.iter().filter_map(first_push).map(|at| ms(at - killed)).collect();
     took.sort_by(f64::total_cmp);
+    fleet.check()?;
 
     nodes.spawn(victim)?;
     let settled = nodes.settle()?;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::nodes::Nodes;
+use crate::harness::interrupt::sleep_until;
 
 /// The traffic per node and second below which a cluster is at rest. It sends about 500 B.
 const CALM_BYTES_PER_SECOND: f64 = 5_000.0;
@@ -32,7 +32,7 @@ pub(super) struct Traffic {
 
 impl Traffic {
     /// Whether this is what a cluster at rest sends in `time`.
-    pub(super) fn is_calm(self, nodes: &Nodes, time: Duration) -> bool {
+    fn is_calm(self, nodes: &Nodes, time: Duration) -> bool {
         self.bytes < CALM_BYTES_PER_SECOND * nodes.count() as f64 * time.as_secs_f64()
     }
 }
@@ -42,13 +42,23 @@ impl Traffic {
 pub(super) fn await_calm(nodes: &Nodes, calm: Duration, within: Duration) -> io::Result<()> {
     let start = Instant::now();
     while start.elapsed() < within {
-        let meter = TrafficMeter::start(nodes)?;
-        thread::sleep(calm);
-        if meter.read(nodes)?.is_calm(nodes, calm) {
+        if stays_calm(nodes, calm)? {
             break;
         }
     }
     Ok(())
+}
+
+/// Waits until the nodes have been at rest for `calm`, and fails if they stay busy.
+pub(super) fn require_calm(nodes: &Nodes, calm: Duration) -> io::Result<()> {
+    nodes.wait_until("the nodes are at rest", |nodes| stays_calm(nodes, calm))
+}
+
+fn stays_calm(nodes: &Nodes, time: Duration) -> io::Result<bool> {
+    let start = Instant::now();
+    let meter = TrafficMeter::start(nodes)?;
+    sleep_until(Instant::now() + time)?;
+    Ok(meter.read(nodes)?.is_calm(nodes, start.elapsed()))
 }
 
 impl TrafficMeter {

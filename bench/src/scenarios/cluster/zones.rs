@@ -4,12 +4,12 @@ use std::io;
 
 use serde_json::json;
 
-use super::fleet::Fleet;
+use super::discovery::Discovery;
 use super::latency::data_ids;
 use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
-use super::rolling::{keep_running, keep_running_until};
 use super::sizes::StepContext;
 use super::traffic::TrafficMeter;
+use super::workloads::{applications, with_faults};
 use crate::report::Report;
 
 /// The title of this step's table.
@@ -23,7 +23,9 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     let zone_of = |number: usize| number % sizes.zones;
     let spec = |number| {
         let roles = if number == 0 { ALL_ROLES } else { "session,data" };
-        NodeSpec::steady(roles).variable("ROLLCALL__NODE__ZONE", format!("zone{}", zone_of(number)))
+        NodeSpec::steady(roles)
+            .with_all_ports()
+            .variable("ROLLCALL__NODE__ZONE", format!("zone{}", zone_of(number)))
     };
     let specs: Vec<_> = (0..sizes.zones * sizes.nodes_per_zone).map(spec).collect();
     let mut nodes = Nodes::start_with(&specs, context.layout)?;
@@ -35,28 +37,24 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
     }
 
     let in_zone = |zone| (0..specs.len()).filter(move |&number| zone_of(number) == zone);
-    let first_zone: Vec<_> = in_zone(0).map(|number| nodes.address(number)).collect();
-    let mut fleet = Fleet::connect(sizes.restarted_clients, &first_zone)?;
+    let first_zone = Vec::from_iter(in_zone(0));
+    let fleet = applications(nodes.cluster(), &first_zone, sizes.restarted_clients, 0)?;
+    let mut discovery = Discovery::start(&nodes, &fleet);
     let meter = TrafficMeter::start(&nodes)?;
     nodes.kill(&in_zone(sizes.zones - 1).collect::<Vec<_>>());
-    keep_running_until(&nodes, &mut fleet, Nodes::has_recovered)?;
-    keep_running(&nodes, &mut fleet, sizes.rest / 2)?;
+    discovery.wait_until(&nodes, "every slot has an owner", Nodes::has_recovered)?;
+    discovery.wait_for(&nodes, sizes.rest / 2)?;
 
-    let (faults, traffic) = (fleet.take_faults(), meter.read(&nodes)?);
-    report.row(
-        TITLE,
-        json!({
-            "nodes": nodes.count(),
-            "zones": sizes.zones,
-            "services": SERVICES,
-            "first_replica_with_owner": first_together,
-            "all_in_one_zone": all_together,
-            "link_bytes": traffic.bytes,
-            "link_messages": traffic.messages,
-            "shorter": faults.shorter,
-            "versions_back": faults.version_regressions,
-            "wrong": faults.wrong,
-        }),
-    );
+    let traffic = meter.read(&nodes)?;
+    let row = json!({
+        "nodes": nodes.count(),
+        "zones": sizes.zones,
+        "services": SERVICES,
+        "first_replica_with_owner": first_together,
+        "all_in_one_zone": all_together,
+        "link_bytes": traffic.bytes,
+        "link_messages": traffic.messages,
+    });
+    report.row(TITLE, with_faults(row, &fleet));
     Ok(())
 }
