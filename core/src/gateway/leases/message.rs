@@ -38,7 +38,7 @@ pub enum LeaseContent {
     Refused(Refusal),
     /// A lease for its home, or for the node that keeps its copy.
     Offer(LeaseOffer),
-    /// The response to an `Offer`, or to a `Write` that is older than a deregistration.
+    /// The response to an `Offer`, or to a `Write` that is older than a deregistration or a change.
     Offered(OfferOutcome),
 }
 
@@ -74,7 +74,7 @@ pub enum OfferOutcome {
     Published,
     /// It has the offered state or a later one.
     Stored,
-    /// The client deregistered at this stamp.
+    /// The client deregistered at this stamp. For a `Write`, it may also have registered another text.
     Ended(u64),
     /// It has no room, or is stopping.
     Declined,

@@ -236,10 +236,14 @@ impl LeaseTable {
         // The lease in another cluster that this one replaces may have a stamp ahead of the clock.
         let highest = self.store.highest_stamp_in_any_cluster(key.clone());
         let stamp = write.stamp.max(highest);
-        let ended = existing.is_none().then(|| self.ended.stamp_of(&key));
-        // A fault may have delayed it. If only the clocks differ, its sender still waits, and repeats it.
+        let ended = existing.is_none().then(|| self.ended.stamp_of(&key)).flatten();
+        let changed =
+            existing.filter(|it| it.terms.text != terms.text).map(|it| it.registered_stamp);
+        // A forwarded write that predates a deregistration or another text may have been delayed by a
+        // fault. Return the later stamp: a sender that still waits repeats the write with it.
         let me = self.homes.me().node;
-        if let Some(stamp) = ended.flatten().filter(|&it| it > write.stamp && call.from.node != me)
+        if let Some(stamp) =
+            ended.or(changed).filter(|&it| it > write.stamp && call.from.node != me)
         {
             let outcome = LeaseContent::Offered(OfferOutcome::Ended(stamp));
             out.push(LeaseEffect::respond(me, call, outcome));
@@ -247,7 +251,7 @@ impl LeaseTable {
         }
         let placement = self.homes.place(&key.client.subject);
         let key = self.store.find_or_insert(key, || Lease {
-            stamp: ended.flatten().unwrap_or(0),
+            stamp: ended.unwrap_or(0),
             ..Lease::new(write.caller.clone(), terms.clone(), placement)
         });
         self.store.update(&key, |lease| {

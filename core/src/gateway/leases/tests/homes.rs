@@ -426,3 +426,32 @@ fn a_registration_with_an_earlier_clock_outranks_a_deregistration_that_its_home_
         assert_eq!(cluster.texts(), ["one"]);
     }
 }
+
+#[test]
+fn a_registration_that_a_fault_has_delayed_does_not_undo_a_later_change() {
+    const CHANGED: &str = "10.0.0.7:80?weight=3";
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, register(ADDRESS));
+    let home = cluster.holder();
+    cluster.silent = vec![home];
+    cluster.request(other_than(home), &caller(None), register(ADDRESS));
+    let (at, delayed) = cluster.undelivered.remove(0);
+    cluster.silent.clear();
+    cluster.wait(5_000);
+    cluster.send(home.0, register(CHANGED));
+
+    cluster.handle(at, LeaseEvent::Message(delayed));
+
+    assert_eq!(cluster.texts(), [CHANGED]);
+}
+
+#[test]
+fn a_change_through_a_node_with_an_earlier_clock_takes_effect() {
+    let (mut cluster, home) = with_provider();
+    cluster.now.wall_ms -= 60_000;
+
+    let reply = cluster.send(other_than(home), put("two", 300));
+
+    assert!(matches!(reply, LeaseReply::Registered { .. }), "{reply:?}");
+    assert_eq!(cluster.texts(), ["two"]);
+}
