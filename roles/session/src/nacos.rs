@@ -1,4 +1,7 @@
-//! The Nacos front end of one core: maps the gRPC and HTTP naming APIs onto the gateway.
+//! The Nacos front end of one core: maps the gRPC and HTTP APIs onto the gateway.
+//!
+//! `Nacos` owns the gRPC connections, and routes each request to the handler of its API: `naming`,
+//! `config_store` or `tools`.
 //!
 //! ```text
 //! gRPC call ──► gateway ──► Session ──► Answer ──► gRPC response
@@ -12,39 +15,33 @@ mod admission;
 mod config_store;
 mod grpc_calls;
 mod http;
-mod instance_reads;
-mod instance_writes;
-mod metadata_batches;
 mod naming;
 mod operation;
-mod polls;
-mod readiness;
 mod route_table;
 mod router;
-mod services;
 mod setup;
 mod tools;
 mod versions;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rollcall_base::messages::PollMessage;
 use rollcall_core::admission::AdmissionCounts;
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway::{Protocol, Refusal};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
-use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::config_store::response::notification_number;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
+use rollcall_core::protocol::nacos::response;
 use rollcall_core::protocol::nacos::sdk::Sdk;
-use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, response};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::stats::Stats;
 use rollcall_core::worker::ClusterTopology;
@@ -54,7 +51,9 @@ use rollcall_io::net::{NetOptions, SocketBacklog, SocketEndedBy, TransportKind};
 use rollcall_io::tls::PeerCertificate;
 
 use crate::gateway::{Gateway, GrpcClient};
-use polls::Pollers;
+use config_store::ConfigStoreHandler;
+use naming::NamingHandler;
+use tools::ToolHandler;
 
 pub(crate) use config_store::body_bytes_max;
 pub(crate) use http::error_response;
@@ -66,19 +65,14 @@ pub struct Nacos {
     gateway: Rc<Gateway>,
     /// The client addresses whose requests are logged.
     traced_clients: Arc<[IpAddr]>,
-    /// Whether registrations are checked as Nacos checks them.
-    checks_names: Cell<bool>,
     /// `[nacos] check_names`.
     configured_check: Option<bool>,
     /// `[nacos] compress_pushes`.
     compresses_pushes: bool,
-    /// The switch `lightBeatEnabled`.
-    is_light_beat_enabled: Cell<bool>,
-    /// The other nodes, in cluster mode.
-    peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
-    pollers: Pollers,
-    config_queries: config_store::QueryCache,
+    naming: NamingHandler,
+    config_store: ConfigStoreHandler,
+    tools: ToolHandler,
     overload_responses: admission::OverloadResponses,
 }
 
@@ -90,16 +84,14 @@ impl Nacos {
         compresses_pushes: bool,
     ) -> Self {
         Self {
+            naming: NamingHandler::new(Rc::clone(&gateway)),
+            config_store: ConfigStoreHandler::new(Rc::clone(&gateway)),
+            tools: ToolHandler::new(Rc::clone(&gateway)),
             gateway,
             traced_clients,
-            checks_names: Cell::default(),
             configured_check,
             compresses_pushes,
-            is_light_beat_enabled: Cell::new(true),
-            peers: RefCell::default(),
             server: RefCell::default(),
-            pollers: Pollers::default(),
-            config_queries: config_store::QueryCache::default(),
             overload_responses: admission::OverloadResponses::default(),
         }
     }
@@ -108,8 +100,10 @@ impl Nacos {
     pub fn on_settings(&self, meta: &MetaState) {
         // The clients of an upgraded registry may use names that earlier releases accepted.
         let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
-        self.checks_names.set(self.configured_check.unwrap_or(is_new));
-        self.load_switches(meta);
+        let checks_names = self.configured_check.unwrap_or(is_new);
+        self.config_store.set_checks_names(checks_names);
+        self.naming.set_checks_names(checks_names);
+        self.naming.load_switches(meta);
     }
 
     /// Starts the gRPC server.
@@ -185,7 +179,12 @@ impl Nacos {
 
     /// Sets the peer nodes, for the server list.
     pub fn set_peers(&self, peers: Arc<ClusterTopology>) {
-        self.peers.replace(Some(peers));
+        self.tools.set_peers(peers);
+    }
+
+    /// Handles a poll that another core forwarded, or the response to one of this core.
+    pub fn on_poll_message(&self, message: PollMessage) {
+        self.naming.on_poll_message(message);
     }
 
     /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the
@@ -207,11 +206,11 @@ impl Nacos {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
-        self.forget_ended_pollers();
+        self.naming.forget_ended_pollers();
         self.gateway.close_stalled();
         // A saturated core has no time to encode the same entries again. The cache has its own size limit.
         if !self.gateway.requests.borrow().has_waiting() {
-            self.config_queries.clear();
+            self.config_store.clear_query_cache();
         }
         self.gateway.datagrams.take();
     }
@@ -221,49 +220,6 @@ impl Nacos {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.on_stall(now);
         }
-    }
-
-    fn id_of(&self, service: &NacosService) -> DataInfoId {
-        service.data_info_id(&mut self.gateway.names.borrow_mut())
-    }
-
-    fn instance_filter(
-        &self,
-        clusters: &str,
-        only_healthy: bool,
-        is_grouped: bool,
-    ) -> InstanceFilter {
-        InstanceFilter {
-            clusters: self.gateway.names.borrow_mut().intern(clusters),
-            only_healthy,
-            is_grouped,
-        }
-    }
-
-    fn authorize(
-        &self,
-        caller: &Caller,
-        permission: Permission,
-        service: &NacosService,
-    ) -> Result<Grant, Refusal> {
-        self.gateway.authorize(caller, permission, &self.id_of(service))
-    }
-
-    /// Like [`Self::authorize`], for what an SDK keeps even if it is denied. The client is made to
-    /// register again once it has the permission.
-    fn authorize_registration(
-        &self,
-        id: ConnectId,
-        caller: &Caller,
-        permission: Permission,
-        service: &NacosService,
-    ) -> Result<Grant, Refusal> {
-        let grant = self.authorize(caller, permission, service);
-        if grant.as_ref().is_err_and(|it| it.kind == RefusalKind::Denied) {
-            let service = self.id_of(service);
-            self.gateway.update_untimed(|table| table.on_denied(id, caller, permission, &service));
-        }
-        grant
     }
 }
 

@@ -1,4 +1,5 @@
-//! The Nacos configuration service: its HTTP routes. `config/grpc.rs` has its gRPC calls.
+//! The Nacos configuration service: its state and its HTTP routes. `config_store/grpc.rs` has its
+//! gRPC calls.
 
 mod archives;
 mod entries;
@@ -11,6 +12,7 @@ mod parameters;
 mod query_cache;
 mod responses;
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use rollcall_base::config_store::archive::ExportFormat;
@@ -21,13 +23,13 @@ use rollcall_core::gateway::config_store::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 
-use super::Nacos;
+use crate::gateway::Gateway;
+
 use super::http::RoutedRequest;
 use super::route_table::{self, Route};
 use super::versions::ApiVersion;
 use ConfigOperation as Op;
-
-pub(super) use query_cache::QueryCache;
+use query_cache::QueryCache;
 
 /// Nacos's message for a failed compare-and-set.
 const CONFLICT: &str = "Cas publish fail, server md5 may have changed.";
@@ -165,9 +167,30 @@ fn select(routed: Op, request: &RoutedRequest<'_>) -> Op {
     }
 }
 
-impl Nacos {
-    pub(super) async fn on_config_request(
-        self: &Rc<Self>,
+/// Serves the requests for config entries on one core.
+pub(super) struct ConfigStoreHandler {
+    gateway: Rc<Gateway>,
+    /// Whether published entries are checked as Nacos checks them.
+    checks_names: Cell<bool>,
+    query_cache: QueryCache,
+}
+
+impl ConfigStoreHandler {
+    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+        Self { gateway, checks_names: Cell::default(), query_cache: QueryCache::default() }
+    }
+
+    pub(super) fn set_checks_names(&self, checks_names: bool) {
+        self.checks_names.set(checks_names);
+    }
+
+    /// Frees the encoded responses to recent gRPC queries.
+    pub(super) fn clear_query_cache(&self) {
+        self.query_cache.clear();
+    }
+
+    pub(super) async fn on_request(
+        &self,
         routed: ConfigOperation,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {

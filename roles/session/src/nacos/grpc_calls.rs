@@ -1,21 +1,18 @@
-//! Maps the gRPC calls of Nacos clients onto the gateway.
+//! Decodes and authenticates the gRPC calls of Nacos clients, and passes each to its handler.
 
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
-use hyper::HeaderMap;
 use rollcall_base::config::redaction::redact;
-use rollcall_core::auth::Permission;
-use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, answers};
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind, answers};
 use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
 use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
-use rollcall_core::protocol::nacos::{Instance, NacosService, PersistentInstance};
+use rollcall_core::protocol::nacos::{Instance, NacosService};
 use rollcall_io::executor::rt;
 
-use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
+use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
 
 use super::Nacos;
 use super::setup::await_admission;
@@ -70,34 +67,30 @@ impl Nacos {
         request: Call,
     ) {
         let caller = self.gateway.authenticate_call(&stream.client, credentials);
-        let (id, nacos) = (stream.client.id(), Rc::clone(self));
         match request {
             Call::ServerCheck => {
-                let name = self.gateway.table().name_of(id).to_owned();
+                let name = self.gateway.table().name_of(stream.client.id()).to_owned();
                 stream.respond(&self.gateway, Ok(NacosResponse::ServerCheck(name)));
             }
             Call::HealthCheck => stream.respond(&self.gateway, Ok(NacosResponse::HealthCheck)),
             Call::Publish { service, instances, removed, operation, is_batch } => {
-                let grant = self.authorize_registration(id, &caller, Permission::Publish, &service);
-                let checked = self.check_registration(&service, &instances, !is_batch);
-                let grant = grant.and_then(|grant| checked.map(|()| grant));
                 let kind = ResponseKind::Published { operation, is_batch };
-                self.submit(stream, kind, grant, |table, grant, call| match removed {
-                    Some(instance) => table.deregister(id, grant, &instance, call),
-                    None => table.set_instances(id, grant, &instances, call),
-                });
+                self.naming.publish(
+                    stream,
+                    kind,
+                    &caller,
+                    &service,
+                    &instances,
+                    removed.as_deref(),
+                );
             }
             Call::Subscribe { service, clusters, subscribes } => {
-                self.subscribe(stream, &caller, &service, &clusters, subscribes)
+                self.naming.subscribe(stream, &caller, &service, &clusters, subscribes)
             }
             Call::Query { service, clusters, only_healthy } => {
-                let grant = self.authorize(&caller, Permission::Subscribe, &service);
-                let filter = self.instance_filter(&clusters, only_healthy, false);
-                self.submit(stream, ResponseKind::Queried, grant, |table, grant, call| {
-                    table.query(id, grant, filter, call)
-                });
+                self.naming.query(stream, &caller, &service, &clusters, only_healthy)
             }
-            other => start(nacos.serve_elsewhere(stream, caller, other)),
+            other => start(Rc::clone(self).serve_elsewhere(stream, caller, other)),
         }
     }
 
@@ -106,14 +99,15 @@ impl Nacos {
         let response = match request {
             Call::Configuration(request) => {
                 let response =
-                    self.on_config_call(&stream.client, &caller, request, &stream.request_id);
+                    self.config_store.on_call(&stream.client, &caller, request, &stream.request_id);
                 match response.await {
                     Ok(response) => return stream.client.outbox.respond(stream.number, response),
                     Err(refusal) => Err(refusal),
                 }
             }
             Call::Persist { persistent, is_removal, operation } => {
-                let stored = self.persist(&stream.client, &caller, persistent, is_removal).await;
+                let stored =
+                    self.naming.persist(&stream.client, &caller, persistent, is_removal).await;
                 stored.map(|()| NacosResponse::Published { operation, is_batch: false })
             }
             Call::List { group, page } => {
@@ -129,21 +123,6 @@ impl Nacos {
         stream.respond(&self.gateway, response);
     }
 
-    /// Hands an authorized call to the table.
-    fn submit(
-        &self,
-        stream: GrpcStream,
-        kind: ResponseKind,
-        grant: Result<Grant, Refusal>,
-        begin: impl FnOnce(&mut Table, &Grant, gateway::Call),
-    ) {
-        let call = gateway::Call::Grpc(GrpcCall(stream, kind));
-        match grant {
-            Ok(grant) => self.gateway.update_untimed(|table| begin(table, &grant, call)),
-            Err(refusal) => self.gateway.respond(call, Err(refusal)),
-        }
-    }
-
     /// Logs a request if its client's address is traced.
     fn trace(&self, connection: &GrpcClient, request: &Call) {
         if self.traced_clients.contains(&connection.peer.ip()) {
@@ -155,52 +134,6 @@ impl Nacos {
                 "request from a traced Nacos client"
             );
         }
-    }
-
-    async fn persist(
-        &self,
-        connection: &GrpcClient,
-        caller: &Caller,
-        persistent: PersistentInstance,
-        is_removal: bool,
-    ) -> Result<(), Refusal> {
-        if !is_removal {
-            let instances = std::slice::from_ref(&persistent.instance);
-            self.check_registration(&persistent.service, instances, false)?;
-        }
-        let change = match is_removal {
-            true => StoredChange::Deregister(persistent),
-            false => StoredChange::Register(persistent),
-        };
-        let is_local =
-            !connection.is_forwarded.get() && self.gateway.is_local(&HeaderMap::new(), caller.peer);
-        self.gateway.store(caller, is_local, change).await
-    }
-
-    fn subscribe(
-        &self,
-        stream: GrpcStream,
-        caller: &Caller,
-        service: &NacosService,
-        clusters: &str,
-        subscribes: bool,
-    ) {
-        let grant =
-            self.authorize_registration(stream.client.id(), caller, Permission::Subscribe, service);
-        let (id, filter) = (stream.client.id(), self.instance_filter(clusters, false, false));
-        if subscribes {
-            return self.submit(stream, ResponseKind::Subscribed, grant, |table, grant, call| {
-                table.subscribe(id, grant, filter, call)
-            });
-        }
-        let service = self.id_of(service);
-        self.gateway.update_untimed(|table| table.unsubscribe(id, &service, clusters));
-        self.submit(
-            stream,
-            ResponseKind::Unsubscribed(service, filter.clone()),
-            grant,
-            |table, grant, call| table.query(id, grant, filter, call),
-        );
     }
 }
 

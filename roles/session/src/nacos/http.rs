@@ -1,21 +1,43 @@
 //! The requests that the areas of the Nacos HTTP API handle.
 
 use rollcall_core::auth::Permission;
+use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::{Form, NacosService};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
-use crate::gateway::HttpError;
+use crate::gateway::{Gateway, HttpError};
 
-use super::Nacos;
 use super::versions::{NacosHttpCall, NacosHttpResult};
 
-/// An authenticated request, which may have come through another node.
+/// The caller and the parameters of an authenticated request.
 pub(super) struct FormRequest<'a> {
     pub(super) caller: &'a Caller,
     pub(super) form: &'a Form,
     /// Whether the caller is on this node's host.
     pub(super) is_local: bool,
+}
+
+impl FormRequest<'_> {
+    /// Checks a permission on the service that the form names.
+    pub(super) fn authorize(
+        &self,
+        gateway: &Gateway,
+        permission: Permission,
+    ) -> Result<Grant, Refusal> {
+        let service = NacosService::from_form(self.form)?;
+        let service_id = service.data_info_id(&mut gateway.names.borrow_mut());
+        gateway.authorize(self.caller, permission, &service_id)
+    }
+
+    /// Changes a persistent instance or the settings of a service, with the caller's permissions.
+    pub(super) async fn store(
+        &self,
+        gateway: &Gateway,
+        change: StoredChange,
+    ) -> Result<(), Refusal> {
+        gateway.store(self.caller, self.is_local, change).await
+    }
 }
 
 /// An authenticated request for a route.
@@ -54,16 +76,4 @@ pub(super) fn malformed(reason: impl Into<String>) -> Refusal {
 /// Renders an error in the format of the Nacos API version that `path` belongs to.
 pub(crate) fn error_response(path: &str, error: HttpError) -> HttpResponse {
     NacosHttpCall::of(path).response(error.into())
-}
-
-impl Nacos {
-    /// Checks a permission on the service that a request names.
-    pub(super) fn authorize_form(
-        &self,
-        request: &FormRequest<'_>,
-        permission: Permission,
-    ) -> Result<Grant, Refusal> {
-        let service = NacosService::from_form(request.form)?;
-        self.authorize(request.caller, permission, &service)
-    }
 }

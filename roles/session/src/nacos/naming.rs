@@ -1,21 +1,33 @@
-//! The HTTP routes for instances and for logging in, in all versions of the Nacos API.
+//! The Nacos naming service: its state, and its HTTP routes for instances and for logging in, in
+//! all versions of the API. `naming/grpc.rs` has its gRPC calls.
 
+mod grpc;
+mod instance_reads;
+mod instance_writes;
+mod metadata_batches;
+mod polls;
+
+use std::cell::Cell;
 use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_base::http::reply;
-use rollcall_core::gateway::Refusal;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Refusal};
+use rollcall_core::meta::{MetaState, nacos_switches};
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::http::parameters::decode_segment;
-use rollcall_core::protocol::nacos::service_info;
+use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
+use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, service_info};
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use crate::gateway::Endpoints;
+use crate::gateway::{Endpoints, Gateway};
 
-use super::Nacos;
 use super::http::{RoutedRequest, malformed};
 use super::route_table::Route;
 use super::versions::{self, ApiVersion, NacosHttpResult};
+use polls::Pollers;
 
 use NamingOperation::{
     Deregister, Get, Heartbeat, List, LogIn, Register, RemoveMetadata, SetHealth, SetMetadata,
@@ -92,9 +104,37 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("POST", "/nacos/v3/auth/user/login", LogIn),
 ];
 
-impl Nacos {
-    pub(super) async fn on_naming_request(
-        self: &Rc<Self>,
+/// Serves the naming requests of one core.
+pub(super) struct NamingHandler {
+    gateway: Rc<Gateway>,
+    /// Whether registrations are checked as Nacos checks them.
+    checks_names: Cell<bool>,
+    /// The switch `lightBeatEnabled`.
+    is_light_beat_enabled: Cell<bool>,
+    pollers: Pollers,
+}
+
+impl NamingHandler {
+    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+        Self {
+            gateway,
+            checks_names: Cell::default(),
+            is_light_beat_enabled: Cell::new(true),
+            pollers: Pollers::default(),
+        }
+    }
+
+    pub(super) fn set_checks_names(&self, checks_names: bool) {
+        self.checks_names.set(checks_names);
+    }
+
+    /// Reads the Nacos switches that affect naming requests.
+    pub(super) fn load_switches(&self, settings: &MetaState) {
+        self.is_light_beat_enabled.set(nacos_switches::is_on(settings, NacosSwitch::LightBeat));
+    }
+
+    pub(super) async fn on_request(
+        &self,
         operation: NamingOperation,
         routed: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
@@ -126,7 +166,7 @@ impl Nacos {
     }
 
     async fn respond_to_heartbeat(
-        self: &Rc<Self>,
+        &self,
         routed: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let result = self.on_heartbeat(&routed.form_request()).await?;
@@ -153,6 +193,32 @@ impl Nacos {
         let headers = response.headers_mut();
         headers.extend(header.map(|it| (AUTHORIZATION, it)));
         Ok(response)
+    }
+
+    fn id_of(&self, service: &NacosService) -> DataInfoId {
+        service.data_info_id(&mut self.gateway.names.borrow_mut())
+    }
+
+    fn instance_filter(
+        &self,
+        clusters: &str,
+        only_healthy: bool,
+        is_grouped: bool,
+    ) -> InstanceFilter {
+        InstanceFilter {
+            clusters: self.gateway.names.borrow_mut().intern(clusters),
+            only_healthy,
+            is_grouped,
+        }
+    }
+
+    fn authorize(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<Grant, Refusal> {
+        self.gateway.authorize(caller, permission, &self.id_of(service))
     }
 }
 

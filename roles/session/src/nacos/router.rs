@@ -1,7 +1,5 @@
 //! Routes a request of the Nacos HTTP API to its area, and renders a refusal.
 
-use std::rc::Rc;
-
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::{HttpRequest, HttpResponse};
@@ -26,7 +24,7 @@ pub(crate) fn allowed_methods(path: &str) -> Option<String> {
 impl Nacos {
     /// Handles a request to the Nacos HTTP API.
     pub(crate) async fn on_http_request(
-        self: &Rc<Self>,
+        &self,
         caller: &Caller,
         operation: &NacosOperation,
         form: &Form,
@@ -49,14 +47,14 @@ impl Nacos {
 
     /// The port has answered a wrong method on a known path, from [`allowed_methods`].
     async fn dispatch(
-        self: &Rc<Self>,
+        &self,
         operation: Option<AreaOperation>,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         match operation {
-            Some(AreaOperation::Naming(it)) => self.on_naming_request(it, request).await,
-            Some(AreaOperation::Tool(it)) => self.on_tool_request(it, request).await,
-            Some(AreaOperation::Config(it)) => self.on_config_request(it, request).await,
+            Some(AreaOperation::Naming(it)) => self.naming.on_request(it, request).await,
+            Some(AreaOperation::Tool(it)) => self.tools.on_request(it, request).await,
+            Some(AreaOperation::Config(it)) => self.config_store.on_request(it, request).await,
             None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),
         }
     }

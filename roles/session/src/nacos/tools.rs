@@ -5,36 +5,51 @@
 
 mod namespaces;
 mod queries;
+mod readiness;
 mod responses;
 mod routes;
+mod services;
 
+use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
-use rollcall_core::meta::{MetaState, nacos_switches};
-use rollcall_core::protocol::nacos::tools::{ToolApi, services, switches};
+use rollcall_core::protocol::nacos::tools::services::checkers;
+use rollcall_core::protocol::nacos::tools::{ToolApi, switches};
+use rollcall_core::worker::ClusterTopology;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use super::Nacos;
+use crate::gateway::Gateway;
+
 use super::http::{RoutedRequest, malformed};
 use super::versions::NacosHttpResult;
 use responses::Wrapper;
 
 pub(super) use routes::{ROUTES, ToolOperation};
 
-impl Nacos {
-    /// Reads the switches that this front end obeys.
-    pub(super) fn load_switches(&self, settings: &MetaState) {
-        let is_on = nacos_switches::is_on(settings, switches::NacosSwitch::LightBeat);
-        self.is_light_beat_enabled.set(is_on);
+/// Serves the requests of tools and operators on one core.
+pub(super) struct ToolHandler {
+    gateway: Rc<Gateway>,
+    /// The other nodes, in cluster mode.
+    peers: RefCell<Option<Arc<ClusterTopology>>>,
+}
+
+impl ToolHandler {
+    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+        Self { gateway, peers: RefCell::default() }
     }
 
-    pub(super) async fn on_tool_request(
-        self: &Rc<Self>,
+    pub(super) fn set_peers(&self, peers: Arc<ClusterTopology>) {
+        self.peers.replace(Some(peers));
+    }
+
+    pub(super) async fn on_request(
+        &self,
         operation: ToolOperation,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
@@ -67,7 +82,7 @@ impl Nacos {
             RemoveService => return respond(self.remove_service(&request.form_request()).await?),
             ListServices => return respond(self.list_services(request).await?),
             ListSelectors => return Ok(rest.value(&json!(["none"]))),
-            ListCheckers => return Ok(plain.value(&services::checkers())),
+            ListCheckers => return Ok(plain.value(&checkers())),
             ListServers => return respond(self.on_server_list_request(request.http.local).await?),
             SetSwitch => return respond(self.set_switch(request).await?),
             Metrics => return self.metrics(request).await,

@@ -18,10 +18,10 @@ use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
 use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
-use crate::nacos::Nacos;
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
+use super::ConfigStoreHandler;
 use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
 use super::responses::{id_of, uncached};
@@ -31,7 +31,7 @@ const INVALID_METADATA: u32 = 100_002;
 const UNPARSABLE: u32 = 100_004;
 const EMPTY: u32 = 100_005;
 
-impl Nacos {
+impl ConfigStoreHandler {
     pub(super) async fn export_configs(
         &self,
         format: ExportFormat,

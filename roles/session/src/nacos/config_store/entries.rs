@@ -12,7 +12,6 @@ use rollcall_core::meta::config_store::ConfigEntry;
 use rollcall_io::http::{HttpResponse, http_date};
 use serde_json::{Value, json};
 
-use crate::nacos::Nacos;
 use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::{ApiVersion, NacosHttpResult};
 
@@ -21,13 +20,13 @@ use super::responses::{
     RESOURCE_NOT_FOUND, coded_response, success_response, summary, text_response, uncached,
     unless_empty,
 };
-use super::{CONFLICT, ConfigOperation, NOT_FOUND, parameters};
+use super::{CONFLICT, ConfigOperation, ConfigStoreHandler, NOT_FOUND, parameters};
 
 const RESOURCE_CONFLICT: (u32, &str) = (20_005, "resource conflict");
 
 /// A missing entry and a failed compare-and-set are ordinary results, so they are not counted as
 /// refusals.
-impl Nacos {
+impl ConfigStoreHandler {
     fn find_config(
         &self,
         request: &RoutedRequest<'_>,

@@ -13,9 +13,8 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use crate::gateway::{GrpcClient, no_memory};
-use crate::nacos::Nacos;
 
-use super::{CONFLICT, NOT_FOUND};
+use super::{CONFLICT, ConfigStoreHandler, NOT_FOUND};
 
 /// The Nacos error codes of a missing entry, and of a failed compare-and-set.
 const NOT_FOUND_CODE: u16 = 300;
@@ -23,9 +22,9 @@ const FAILURE_CODE: u16 = 500;
 /// How often a query checks whether its client has read the earlier responses, and the node has memory.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-impl Nacos {
+impl ConfigStoreHandler {
     /// Handles a call.
-    pub(in crate::nacos) async fn on_config_call(
+    pub(in crate::nacos) async fn on_call(
         &self,
         connection: &GrpcClient,
         caller: &Caller,
@@ -83,7 +82,7 @@ impl Nacos {
                     ));
                 };
                 if let Some(encoded) = self
-                    .config_queries
+                    .query_cache
                     .try_encode(Arc::clone(&entry), &self.gateway.transfer_memory)
                     .await?
                 {

@@ -12,14 +12,13 @@ use rollcall_core::meta::config_store::{ConfigEntry, ConfigVersion, VersionQuery
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use crate::nacos::Nacos;
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
 use super::json_body::JsonBody;
 use super::lists::page_start;
 use super::responses::{RESOURCE_NOT_FOUND, coded_response, text_response, uncached, unless_empty};
-use super::{ConfigOperation, parameters};
+use super::{ConfigOperation, ConfigStoreHandler, parameters};
 
 /// The names of the content, the MD5, the data key and the other attributes of one side of a change.
 type SideNames = [&'static str; 4];
@@ -30,7 +29,7 @@ const BEFORE: SideNames =
 const AFTER: SideNames =
     ["updatedContent", "updatedMd5", "updatedEncryptedDataKey", "updateExtInfo"];
 
-impl Nacos {
+impl ConfigStoreHandler {
     pub(super) async fn list_versions(
         &self,
         request: &RoutedRequest<'_>,

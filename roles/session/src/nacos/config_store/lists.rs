@@ -13,10 +13,10 @@ use rollcall_io::http::HttpResponse;
 use serde_json::Value;
 
 use crate::gateway::Gateway;
-use crate::nacos::Nacos;
 use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::ApiVersion;
 
+use super::ConfigStoreHandler;
 use super::json_body::JsonBody;
 use super::parameters::{self, group_parameter, text};
 use super::responses::summary;
@@ -36,7 +36,7 @@ struct EntryList {
     _memory: TransferReservation,
 }
 
-impl Nacos {
+impl ConfigStoreHandler {
     pub(super) async fn search_configs(
         &self,
         request: &RoutedRequest<'_>,

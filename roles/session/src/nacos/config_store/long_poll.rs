@@ -13,15 +13,15 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse};
 
 use crate::gateway::{Gateway, HttpError};
-use crate::nacos::Nacos;
 use crate::nacos::http::{RoutedRequest, malformed};
 
+use super::ConfigStoreHandler;
 use super::parameters::header;
 use super::responses::{text_response, uncached};
 
 const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
 
-impl Nacos {
+impl ConfigStoreHandler {
     pub(super) async fn poll_configs(&self, request: &RoutedRequest<'_>) -> HttpResponse {
         self.begin_poll(request).await.unwrap_or_else(|refusal| {
             let response = refuse(&self.gateway, request.caller.peer, refusal);

@@ -8,12 +8,11 @@ use rollcall_core::protocol::nacos::config_store::{self, ConfigName, ConfigPubli
 use rollcall_core::protocol::nacos::request::ServicePage;
 use rollcall_io::http::HttpResponse;
 
-use crate::nacos::Nacos;
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
-use super::ConfigOperation;
 use super::responses::{coded_response, text_response};
+use super::{ConfigOperation, ConfigStoreHandler};
 
 /// The default number of items on a page.
 const PAGE_SIZE: usize = 100;
@@ -99,7 +98,7 @@ pub(super) fn unsupported_feature(request: &RoutedRequest<'_>) -> Option<&'stati
     })
 }
 
-impl Nacos {
+impl ConfigStoreHandler {
     /// The namespace that a request means, however it spells that.
     pub(super) fn namespace_of<'a>(&self, request: &RoutedRequest<'a>) -> &'a str {
         namespace_in(&self.gateway.configs(), namespace(request))

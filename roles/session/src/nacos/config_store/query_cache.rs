@@ -19,7 +19,7 @@ use crate::gateway::off_core_if_large;
 
 /// The cache of one core.
 #[derive(Default)]
-pub(in crate::nacos) struct QueryCache {
+pub(super) struct QueryCache {
     entries: RefCell<BTreeMap<ConfigKey, CachedQuery>>,
     /// The size of the kept encodings.
     kept_bytes: Cell<usize>,
@@ -113,7 +113,7 @@ impl QueryCache {
     }
 
     /// Frees the memory that only the cache holds.
-    pub(in crate::nacos) fn clear(&self) {
+    pub(super) fn clear(&self) {
         let mut entries = self.entries.borrow_mut();
         entries.retain(
             |_, it| matches!(&it.encoding, Encoding::InFlight(it) if it.strong_count() > 0),

@@ -8,9 +8,9 @@ use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
 
-use crate::nacos::Nacos;
 use crate::nacos::http::RoutedRequest;
 
+use super::ToolHandler;
 use super::queries::required;
 use super::responses::Wrapper;
 use super::routes::ToolOperation;
@@ -34,7 +34,7 @@ pub(super) fn read(
     Ok((query, Wrapper::of(api)))
 }
 
-impl Nacos {
+impl ToolHandler {
     /// The console API has the boolean of the earlier versions, where the admin API has a count.
     pub(super) async fn has_namespace(
         &self,

@@ -9,16 +9,17 @@ use rollcall_core::protocol::nacos::settings::SettingsEdit;
 use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
 use serde_json::json;
 
-use super::Nacos;
-use super::http::{FormRequest, RoutedRequest, malformed};
-use super::versions::NacosHttpResult;
+use crate::nacos::http::{FormRequest, RoutedRequest, malformed};
+use crate::nacos::versions::NacosHttpResult;
+
+use super::ToolHandler;
 
 /// The page size of a request that names none.
 const PAGE_SIZE: usize = 20;
 /// The largest page of `/v2`, as in Nacos.
 const V2_PAGE_SIZE_MAX: usize = 500;
 
-impl Nacos {
+impl ToolHandler {
     pub(super) async fn list_services(
         &self,
         request: &RoutedRequest<'_>,
@@ -43,7 +44,7 @@ impl Nacos {
         let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
         let (caller, api) = (request.caller, ToolApi::of_path(request.path));
         if !caller.is_operator {
-            self.authorize(caller, Permission::Publish, &service)?;
+            request.form_request().authorize(&self.gateway, Permission::Publish)?;
         }
         let query = CatalogQuery::ExpectNew(service.id());
         self.gateway.ask_catalog(caller, api, query).await?;
@@ -57,7 +58,7 @@ impl Nacos {
         let service = NacosService::from_form(request.form)?.id();
         check_name("clusterName", request.form.value("clusterName").unwrap_or_default())?;
         let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
-        self.store(request, StoredChange::EditSettings(service, edit)).await?;
+        request.store(&self.gateway, StoredChange::EditSettings(service, edit)).await?;
         Ok(NacosHttpResult::ok())
     }
 
@@ -76,14 +77,14 @@ impl Nacos {
         &self,
         request: &FormRequest<'_>,
     ) -> Result<NacosHttpResult, ToolError> {
-        if let Ok(grant) = self.authorize_form(request, Permission::Publish)
+        if let Ok(grant) = request.authorize(&self.gateway, Permission::Publish)
             && self.has_instances(&grant).await?
         {
             let message = "the service still has instances; deregister them first";
             return Err(ToolErrorCode::ServiceNotEmpty.error(message));
         }
         let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
-        self.store(request, StoredChange::RemoveSettings(service.id())).await?;
+        request.store(&self.gateway, StoredChange::RemoveSettings(service.id())).await?;
         Ok(NacosHttpResult::ok())
     }
 

@@ -26,7 +26,7 @@ use rollcall_io::net::SocketEndedBy;
 
 use crate::gateway::{Call, Endpoints, Gateway, Outlet};
 
-use super::Nacos;
+use super::NamingHandler;
 
 /// The largest acknowledgement datagram.
 const ACKNOWLEDGEMENT_BYTES_MAX: usize = 256;
@@ -53,10 +53,10 @@ impl Pollers {
     }
 }
 
-impl Nacos {
+impl NamingHandler {
     /// Returns the current list. With a UDP port, the client also receives changes for a while.
     pub(super) async fn poll(
-        self: &Rc<Self>,
+        &self,
         grant: &Grant,
         endpoints: Endpoints,
         udp_port: u16,
@@ -91,7 +91,7 @@ impl Nacos {
     }
 
     /// Handles a poll that another core forwarded, or the response to one of this core.
-    pub fn on_poll_message(&self, message: PollMessage) {
+    pub(in crate::nacos) fn on_poll_message(&self, message: PollMessage) {
         match message {
             PollMessage::Request { from, poll, ticket } => {
                 self.serve_poll(poll, Call::Forwarded(from, ticket))
@@ -123,7 +123,7 @@ impl Nacos {
         }
     }
 
-    pub(super) fn forget_ended_pollers(&self) {
+    pub(in crate::nacos) fn forget_ended_pollers(&self) {
         let table = self.gateway.table();
         for pollers in [&self.pollers.with_pushes, &self.pollers.without_pushes] {
             pollers.borrow_mut().retain(|_, id| table.is_open(*id));

@@ -9,13 +9,14 @@ use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use serde_json::json;
 
-use super::Nacos;
-use super::versions::NacosHttpResult;
+use crate::nacos::versions::NacosHttpResult;
+
+use super::ToolHandler;
 
 /// The port that Nacos clients assume for a server address without one.
 const DEFAULT_PORT: u16 = 8848;
 
-impl Nacos {
+impl ToolHandler {
     /// The response to a health check that passes.
     pub(super) fn alive(api: ToolApi) -> NacosHttpResult {
         NacosHttpResult::text(if api == ToolApi::V1 { "OK" } else { "ok" })

@@ -10,11 +10,12 @@ use rollcall_core::protocol::nacos::metadata::parse_metadata;
 use rollcall_core::protocol::nacos::{Instance, NacosService};
 use serde_json::json;
 
-use super::Nacos;
-use super::http::{FormRequest, malformed};
-use super::versions::NacosHttpResult;
+use crate::nacos::http::{FormRequest, malformed};
+use crate::nacos::versions::NacosHttpResult;
 
-impl Nacos {
+use super::NamingHandler;
+
+impl NamingHandler {
     /// Edits the named instances, or else all that the caller may change. `new_value` maps each value
     /// of the request to the one to set, or to `None` to remove its key.
     pub(super) async fn edit_metadata(

@@ -16,9 +16,10 @@ use rollcall_core::protocol::nacos::{
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::Nacos;
-use super::http::{FormRequest, malformed};
-use super::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
+use crate::nacos::http::{FormRequest, malformed};
+use crate::nacos::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
+
+use super::NamingHandler;
 
 /// The code for an accepted heartbeat.
 const HEARTBEAT_ACCEPTED: u32 = 10_200;
@@ -37,7 +38,7 @@ fn named_instance(form: &Form) -> Result<PersistentInstance, Refusal> {
     })
 }
 
-impl Nacos {
+impl NamingHandler {
     /// Sets the health of a persistent instance.
     pub(super) async fn set_health(
         &self,
@@ -49,17 +50,8 @@ impl Nacos {
             ..InstanceEdit::default()
         };
         let change = StoredChange::Edit(named_instance(request.form)?, edit);
-        self.store(request, change).await?;
+        request.store(&self.gateway, change).await?;
         Ok(NacosHttpResult::ok())
-    }
-
-    pub(super) async fn store(
-        &self,
-        request: &FormRequest<'_>,
-        change: StoredChange,
-    ) -> Result<(), Refusal> {
-        let stored = self.gateway.store(request.caller, request.is_local, change);
-        stored.await
     }
 
     /// Refuses what Nacos would not register. It checks more for an instance that `is_single`.
@@ -84,7 +76,7 @@ impl Nacos {
         let named = named_instance(request.form)?;
         self.check_registration(&named.service, std::slice::from_ref(&named.instance), true)?;
         if !named.instance.ephemeral {
-            return self.store(request, StoredChange::Register(named)).await;
+            return request.store(&self.gateway, StoredChange::Register(named)).await;
         }
         let put = LeaseRequest::put_instance(self.id_of(&named.service), &named.instance);
         match self.gateway.lease(request.caller, put).await? {
@@ -96,7 +88,7 @@ impl Nacos {
     pub(super) async fn deregister(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         let named = named_instance(request.form)?;
         if !named.instance.ephemeral {
-            return self.store(request, StoredChange::Deregister(named)).await;
+            return request.store(&self.gateway, StoredChange::Deregister(named)).await;
         }
         let end = LeaseRequest::end_instance(self.id_of(&named.service), &named.instance);
         self.gateway.lease(request.caller, end).await.map(drop)
@@ -156,7 +148,7 @@ impl Nacos {
         if named.instance.ephemeral || edit == InstanceEdit::default() {
             return Ok(());
         }
-        match self.store(request, StoredChange::Edit(named, edit)).await {
+        match request.store(&self.gateway, StoredChange::Edit(named, edit)).await {
             Err(refusal) if is_not_found(&refusal) => Ok(()),
             stored => stored,
         }
@@ -181,7 +173,7 @@ impl Nacos {
         }
         // An empty edit fails unless the instance is stored.
         let exists = StoredChange::Edit(named.clone(), InstanceEdit::default());
-        match self.store(request, exists).await {
+        match request.store(&self.gateway, exists).await {
             Err(refusal) if is_not_found(&refusal) => return attempt(true).await,
             stored => stored?,
         }

@@ -1,7 +1,5 @@
 //! The HTTP requests that read the instances of a service.
 
-use std::rc::Rc;
-
 use bytes::Bytes;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, check_name};
@@ -10,19 +8,20 @@ use rollcall_core::protocol::nacos::{Form, Instance, NacosService, service_info}
 use serde_json::json;
 
 use crate::gateway::Endpoints;
+use crate::nacos::http::{FormRequest, malformed};
+use crate::nacos::versions::{NacosHttpCall, NacosHttpResult};
 
-use super::Nacos;
-use super::http::{FormRequest, malformed};
+use super::NamingHandler;
 use super::instance_writes::address_of;
-use super::versions::{NacosHttpCall, NacosHttpResult};
 
-impl Nacos {
+impl NamingHandler {
     pub(super) async fn list_instances(
-        self: &Rc<Self>,
+        &self,
         request: &FormRequest<'_>,
         endpoints: Endpoints,
     ) -> Result<NacosHttpResult, Refusal> {
-        let (grant, form) = (self.authorize_form(request, Permission::Subscribe)?, request.form);
+        let grant = request.authorize(&self.gateway, Permission::Subscribe)?;
+        let form = request.form;
         let clusters = form.value("clusters").or(form.value("clusterName"));
         let clusters = clusters.unwrap_or_default();
         check_name("clusters", clusters)?;
@@ -38,12 +37,12 @@ impl Nacos {
 
     /// One instance, also if it is disabled.
     pub(super) async fn get_instance(
-        self: &Rc<Self>,
+        &self,
         call: &NacosHttpCall,
         request: &FormRequest<'_>,
         endpoints: Endpoints,
     ) -> Result<NacosHttpResult, Refusal> {
-        let grant = self.authorize_form(request, Permission::Subscribe)?;
+        let grant = request.authorize(&self.gateway, Permission::Subscribe)?;
         let requested = Instance::from_form(request.form).map_err(malformed)?;
         let found = match self.gateway.instances_of(&grant, Some(address_of(&requested)?)).await {
             Ok(listed) => {
@@ -111,11 +110,7 @@ impl Nacos {
         Ok(NacosHttpResult::json(body.to_string()))
     }
 
-    async fn whole_list(
-        self: &Rc<Self>,
-        grant: &Grant,
-        endpoints: Endpoints,
-    ) -> Result<Bytes, Refusal> {
+    async fn whole_list(&self, grant: &Grant, endpoints: Endpoints) -> Result<Bytes, Refusal> {
         let filter = self.instance_filter("", false, true);
         let list = self.poll(grant, endpoints, 0, filter).await?;
         Ok(service_info::standalone(&list))
