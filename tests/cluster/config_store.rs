@@ -124,8 +124,7 @@ impl Drop for Finish<'_> {
 }
 
 #[test]
-fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readable_without_a_leader()
-{
+fn compare_and_set_has_one_winner_through_a_leader_kill() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let mut first_leader = nodes.remove(leader(&nodes));
@@ -150,28 +149,42 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
     for (word, status) in attempts.iter().filter(|(_, it)| [200, CONFLICT].contains(it)) {
         assert_eq!(words.contains(word.as_str()), *status == 200, "{word}");
     }
-
-    nodes[0].kill_now();
-    eventually("there is no leader", || nodes[1].metric("rollcall_raft_has_leader") == 0);
-    assert_eq!(
-        [&nodes[1], &nodes[2]].map(|it| content(it, "shared")),
-        [last.clone(), last.clone()]
-    );
-    // Not even an unchanged value is acknowledged, because this replica may be behind.
-    assert_eq!(try_set(&nodes[1], "end", "reached").status, 503);
-    nodes[2].kill_now();
-    let options = cluster.non_meta_options("session").set("node.roles", "session");
-    let restarted = Rollcall::start_unjoined_on(options, nodes[2].data_dir());
-    assert_eq!(content(&restarted, "shared"), last);
+    assert_eq!(content(&nodes[1], "shared"), last);
 }
 
 #[test]
-fn an_unchanged_value_costs_no_log_entry_and_a_stale_node_loses_no_write() {
+fn entries_stay_readable_without_a_leader() {
     let cluster = Cluster::new();
+    let mut nodes = cluster.start_all();
+    let mut first_leader = nodes.remove(leader(&nodes));
+    nodes.push(session_node(&cluster));
+    set(&nodes[2], "shared", "first");
+    nodes.iter().for_each(|node| set(node, "shared", "last"));
+
+    first_leader.kill_now();
+    nodes[0].kill_now();
+    eventually("there is no leader", || nodes[1].metric("rollcall_raft_has_leader") == 0);
+    assert_eq!([&nodes[1], &nodes[2]].map(|it| content(it, "shared")), ["last", "last"]);
+    // Not even an unchanged value is acknowledged, because this replica may be behind.
+    assert_eq!(try_set(&nodes[1], "shared", "last").status, 503);
+    nodes[2].kill_now();
+    let options = cluster.non_meta_options("session").set("node.roles", "session");
+    let restarted = Rollcall::start_unjoined_on(options, nodes[2].data_dir());
+    assert_eq!(content(&restarted, "shared"), "last");
+}
+
+/// Starts the only meta node of a cluster, and a session node.
+fn meta_and_session_nodes(cluster: &Cluster) -> (Rollcall, Rollcall) {
     let meta_list = |options: Options| options.set("cluster.meta", cluster.peer_addresses[0]);
     let meta = Rollcall::with(meta_list(cluster.options(0)));
     let options = cluster.non_meta_options("session").set("node.roles", "session");
-    let session = Rollcall::with(meta_list(options));
+    (meta, Rollcall::with(meta_list(options)))
+}
+
+#[test]
+fn an_unchanged_value_costs_no_log_entry() {
+    let cluster = Cluster::new();
+    let (meta, session) = meta_and_session_nodes(&cluster);
     set(&session, "a", "one");
     let md5 = read(session.addresses.meta, "a")["md5"].take();
 
@@ -188,6 +201,13 @@ fn an_unchanged_value_costs_no_log_entry_and_a_stale_node_loses_no_write() {
         meta.metric("rollcall_raft_written") == before
     });
     assert!(session.metric(UNCHANGED) > 0);
+}
+
+#[test]
+fn a_stale_node_loses_no_write() {
+    let cluster = Cluster::new();
+    let (meta, session) = meta_and_session_nodes(&cluster);
+    set(&session, "a", "one");
 
     freeze(session.pid());
     set(&meta, "a", "two");
