@@ -34,9 +34,9 @@ thread_local! {
 /// The limits of one executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BufferBudget {
-    /// For output that clients have not read.
+    /// The limit for output that clients have not read.
     pub unsent: BufferLimit,
-    /// For incomplete and unanswered requests.
+    /// The limit for incomplete and unanswered requests.
     pub partial: BufferLimit,
 }
 

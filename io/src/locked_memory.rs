@@ -60,7 +60,7 @@ impl RingSizes {
         let ring = entries(self.submissions)
             + queues(self.submissions, self.completions).next_power_of_two();
         let executor = 3 * (runtime_ring + pages(REGISTERED_BYTES as u64)) + ring;
-        // For Bolt and for gRPC.
+        // Each core has two rings of receive buffers: one for Bolt and one for gRPC.
         let buffer_rings = 2 * pages(16 * u64::from(limits::RECEIVE_BUFFERS));
         let dns_alarm = entries(2) + queues(2, 4);
         OTHER_EXECUTORS * executor + cores as u64 * (executor + buffer_rings + dns_alarm)

@@ -72,7 +72,8 @@ fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usiz
     for (from, writer) in wake_handles().enumerate() {
         for (to, reader) in wake_handles().enumerate() {
             let (full, taken) = RingBuffer::new(slots);
-            // One extra slot, because the batch being read also returns.
+            // The reader returns every emptied batch: one for each slot, plus the one that it is
+            // reading.
             let (returned, empty) = RingBuffer::new(slots + 1);
             let waits = Arc::new(AtomicBool::new(false));
             let (reader, writer, writer_waits) =

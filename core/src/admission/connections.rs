@@ -16,9 +16,9 @@ use crate::support::networks::Networks;
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionLimits {
-    /// For the whole process.
+    /// The most connections of the whole process.
     pub connections: usize,
-    /// For those of the process that keep a file open.
+    /// The most connections of the process that each hold a file descriptor.
     pub sockets: usize,
     /// Per address. The sockets of loopback and of trusted proxies are exempt.
     pub per_address: usize,
@@ -44,9 +44,9 @@ pub struct Admission {
 /// A group of connections that share a limit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LimitKey {
-    /// Those from an address.
+    /// The connections from one address.
     Address(AddressKey),
-    /// Those of an application.
+    /// The connections of one application.
     App(Box<str>),
     /// The virtual connections of the connectionless clients at an address.
     Connectionless(AddressKey),

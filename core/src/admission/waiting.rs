@@ -42,7 +42,7 @@ struct WaitingRequest<T> {
     request: T,
     arrived_at: Instant,
     traits: RequestTraits,
-    /// That of its service, once the request has been decoded.
+    /// The ring hash of the request's service, once the request has been decoded.
     ring_hash: OnceCell<Option<u64>>,
 }
 

@@ -16,7 +16,7 @@ use crate::limits;
 pub struct KeySecret {
     /// The Unix milliseconds from which it is derived.
     pub born_ms: u64,
-    /// It is valid before this time.
+    /// The secret is valid before this time.
     pub until_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     password_hash: Option<PasswordHash>,

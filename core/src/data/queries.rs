@@ -199,7 +199,8 @@ fn stored_publishers(
     after: &PageCursor,
 ) -> ResultPage<SharedPublisher> {
     let (start, _) = after.position();
-    // Only the datum at which the previous page ended is partly returned already.
+    // The previous page may have ended inside a datum, so only the first datum resumes in the
+    // middle.
     let mut resume_after = resume_point(after);
     let mut page = PageBuilder::default();
     for (index, entry) in datums.entries_from(start) {

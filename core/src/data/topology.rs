@@ -15,7 +15,7 @@ use super::outbox::PendingInterest;
 pub(super) struct ChangePoint {
     pub(super) slot: Slot,
     pub(super) point: StreamPoint,
-    /// That of this node.
+    /// The incarnation of this node.
     pub(super) incarnation: Incarnation,
 }
 

@@ -382,7 +382,8 @@ impl Leases {
         out: &mut Effects,
     ) {
         match (response, outcome) {
-            // A fault may have delayed a forwarded registration. If only the clocks differ, its sender still waits, and repeats it.
+            // The forwarded registration predates a deregistration, because it was delayed or the
+            // clocks differ. Return a later stamp: a sender that still waits retries with it.
             (Some(LeaseEffect::ToNode(sender, mut message)), OfferOutcome::Ended(stamp)) => {
                 message.content =
                     LeaseContent::Offered(OfferOutcome::Ended(stamp.saturating_add(1)));

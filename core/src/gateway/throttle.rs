@@ -80,9 +80,9 @@ impl Attempt {
 /// What a caller may learn about its credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is right.
+    /// The secret is right.
     Right,
-    /// It is wrong, and the next one must wait this long.
+    /// The secret is wrong, and the next attempt must wait this long.
     Wrong(Duration),
     /// It may be either, and counts as neither: the address must wait this long.
     Wait(Duration),

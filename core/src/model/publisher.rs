@@ -35,10 +35,10 @@ pub struct Precedence {
 }
 
 impl Precedence {
-    /// That of a removal which affects no other claim.
+    /// The precedence of a removal that affects no other claim.
     pub const LOWEST: Self = Self { stamp: 1, ..Self::UNCLAIMED };
 
-    /// That of a deregistration on a connection that has not registered the instance.
+    /// The precedence of a deregistration on a connection that has not registered the instance.
     pub const UNCLAIMED: Self = Self { version: 1, stamp: 0, timestamp: 0 };
 
     /// That of a registration without versions, on a connection that is accepted at this time.

@@ -41,7 +41,7 @@ pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'sta
     let done = Readable::new(done).ok()?;
     let thread = thread::Builder::new().spawn(move || {
         let result = catch_unwind(AssertUnwindSafe(work));
-        // It fails only when the counter is full.
+        // A write to an eventfd fails only when its counter is full.
         let _ = notifier.write(&1_u64.to_ne_bytes());
         result
     });

@@ -32,7 +32,7 @@ impl FileThread {
         let wake_handle = wake_handle.clone();
         thread::Builder::new().name("journal".to_owned()).spawn(move || {
             for job in queued {
-                // It fails only when the core has stopped.
+                // Sending fails only when the core has stopped and needs no result.
                 let _ = done.send(job());
                 wake_handle.wake_if_asleep();
             }

@@ -42,9 +42,9 @@ struct ReadyConnection {
 /// The connections that wait for a batch.
 #[derive(Default)]
 struct ReadyQueues {
-    /// Those in the middle of a handshake, a request or a response.
+    /// The connections in the middle of a handshake, a request or a response.
     begun: VecDeque<ReadyConnection>,
-    /// Those whose next request is unread.
+    /// The connections whose next request is unread.
     unread: VecDeque<ReadyConnection>,
 }
 

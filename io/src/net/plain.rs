@@ -174,7 +174,7 @@ impl PlainSockets {
                     self.accept(false);
                     return Some(SocketEvent::AcceptStopped(error));
                 }
-                // That connection was already gone.
+                // The client disconnected before it was accepted. Continue with the next one.
                 Err(_) => {}
             }
         }
@@ -202,7 +202,8 @@ impl PlainSockets {
             ));
         }
         if events & BROKEN != 0 {
-            // Its end is reported already, but the release can be seconds away.
+            // The end of this socket has been reported, but its release can be seconds away. Until
+            // then, epoll would report it in every turn.
             self.stop_watching(key);
         }
         None
@@ -343,7 +344,7 @@ impl SocketTransport for PlainSockets {
         }
         if !on {
             for listener in &self.listeners {
-                // It fails only if adding it had failed.
+                // The removal fails only if the listener could not be added to epoll.
                 let _ = self.epoll.remove(listener.as_fd());
             }
             return;

@@ -447,7 +447,7 @@ impl SocketTransport for NetRing {
         let sending = socket.sending.take();
         *socket = RingSocket { generation: key.generation, ..RingSocket::default() };
         self.queues.abandon(usize::from(receives) + usize::from(sending.is_some()));
-        // The kernel may still read it.
+        // Leak the buffer, because the kernel may still read from it.
         std::mem::forget(sending);
         self.queues.errors.abandoned += 1;
         // Bounded by the sockets: each is in it once.
@@ -461,7 +461,7 @@ impl SocketTransport for NetRing {
     }
 
     fn prepare_sleep(&mut self, now: Instant, deadline: Option<Instant>) -> bool {
-        // The call that sleeps submits them.
+        // These operations are only queued here. The system call that sleeps submits them.
         self.arm_timer(now, deadline);
         self.arm_receives();
         self.arm_accepts();

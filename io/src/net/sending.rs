@@ -61,7 +61,8 @@ impl<F: Framing> Net<F> {
         for key in dirty.drain(..) {
             self.start_send(key);
         }
-        // Only aborts marked connections meanwhile, and they have nothing to send.
+        // A connection that became dirty during the loop was aborted and has nothing to send, so
+        // one pass is enough.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
         self.limit_buffers();
@@ -80,7 +81,8 @@ impl<F: Framing> Net<F> {
             };
             let (peer, bytes) = (connection.peer, connection.in_flight_bytes);
             tracing::warn!(target: "rollcall_io::net::sending", %peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
-            // Its send in flight is freed only in a later turn.
+            // Count the send in flight as freed, although the pool releases it only in a later
+            // turn. Otherwise this loop would close more readers than necessary.
             freed += bytes;
             self.abort(key, SocketEndedBy::Us(CloseReason::SlowReader));
         }

@@ -53,7 +53,7 @@ pub struct AdminClient {
     pub timeout: Option<Duration>,
     /// Whether a request may move to the session port that the node names.
     follows_hints: bool,
-    /// That port, once a request has moved there.
+    /// The node's session HTTP port, once a port hint has sent a request there.
     session_port: OnceLock<u16>,
     /// Selects the address of the host name that is tried first.
     first_address: usize,

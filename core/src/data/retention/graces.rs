@@ -72,9 +72,9 @@ struct SlotGraces {
 /// How long publishers stay listed without a live session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GraceLengths {
-    /// For those of a session node that is gone.
+    /// The grace period for the publishers of a session node that is gone.
     pub(super) session: Duration,
-    /// For those that were replayed from a journal.
+    /// The grace period for the publishers that were replayed from a journal.
     pub(super) restart: Duration,
 }
 

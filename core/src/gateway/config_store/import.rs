@@ -9,11 +9,11 @@ use crate::meta::config_store::{
 /// What an import does with an entry that exists, even with the same content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImportPolicy {
-    /// It stops there. The entries before that one are stored.
+    /// The import stops at the conflicting entry. The entries before it are stored.
     Abort,
-    /// It leaves the entry as it is.
+    /// The import keeps the existing entry.
     Skip,
-    /// It replaces the entry.
+    /// The import replaces the existing entry.
     Overwrite,
 }
 

@@ -129,7 +129,7 @@ impl<R> WaitingQueries<R> {
 
     /// Whether a question waits for a search.
     pub(super) fn has_searches(&self) -> bool {
-        // Searches sort after lists.
+        // Searches sort after lists, so the last key shows whether any search is awaited.
         matches!(self.by_cause.last_key_value(), Some((Awaited::Search(_), _)))
     }
 

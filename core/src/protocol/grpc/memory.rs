@@ -21,7 +21,7 @@ pub struct GrpcMemory {
     unsent_bytes: Cell<usize>,
     /// The number of charges for each list.
     lists: RefCell<BTreeMap<ListId, usize>>,
-    /// It has a limit of its own.
+    /// The compressor has its own memory limit.
     compressor: Option<RefCell<ListCompressor>>,
 }
 

@@ -227,7 +227,8 @@ impl SessionClusterHandler<'_> {
             // A resent removal may take out the target of a later one. It uses the higher precedence
             // of the two, so that no older registration can come back in between.
             let highest = removed.insert(self.now, data_info_id, register_id, removal.precedence);
-            // That value has a meaning of its own for the owner.
+            // `UNCLAIMED` must reach the owner unchanged: it marks a deregistration on a connection
+            // that has not registered the instance.
             if removal.precedence != Precedence::UNCLAIMED {
                 removal.precedence = highest;
             }

@@ -29,7 +29,7 @@ use crate::cli::output::{report, warn};
 const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
 /// For how long a round starts reads of changed lists.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
-/// For how long it starts leases.
+/// For how long a round starts leases.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 /// The time between two searches for changed lists while leases are waiting. Each search lists all services.
 const BUSY_SEARCH_INTERVAL: Duration = Duration::from_secs(4);

@@ -119,7 +119,8 @@ fn needs_write(job: &ImportJob<'_>, (id, value): ValueChange<'_>, stored: Option
             set_mark(job, (id, value));
             CopyOutcome::Unchanged
         }
-        // Only Rollcall's probes have changed it.
+        // The value in Nacos is unchanged since the last copy, so the difference comes from
+        // Rollcall's probes.
         CopyStep::Follow if nacos == mark.map(|it| it.nacos) => CopyOutcome::Unchanged,
         CopyStep::Follow if bytes > limit => {
             CopyOutcome::Failed(format!("{bytes} bytes: limit is {limit}"))

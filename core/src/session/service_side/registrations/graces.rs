@@ -15,7 +15,7 @@ pub(super) struct Graces {
     extension: Duration,
     /// The value is true if the node has rejoined the cluster since the connection closed.
     closed: BTreeMap<ConnectId, bool>,
-    /// Those whose grace period runs, by its end.
+    /// The connections that are in their grace period, ordered by its end.
     running: VecDeque<(Instant, ConnectId)>,
     /// The node is shutting down. Its clients move to other nodes, so no grace period ends.
     is_draining: bool,
