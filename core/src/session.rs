@@ -387,9 +387,10 @@ impl Session {
         {
             self.forward(now, message, out);
         }
-        let arrived = request.versioned_service();
-        let arrived = arrived.filter(|_| self.service_side.expects_arrivals(now.monotonic));
-        let arrived = arrived.cloned();
+        let arrived = request
+            .versioned_service()
+            .filter(|_| self.service_side.expects_arrivals(now.monotonic))
+            .cloned();
         let response = self.connection_side.on_subscription(now, &mut self.context.stats, request);
         out.push(Effect::respond(origin, response));
         self.perform_push_actions(now, out);

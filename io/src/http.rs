@@ -195,8 +195,8 @@ impl HttpServer {
         capacity: impl Into<HttpCapacity>,
         service: impl HttpService,
     ) -> io::Result<Self> {
-        let acceptors = listeners.iter().map(HttpListener::acceptor);
-        let acceptors: Vec<_> = acceptors.collect::<io::Result<_>>()?;
+        let acceptors: Vec<_> =
+            listeners.iter().map(HttpListener::acceptor).collect::<io::Result<_>>()?;
         let shared = Rc::new(HttpServerState {
             permits: HttpPermits::new(capacity.into()),
             accepting: Cell::new(acceptors.len()),

@@ -76,8 +76,9 @@ fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usiz
             // reading.
             let (returned, empty) = RingBuffer::new(slots + 1);
             let waits = Arc::new(AtomicBool::new(false));
-            let (reader, writer, writer_waits) =
-                (reader.clone(), writer.clone(), Arc::clone(&waits));
+            let reader = reader.clone();
+            let writer = writer.clone();
+            let writer_waits = Arc::clone(&waits);
             meshes[from].outgoing.push(OutChannel {
                 reader,
                 outbox: Vec::new(),
@@ -129,8 +130,7 @@ impl<M: Send> Mesh<M> {
     /// Whether the outboxes for all data cores are below their limit. Input that was already read
     /// may still exceed it.
     pub fn has_room(&self) -> bool {
-        let waiting = self.outgoing[..self.cores].iter();
-        let mut waiting = waiting.map(|channel| channel.outbox.len());
+        let mut waiting = self.outgoing[..self.cores].iter().map(|channel| channel.outbox.len());
         waiting.all(|messages| messages < limits::OUTBOX_MESSAGES_MAX)
     }
 

@@ -152,8 +152,8 @@ impl LoadedTls {
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let nodes = files.nodes.as_deref();
-        let peer = nodes.map(|authority| PeerTlsConfigs::read(authority, &chain, &key));
-        let peer = peer.transpose()?;
+        let peer =
+            nodes.map(|authority| PeerTlsConfigs::read(authority, &chain, &key)).transpose()?;
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
             .expect("the crypto provider supports TLS 1.2 and 1.3");
@@ -203,8 +203,8 @@ fn private_key(
     chain: &[CertificateDer<'static>],
 ) -> Result<PrivateKeyDer<'static>, TlsFileError> {
     let text = pem::normalize_key(&read(file)?).map_err(|why| file_error(file, why))?;
-    let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
-    let key = key.map_err(|error| file_error(file, error))?;
+    let key =
+        PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| file_error(file, error))?;
     match CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider()) {
         Ok(_) => Ok(key),
         Err(rustls::Error::InconsistentKeys(_)) => {
@@ -288,8 +288,10 @@ pub fn organization(file: &Path) -> Result<String, TlsFileError> {
     let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
     let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
     let mut named = parsed.subject().iter_organization();
-    let name = named.next().and_then(|name| name.as_str().ok());
-    let name = name.ok_or_else(|| file_error(file, "names no organization"))?;
+    let name = named
+        .next()
+        .and_then(|name| name.as_str().ok())
+        .ok_or_else(|| file_error(file, "names no organization"))?;
     Ok(name.to_owned())
 }
 

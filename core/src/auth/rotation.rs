@@ -183,8 +183,8 @@ impl AccessKey {
         given: &str,
         now_ms: u64,
     ) -> Option<PasswordClaim> {
-        let hashes = self.secrets(now_ms).filter_map(|it| Some((it.born_ms, it.password_hash?)));
-        let hashes: Vec<_> = hashes.collect();
+        let hashes: Vec<_> =
+            self.secrets(now_ms).filter_map(|it| Some((it.born_ms, it.password_hash?))).collect();
         (!hashes.is_empty() && self.match_secret(root, name, given, now_ms).is_none())
             .then(|| PasswordClaim::new(name, self.generation(), given, hashes))
     }
@@ -196,9 +196,11 @@ impl AccessKey {
         now_ms: u64,
         until_ms: u64,
     ) -> Result<(), TooManySecrets> {
-        let previous =
-            self.secrets(now_ms).map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it });
-        let previous: Vec<_> = previous.filter(|it| now_ms < it.until_ms).collect();
+        let previous: Vec<_> = self
+            .secrets(now_ms)
+            .map(|it| KeySecret { until_ms: it.until_ms.min(until_ms), ..it })
+            .filter(|it| now_ms < it.until_ms)
+            .collect();
         if previous.len() > limits::PREVIOUS_SECRETS_MAX {
             return Err(TooManySecrets);
         }

@@ -251,8 +251,8 @@ mod tests {
         let mut lists = ProviderLists::default();
         let version = DatumVersion::new;
         assert_eq!(lists.all(), None);
-        let first = lists.apply("here", version(7), &zones(&["a", "b", "b"]));
-        let first = first.expect("news").clone();
+        let first =
+            lists.apply("here", version(7), &zones(&["a", "b", "b"])).expect("news").clone();
 
         let second = lists.apply("here", version(8), &zones(&["c", "b", "a"]));
 

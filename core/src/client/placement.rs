@@ -54,8 +54,8 @@ impl Placement {
 
     /// Replaces the servers. Invalid entries are skipped, and an empty list is ignored.
     pub(super) fn replace_servers<'a>(&mut self, servers: impl Iterator<Item = &'a str>) {
-        let servers = servers.map(|text| Provider::new(text.trim(), "", ""));
-        let servers: Vec<_> = servers.filter(is_valid).collect();
+        let servers: Vec<_> =
+            servers.map(|text| Provider::new(text.trim(), "", "")).filter(is_valid).collect();
         if servers.is_empty() {
             return;
         }

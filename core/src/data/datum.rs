@@ -275,8 +275,7 @@ impl Datum {
     pub(super) fn live_claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         let extras = self.extras.as_ref();
         let is_held = move |id: &RegisterId| extras.is_some_and(|extras| extras.held.contains(id));
-        let listed = self.publishers.iter();
-        let listed = listed.filter(move |it| !is_held(&it.register_id));
+        let listed = self.publishers.iter().filter(move |it| !is_held(&it.register_id));
         let hidden = extras.into_iter().flat_map(|extras| extras.hidden.values());
         listed.chain(hidden.flat_map(Claims::live_publishers))
     }
@@ -404,8 +403,8 @@ impl Datum {
         }
         extras.hidden.retain(|_, claims| !claims.is_empty());
         let held = extras.held.clone();
-        let list_changes = held.iter().map(|id| self.update_claims(id, Claims::end_holds));
-        let list_changes = list_changes.collect();
+        let list_changes =
+            held.iter().map(|id| self.update_claims(id, Claims::end_holds)).collect();
         self.drop_extras_if_empty();
         list_changes
     }
@@ -473,8 +472,8 @@ impl Datum {
 
     fn take_hidden(&mut self, register_id: &RegisterId) -> Claims {
         let extras = self.extras.as_mut();
-        let claims = extras.and_then(|extras| extras.hidden.remove(register_id));
-        let claims = claims.unwrap_or_default();
+        let claims =
+            extras.and_then(|extras| extras.hidden.remove(register_id)).unwrap_or_default();
         claims.publishers().for_each(|it| self.meter.remove(it));
         claims
     }

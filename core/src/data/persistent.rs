@@ -112,8 +112,10 @@ impl Data {
     pub(crate) fn list_persistent_standalone(&mut self, now: Now) {
         self.state.persistent.is_standalone = true;
         let datums = self.state.datums.iter();
-        let restored = datums.filter(|(_, it)| it.claims().any(|claim| is_persistent(claim)));
-        let restored = restored.map(|(service, _)| service.clone()).collect();
+        let restored = datums
+            .filter(|(_, it)| it.claims().any(|claim| is_persistent(claim)))
+            .map(|(service, _)| service.clone())
+            .collect();
         let mut topology = Standalone;
         PersistentWriter(ShardWriter::new(&mut self.state, &mut topology)).take_over(
             now,

@@ -34,8 +34,7 @@ impl PredecessorIndex {
         publisher: &Publisher,
         find: impl Fn(&RegisterId) -> Option<&'a Arc<Publisher>>,
     ) -> Option<RegisterId> {
-        let owners = publisher.register_id.owner_tag().map(Some).into_iter();
-        let mut owners = owners.chain([None]);
+        let mut owners = publisher.register_id.owner_tag().map(Some).into_iter().chain([None]);
         owners.find_map(|owner| self.find_of(owner, publisher, &find))
     }
 

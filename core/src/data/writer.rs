@@ -301,8 +301,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
 
     /// Gives the datum its next version and queues its notice.
     pub(super) fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
-        let version = self.provisional_version(data_info_id);
-        let version = version.unwrap_or_else(|| self.next_version(now, data_info_id));
+        let version = self
+            .provisional_version(data_info_id)
+            .unwrap_or_else(|| self.next_version(now, data_info_id));
         self.set_version(now, data_info_id, version);
         version
     }

@@ -8,8 +8,8 @@ const BEGIN: &str = "-----BEGIN ";
 /// reason why the file is not PEM, with the remedy.
 pub fn normalize(bytes: &[u8]) -> Result<String, &'static str> {
     // Comments between the sections may be in any encoding.
-    let text = saved_text::decode(bytes.to_vec());
-    let text = text.unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+    let text = saved_text::decode(bytes.to_vec())
+        .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
     // Concatenated files have a mark in the middle, and may lack the line break between them.
     let text = text.replace(BYTE_ORDER_MARK, "").replace("\r\n", "\n").replace('\r', "\n");
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");

@@ -240,8 +240,8 @@ mod tests {
 
     /// Guesses until the address must wait one second.
     fn exhaust(throttle: &mut Throttle, target: GuessTarget) {
-        let verdicts = (0..7).map(|guess| throttle.judge(NOW, REMOTE, &wrong(target, guess)));
-        let verdicts: Vec<_> = verdicts.collect();
+        let verdicts: Vec<_> =
+            (0..7).map(|guess| throttle.judge(NOW, REMOTE, &wrong(target, guess))).collect();
         assert_eq!(verdicts[6], Verdict::Wait(Duration::from_secs(1)));
     }
 

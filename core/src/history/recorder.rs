@@ -164,9 +164,10 @@ fn only_value(publisher: &Publisher) -> Option<&[u8]> {
 /// The first values of a publisher. One that has none counts as one empty value.
 fn values_of(publisher: Option<&Publisher>) -> Vec<Value<'_>> {
     let texts = publisher.iter().flat_map(|it| it.boxes.texts().flatten());
-    let values = texts.take(limits::HISTORY_VALUES_MAX);
-    let values = values.map(|it| (InstanceAddress::of_text(&it.to_string_lossy()), it.raw()));
-    let mut values: Vec<Value<'_>> = values.collect();
+    let mut values: Vec<Value<'_>> = texts
+        .take(limits::HISTORY_VALUES_MAX)
+        .map(|it| (InstanceAddress::of_text(&it.to_string_lossy()), it.raw()))
+        .collect();
     if values.is_empty() && publisher.is_some() {
         values.push((None, &[]));
     }

@@ -106,8 +106,8 @@ impl HistoryPage {
                 let early = it.started_ms.saturating_sub(entry.at_ms);
                 early.max(entry.at_ms.saturating_sub(it.finished_ms))
             };
-            let near = commands.iter();
-            let near = near.filter(|it| it.cause == entry.cause && distance(it) <= window_ms());
+            let near =
+                commands.iter().filter(|it| it.cause == entry.cause && distance(it) <= window_ms());
             let least = near.clone().map(distance).min();
             let nearest: Vec<_> = near.filter(|it| Some(distance(it)) == least).collect();
             let mut names: Vec<_> = nearest.iter().map(|it| it.by.as_str()).collect();
@@ -124,8 +124,7 @@ impl HistoryPage {
     pub fn merge(pages: Vec<Self>, limit: usize) -> Self {
         let is_truncated = pages.iter().any(|it| it.is_truncated);
         let mut entries: Vec<_> = pages.into_iter().flat_map(|it| it.entries).collect();
-        let named = entries.iter();
-        let named = named.filter_map(|it| Some((it.node?, it.node_name.clone()?)));
+        let named = entries.iter().filter_map(|it| Some((it.node?, it.node_name.clone()?)));
         let names: BTreeMap<_, _> = named.collect();
         for entry in &mut entries {
             entry.node_name = entry.node.and_then(|node| names.get(&node).cloned());

@@ -167,8 +167,8 @@ impl MirroredService {
 
     /// Updates `left`. An entry outlasts the registration in Rollcall, whose end the history reports a second time, and later.
     fn follow_departures(&mut self, now: Instant, instances: &[Instance]) {
-        let healthy = instances.iter().filter(|it| it.healthy);
-        let healthy: BTreeSet<_> = healthy.filter_map(address_of).collect();
+        let healthy: BTreeSet<_> =
+            instances.iter().filter(|it| it.healthy).filter_map(address_of).collect();
         for address in self.moved.iter().chain(self.stopped.keys()) {
             if !healthy.contains(address) || self.left.contains_key(address) {
                 self.left.insert(address.clone(), now);

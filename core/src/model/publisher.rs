@@ -416,8 +416,9 @@ impl Publishers {
     ) -> impl Iterator<Item = &Arc<Publisher>> {
         let first = after.map_or(0, |(zone, _)| self.search(zone).unwrap_or_else(|next| next));
         self.zones[first..].iter().flat_map(move |zone| {
-            let last = after.filter(|(of, _)| *of == zone.name);
-            let last = last.map(|(_, register_id)| ZoneEntry::order_for(register_id));
+            let last = after
+                .filter(|(of, _)| *of == zone.name)
+                .map(|(_, register_id)| ZoneEntry::order_for(register_id));
             zone.entries.iter_after(last).map(|entry| &entry.publisher)
         })
     }

@@ -88,8 +88,7 @@ impl ListScale {
 
     /// An upper bound of what a publisher adds to a list in this encoding.
     pub(crate) fn encoded(self, encoding: Encoding, publisher: &Publisher) -> usize {
-        let texts = publisher.boxes.texts().flatten();
-        let texts = texts.map(|text| text.to_string_lossy());
+        let texts = publisher.boxes.texts().flatten().map(|text| text.to_string_lossy());
         let zone = json_bytes(&publisher.zone);
         match encoding {
             Encoding::Bolt => publisher.pushed_bytes(),
@@ -255,8 +254,8 @@ mod tests {
 
     #[test]
     fn no_encoding_is_larger_than_its_measure_or_the_estimate() {
-        let fills = ["", "a", "\u{1}", "\"", "%01", "%ff", "\u{1f600}", "&k"];
-        let fills = fills.map(|fill| fill.repeat(40));
+        let fills =
+            ["", "a", "\u{1}", "\"", "%01", "%ff", "\u{1f600}", "&k"].map(|fill| fill.repeat(40));
         for (name, fill) in fills.iter().flat_map(|a| fills.iter().map(move |b| (a, b))) {
             let service = DataInfoId::new(name, name, name);
             let texts = (65_500..65_535).flat_map(|port| {

@@ -260,8 +260,9 @@ impl ConnectionSide {
     ) -> ClientResponse {
         let client = self.connections.get(index);
         let app = client.app().map_or("", |app| app);
-        let others = self.centers.iter();
-        let others = others
+        let others = self
+            .centers
+            .iter()
             .filter(|_| context.is_allowed(RegistrationSide::Subscriber, client.peer.ip(), app));
         let local = std::iter::once(&context.options.data_center);
         ClientResponse::SyncConfig { segments: local.chain(others).map(Name::clone).collect() }
@@ -351,8 +352,9 @@ impl ConnectionSide {
     ) {
         self.on_publishers_dropped(connect_id, publishers.len());
         if let Some(index) = self.connections.find(connect_id) {
-            let lost = publishers.into_iter();
-            let lost = lost.map(|(id, service)| LostRegistration::Publisher(id, service));
+            let lost = publishers
+                .into_iter()
+                .map(|(id, service)| LostRegistration::Publisher(id, service));
             let connection = self.connections.get(index);
             self.revoked.record(connection, lost.collect(), out);
         }

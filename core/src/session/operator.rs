@@ -139,8 +139,8 @@ impl Session {
             let reason = "Request connectIds cannot be null or empty!";
             return out.push(Effect::respond(origin, ClientResponse::CancelRejected(reason)));
         }
-        let addresses = addresses.iter().filter_map(|address| address.parse().ok());
-        let addresses: Arc<[SocketAddr]> = addresses.collect();
+        let addresses: Arc<[SocketAddr]> =
+            addresses.iter().filter_map(|address| address.parse().ok()).collect();
         for core in (0..self.context.identity.cores).map(CoreId) {
             let message = CoreMessage::DropClients(Arc::clone(&addresses));
             if self.context.is_local(core) {
@@ -311,8 +311,11 @@ impl Session {
             return;
         }
         let shared = Arc::new(clients.clone());
-        let connections = self.connection_side.connections_of(clients);
-        let connections: Vec<_> = connections.map(|it| (it.connect_id, it.homes())).collect();
+        let connections: Vec<_> = self
+            .connection_side
+            .connections_of(clients)
+            .map(|it| (it.connect_id, it.homes()))
+            .collect();
         for (connect_id, homes) in connections {
             self.connection_side.disable(connect_id);
             for home in homes {

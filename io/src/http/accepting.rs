@@ -160,8 +160,7 @@ impl Acceptor {
         permits: &Rc<HttpPermits>,
     ) -> Result<(HttpPermit, ConnectionOrigin), HttpRefusal> {
         let admission = self.admission.as_ref();
-        let admitted = admission.map(|it| ConnectionPermit::acquire(it, peer.ip()));
-        let admitted = admitted.transpose();
+        let admitted = admission.map(|it| ConnectionPermit::acquire(it, peer.ip())).transpose();
         let of_proxy = admission.filter(|it| it.trusted_proxies().contains(peer.ip()));
         let origin = ConnectionOrigin {
             peer,

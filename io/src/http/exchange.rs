@@ -174,8 +174,7 @@ impl<S: HttpService> Exchanges<'_, S> {
     /// Reads the whole body.
     async fn receive(&self, head: &RequestHead, mut body: Incoming) -> Result<Bytes, HttpRefusal> {
         let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
-        let limit = self.service.body_bytes_max(head);
-        let limit = limit.unwrap_or(limits.body_bytes);
+        let limit = self.service.body_bytes_max(head).unwrap_or(limits.body_bytes);
         // A declared length costs the client nothing, so it reserves no memory by itself.
         let (bytes_max, unreserved_bytes) = match body.size_hint().exact() {
             Some(declared) if declared > limit as u64 => return Err(too_long(limit)),

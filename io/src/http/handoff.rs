@@ -47,9 +47,11 @@ impl HandoffChannel {
         let end = |incoming, outgoing| Self { incoming, outgoing, turn: Arc::default() };
         let single = mailbox()?;
         let several: Arc<[_]> = (0..count).map(|_| mailbox()).collect::<io::Result<_>>()?;
-        let opposite = several.iter().cloned();
-        let opposite = opposite.map(|incoming| end(incoming, Arc::from([single.clone()])));
-        let opposite = opposite.collect();
+        let opposite = several
+            .iter()
+            .cloned()
+            .map(|incoming| end(incoming, Arc::from([single.clone()])))
+            .collect();
         Ok((end(single, several), opposite))
     }
 
@@ -158,8 +160,8 @@ impl Handoff {
         stream: HttpStream,
         origin: ConnectionOrigin,
     ) -> Result<(), HttpRefusal> {
-        let socket = duplicate_socket(stream.socket());
-        let socket = socket.map_err(|_| HttpRefusal::busy("too many open files"))?;
+        let socket = duplicate_socket(stream.socket())
+            .map_err(|_| HttpRefusal::busy("too many open files"))?;
         let tls_session = stream.into_tls_session();
         let transferred = TransferredConnection {
             socket: socket.into(),

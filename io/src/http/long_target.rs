@@ -98,8 +98,8 @@ mod tests {
         let (long, rest) = ("x".repeat(9_000), " HTTP/1.1\r\nA: b\r\n\r\n");
         for (start, is_diverted) in [("POST /?a=", true), ("GET /?a=", false), ("POST / ", false)] {
             for piece_bytes in [1, 7, PASSED_BYTES, 20_000] {
-                let (target, buffers) =
-                    (LongTarget::new(10_000), ConnectionBuffers::new(Rc::default()));
+                let target = LongTarget::new(10_000);
+                let buffers = ConnectionBuffers::new(Rc::default());
                 let (line, mut passed) = (format!("{start}{long}"), Vec::new());
                 target.begin();
 

@@ -100,8 +100,9 @@ fn admit(
     client: SocketAddr,
     permit: &HttpPermit,
 ) -> Result<AppPermit, HttpRefusal> {
-    let admitted = admission.acquire_forwarded(client.ip());
-    let admitted = admitted.map_err(|error| HttpRefusal::busy(error.to_string()))?;
+    let admitted = admission
+        .acquire_forwarded(client.ip())
+        .map_err(|error| HttpRefusal::busy(error.to_string()))?;
     permit.count_toward(client.ip(), false)?;
     Ok(admitted)
 }

@@ -164,8 +164,7 @@ impl<F: Framing> Net<F> {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
-        let received = chunk.as_ref().map(|chunk| self.transport.bytes(chunk));
-        let received = received.unwrap_or_default();
+        let received = chunk.as_ref().map(|chunk| self.transport.bytes(chunk)).unwrap_or_default();
         let held = connection.partial_bytes();
         let (bytes, records) = match &mut connection.tls_mode {
             ConnectionTls::Tls(session) => {

@@ -87,10 +87,8 @@ impl<T: AsFd> Source<T> {
                     result => return Poll::Ready(result),
                 },
                 Readiness::Unlikely => {
-                    let (fd, events) = (
-                        self.inner.as_fd().as_raw_fd(),
-                        [libc::POLLIN, libc::POLLOUT][direction as usize],
-                    );
+                    let fd = self.inner.as_fd().as_raw_fd();
+                    let events = [libc::POLLIN, libc::POLLOUT][direction as usize];
                     let key = self.reactor.borrow_mut().begin_poll(fd, events, context.waker());
                     readiness.set(Readiness::Polled(key));
                     return Poll::Pending;

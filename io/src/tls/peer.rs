@@ -83,12 +83,12 @@ impl PeerTlsConfigs {
         // Links are few and long-lived, so disable resumption: each presents its certificates, and
         // no ticket follows the handshake.
         client.resumption = Resumption::disabled();
-        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
             .expect("the crypto provider supports TLS 1.3")
             .with_client_cert_verifier(verifier(authority, false, &provider)?)
-            .with_single_cert(chain.to_vec(), key.clone_key());
-        let mut server = server.map_err(|error| file_error(authority, error))?;
+            .with_single_cert(chain.to_vec(), key.clone_key())
+            .map_err(|error| file_error(authority, error))?;
         server.send_tls13_tickets = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
@@ -155,11 +155,13 @@ impl CertificateNames {
             return Self(Vec::new());
         };
         let alternative = parsed.subject_alternative_name().ok().flatten();
-        let names = alternative.iter().flat_map(|names| &names.value.general_names);
-        let names = names.filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some(Box::from(*name)),
-            _ => None,
-        });
+        let names =
+            alternative.iter().flat_map(|names| &names.value.general_names).filter_map(|name| {
+                match name {
+                    GeneralName::DNSName(name) => Some(Box::from(*name)),
+                    _ => None,
+                }
+            });
         Self(names.collect())
     }
 

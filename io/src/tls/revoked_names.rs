@@ -104,8 +104,12 @@ impl RevokedNames {
         }
         let parsed = x509_parser::parse_x509_certificate(certificate);
         let (_, parsed) = parsed.map_err(|_| CertificateError::BadEncoding)?;
-        let name = parsed.subject().iter_common_name().next();
-        let name = name.and_then(|it| it.as_str().ok()).unwrap_or_default();
+        let name = parsed
+            .subject()
+            .iter_common_name()
+            .next()
+            .and_then(|it| it.as_str().ok())
+            .unwrap_or_default();
         match self.0.get(&(parsed.issuer().as_raw().to_vec(), hash(name))) {
             Some(until_s) if parsed.validity().not_before.timestamp() <= *until_s => {
                 Err(CertificateError::Revoked.into())

@@ -171,8 +171,9 @@ impl AdminClient {
             "GET" if !SCAN_PATHS.iter().any(|it| request.path.starts_with(it)) => QUERY_TIMEOUT,
             _ => COMMAND_TIMEOUT,
         };
-        let timeouts = stream.set_read_timeout(Some(self.timeout.unwrap_or(timeout)));
-        let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(QUERY_TIMEOUT)));
+        let timeouts = stream
+            .set_read_timeout(Some(self.timeout.unwrap_or(timeout)))
+            .and_then(|()| stream.set_write_timeout(Some(QUERY_TIMEOUT)));
         timeouts.map_err(|error| self.unreached(error))?;
         let request = request.encode(address);
         if !self.address.starts_with(HTTPS) {
@@ -195,8 +196,8 @@ impl AdminClient {
             let why = format!("the host name does not resolve ({why})");
             self.unreached(io::Error::new(ErrorKind::NotFound, why))
         };
-        let addresses = (host, port).to_socket_addrs();
-        let addresses = addresses.map_err(|error| unresolved(&error.to_string()))?;
+        let addresses =
+            (host, port).to_socket_addrs().map_err(|error| unresolved(&error.to_string()))?;
         let mut addresses: Vec<_> = addresses.take(ADDRESSES_MAX).collect();
         let first = self.first_address.checked_rem(addresses.len());
         addresses.rotate_left(first.unwrap_or_default());
@@ -235,9 +236,9 @@ struct Request<'a> {
 impl Request<'_> {
     fn encode(&self, address: SocketAddr) -> String {
         let Self { method, path, body, token } = *self;
-        let authorization =
-            token.map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()));
-        let authorization = authorization.unwrap_or_default();
+        let authorization = token
+            .map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()))
+            .unwrap_or_default();
         let kind = match body {
             "" => "",
             _ => "Content-Type: application/json\r\n",

@@ -123,8 +123,10 @@ mod tests {
     #[test]
     fn permits_are_limited_and_returned() {
         let threads = Arc::<CallbackThreads>::default();
-        let permits = (0..limits::CLIENT_CALLBACKS_MAX).map(|_| threads.reserve());
-        let mut permits: Vec<_> = permits.collect::<Result<_, _>>().expect("room");
+        let mut permits: Vec<_> = (0..limits::CLIENT_CALLBACKS_MAX)
+            .map(|_| threads.reserve())
+            .collect::<Result<_, _>>()
+            .expect("room");
 
         assert!(matches!(threads.reserve(), Err(Error::Overloaded(_))));
         permits.pop();

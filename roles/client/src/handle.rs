@@ -73,8 +73,8 @@ impl RegistrationHandle {
 
     /// Prepares a call that unregisters. The handle lives until the call ends.
     pub(crate) fn unregister_call(self) -> Call<()> {
-        let (shared, action) =
-            (Arc::clone(&self.shared), self.action(RegistrationChange::Unregister));
+        let shared = Arc::clone(&self.shared);
+        let action = self.action(RegistrationChange::Unregister);
         Call::new(shared, Ok((action, move || drop(self))))
     }
 

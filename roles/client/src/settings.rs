@@ -234,9 +234,7 @@ fn without_weight(server: &str) -> &str {
 }
 
 fn addresses<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Vec<Box<str>> {
-    let texts = texts.into_iter();
-    let texts = texts.map(|text| text.as_ref().trim().into());
-    texts.collect()
+    texts.into_iter().map(|text| text.as_ref().trim().into()).collect()
 }
 
 impl From<&str> for Settings {

@@ -60,8 +60,8 @@ impl Tls {
             return Ok(builder.with_no_client_auth());
         };
         let text = pem::normalize_key(&read(key)?).map_err(|why| file_error(key, why))?;
-        let held = PrivateKeyDer::from_pem_slice(text.as_bytes());
-        let held = held.map_err(|error| file_error(key, error))?;
+        let held = PrivateKeyDer::from_pem_slice(text.as_bytes())
+            .map_err(|error| file_error(key, error))?;
         let config = builder.with_client_auth_cert(certificates(certificate)?, held);
         config.map_err(|error| file_error(key, error))
     }

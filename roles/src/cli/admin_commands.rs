@@ -319,8 +319,8 @@ pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: boo
         ("subscribe", &permissions.subscribe),
         ("readConfig", &permissions.read_config),
         ("writeConfig", &permissions.write_config),
-    ];
-    let patterns = patterns.map(|(parameter, list)| {
+    ]
+    .map(|(parameter, list)| {
         format!("&{parameter}={}", escaped(list.as_deref().unwrap_or_default()))
     });
     let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());

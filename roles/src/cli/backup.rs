@@ -114,8 +114,8 @@ pub fn restore(
 }
 
 fn read(path: &Path) -> Result<BackupFile, String> {
-    let bytes = std::fs::read(path);
-    let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let bytes =
+        std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let text = saved_text::decode(bytes).map_err(|why| format!("it {why}"));
     text.and_then(|text| BackupFile::parse(&text)).map_err(|why| {
         format!("the file is not a backup ({why}); use a file written by `rollcall backup`")

@@ -273,8 +273,7 @@ impl CertificateFolder {
         }
         ledger.revoke(name, (now - BACKDATE).unix_timestamp());
         ledger.save()?;
-        let revoked = ledger.revoked_serials();
-        let revoked = revoked.map(|serial| RevokedCertParams {
+        let revoked = ledger.revoked_serials().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from_slice(serial),
             revocation_time: now,
             reason_code: None,

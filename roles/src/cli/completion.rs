@@ -141,8 +141,9 @@ fn command_with_completers(
     words: &[OsString],
     load: impl Fn(Option<PathBuf>) -> Option<Config> + Send + Sync + 'static,
 ) -> Command {
-    let config = value_of(words, "--config").map(PathBuf::from);
-    let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
+    let config = value_of(words, "--config")
+        .map(PathBuf::from)
+        .or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
     let query = NameQuery {
         http: value_of(words, "--http").or_else(|| std::env::var(HTTP_VARIABLE).ok()),
         service: ServiceName {
@@ -187,8 +188,11 @@ fn value_of(words: &[OsString], flag: &str) -> Option<String> {
 
 /// The service in a possibly incomplete line of `rollcall instance SUBCOMMAND`.
 fn instance_service(words: &[OsString]) -> Option<String> {
-    let words = words.iter().map(|word| word.to_string_lossy());
-    let mut words = words.skip_while(|word| word != "instance").skip(2);
+    let mut words = words
+        .iter()
+        .map(|word| word.to_string_lossy())
+        .skip_while(|word| word != "instance")
+        .skip(2);
     loop {
         let word = words.next()?;
         if !word.starts_with("--") {

@@ -136,8 +136,7 @@ fn request(
 
 fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
     let key = args.entry.key()?;
-    let kind = args.kind.as_deref().map(record::known_kind);
-    let kind = kind.transpose().map_err(Error::input)?;
+    let kind = args.kind.as_deref().map(record::known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
     if content.trim_ascii().is_empty() {
         let why = "the content is empty; to remove an entry, use `rollcall config delete`";
@@ -231,8 +230,8 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         Some("") => Some(DEFAULT_NAMESPACE),
         other => other,
     };
-    let filters = [namespace, args.group.as_deref(), args.named.as_deref()];
-    let filters = filters.map(Option::unwrap_or_default);
+    let filters =
+        [namespace, args.group.as_deref(), args.named.as_deref()].map(Option::unwrap_or_default);
     let (mut configs, mut after) = (Vec::new(), Some(String::new()));
     while let Some(previous) = after {
         let page = fetch_page(client, filters, &previous)?;

@@ -100,8 +100,8 @@ impl Demo {
     /// Starts a subscriber for each service.
     fn consume(&mut self, sender: &SyncSender<DemoEvent>) -> Result<(), StatusError> {
         for service in SERVICES {
-            let consumer = rollcall(&["subscribe", service, "--http", &self.client.address]);
-            let consumer = consumer.and_then(|mut it| it.stdout(Stdio::piped()).spawn());
+            let consumer = rollcall(&["subscribe", service, "--http", &self.client.address])
+                .and_then(|mut it| it.stdout(Stdio::piped()).spawn());
             let mut consumer = Process(consumer.map_err(failed)?);
             let (sender, output) = (sender.clone(), consumer.0.stdout.take());
             let lines = output.map(BufReader::new).into_iter();

@@ -144,8 +144,7 @@ fn set(
 }
 
 fn lift(client: &CommandClient, instance: &InstanceArgs) -> Result<Output, StatusError> {
-    let before = (!has_key(client)).then(|| listed(client, instance));
-    let before = before.flatten().unwrap_or_default();
+    let before = (!has_key(client)).then(|| listed(client, instance)).flatten().unwrap_or_default();
     send_change(client, instance, &change_routes(instance, "lift", "DELETE"), "")?;
     if !before.is_empty() && before.iter().all(|it| !it.overridden) {
         let (address, service) = (&instance.address, &instance.service);
@@ -180,8 +179,8 @@ fn listed(client: &CommandClient, instance: &InstanceArgs) -> Option<Vec<ParsedI
 }
 
 fn near_instances(client: &CommandClient, instance: &InstanceArgs) -> String {
-    let (wanted, address) =
-        (ScopedName::from(&instance.service.id()), instance.address.to_string());
+    let wanted = ScopedName::from(&instance.service.id());
+    let address = instance.address.to_string();
     let in_service = || {
         let (others, _) = fetch(client, &instance.service).unwrap_or_default();
         near_matches::among(&address, others.iter().map(|it| &it.address))

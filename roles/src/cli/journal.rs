@@ -129,8 +129,8 @@ fn current(path: &Path, faults: &mut Vec<JournalFault>) -> Result<CurrentGenerat
         Ok(None) => "missing".to_owned(),
         Err(error) => return Err(JournalError::Unreadable(file, error)),
     };
-    let generation = numbered(path)?.pop();
-    let generation = generation.ok_or_else(|| JournalError::NotFound(path.to_owned()))?;
+    let generation =
+        numbered(path)?.pop().ok_or_else(|| JournalError::NotFound(path.to_owned()))?;
     // A directory whose number is too large for a core is not a shard.
     let shards = numbered(&path.join(generation.to_string()))?.into_iter();
     let cores = shards.filter_map(|core| u16::try_from(core).ok()?.checked_add(1)).max();

@@ -112,8 +112,8 @@ impl ServiceUnit {
 
     /// The next start reads the sources, and the service's copies exist only while it runs.
     fn locate_credentials(&mut self, file: &UnitFile) {
-        let sources = file.values("LoadCredential").filter_map(|it| it.split_once(':'));
-        let sources: BTreeMap<_, _> = sources.collect();
+        let sources: BTreeMap<_, _> =
+            file.values("LoadCredential").filter_map(|it| it.split_once(':')).collect();
         let prefix = file.credentials_directory() + "/";
         for value in self.variables.values_mut() {
             let Some(id) = value.strip_prefix(&prefix) else {

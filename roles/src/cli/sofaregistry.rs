@@ -40,17 +40,16 @@ type Values = BTreeMap<DataInfoId, (i64, Option<String>)>;
 /// Returns the blacklist, the values that clients watch and the values with these ids, one per
 /// line, in the form of SOFARegistry 6.x's `/persistentData/query`.
 pub fn export(servers: &[String], ids: &[String]) -> Result<Output, StatusError> {
-    let named = ids.iter().map(|text| parse_id(text));
-    let named = named.collect::<Result<BTreeSet<_>, _>>()?;
-    let servers = servers.iter().map(|text| SessionServer::new(text));
-    let servers = servers.collect::<Result<Vec<_>, _>>()?;
+    let named = ids.iter().map(|text| parse_id(text)).collect::<Result<BTreeSet<_>, _>>()?;
+    let servers =
+        servers.iter().map(|text| SessionServer::new(text)).collect::<Result<Vec<_>, _>>()?;
     let mut wanted = named.clone();
     wanted.insert(Blacklist::data_info_id());
     for server in &servers {
         wanted.extend(server.watched_ids()?);
     }
-    let first = servers.first();
-    let first = first.ok_or_else(|| StatusError::Refused("name a session server".to_owned()))?;
+    let first =
+        servers.first().ok_or_else(|| StatusError::Refused("name a session server".to_owned()))?;
     let address = first.bolt_address()?;
     let values = read_values(&address, &wanted).map_err(|error| {
         StatusError::Refused(format!("cannot read the values from {address}: {error}"))
@@ -176,8 +175,10 @@ impl SessionServer {
 
 /// Registers a configurator for each id, and returns when each has had its first push.
 fn read_values(address: &str, ids: &BTreeSet<DataInfoId>) -> io::Result<Values> {
-    let resolved = address.to_socket_addrs()?.next();
-    let resolved = resolved.ok_or_else(|| io::Error::other("the host name has no address"))?;
+    let resolved = address
+        .to_socket_addrs()?
+        .next()
+        .ok_or_else(|| io::Error::other("the host name has no address"))?;
     let mut stream = TcpStream::connect_timeout(&resolved, TIMEOUT)?;
     stream.set_read_timeout(Some(POLL_INTERVAL))?;
     stream.set_write_timeout(Some(TIMEOUT))?;

@@ -341,8 +341,9 @@ impl ClusterStatus {
     fn queried_node_lines(&self) -> Vec<String> {
         // A node that has not joined is in no list.
         let mut nodes = self.nodes.iter().chain(&self.absent);
-        let queried = nodes.find(|node| Some(&node.id) == self.node.as_ref());
-        let queried = queried.map_or(String::new(), |node| format!(" on {}", node.label()));
+        let queried = nodes
+            .find(|node| Some(&node.id) == self.node.as_ref())
+            .map_or(String::new(), |node| format!(" on {}", node.label()));
         let runtime = self.runtime.iter().map(|runtime| format!("Runtime{queried}: {runtime}"));
         let degraded = self.degraded_mode.then(|| {
             format!(

@@ -48,8 +48,8 @@ impl Member {
         let subscribers = [Scope::Zone, Scope::DataCenter, Scope::Global]
             .map(|scope| RegistrationKey::Subscriber(service.clone(), scope));
         let configurator = RegistrationKey::Configurator(service.clone());
-        let others = subscribers.into_iter().chain([configurator]);
-        let others = others.filter_map(move |key| all.get(&key));
+        let others =
+            subscribers.into_iter().chain([configurator]).filter_map(move |key| all.get(&key));
         publishers.map(|(_, state)| state).chain(others)
     }
 

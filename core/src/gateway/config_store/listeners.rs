@@ -274,14 +274,14 @@ impl ConfigListeners {
     fn check_room(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
         let known = self.listeners.get(&id).map(|it| &it.listens);
         let keys = request.listens.iter().map(|it| &it.key);
-        let added = keys.filter(|key| known.is_none_or(|known| !known.contains_key(*key)));
-        let added: BTreeSet<_> = added.collect();
+        let added: BTreeSet<_> =
+            keys.filter(|key| known.is_none_or(|known| !known.contains_key(*key))).collect();
         if known.map_or(0, BTreeMap::len) + added.len() > limits::CONFIG_LISTENS_PER_CLIENT_MAX {
             return Err(too_many_for_client());
         }
         let topics = added.iter().filter(|it| !self.topics.contains_key(&it.key));
-        let (listens_max, keys_max) =
-            (limits::CONFIG_LISTENS_PER_CORE_MAX, limits::CONFIG_LISTENED_KEYS_PER_CORE_MAX);
+        let listens_max = limits::CONFIG_LISTENS_PER_CORE_MAX;
+        let keys_max = limits::CONFIG_LISTENED_KEYS_PER_CORE_MAX;
         if self.listen_count + added.len() > listens_max
             || self.topics.len() + topics.count() > keys_max
         {
@@ -340,8 +340,10 @@ impl ConfigListeners {
     /// Handles a snapshot, which may have changed any entry.
     pub fn on_replaced(&mut self, store: &ConfigStore) {
         let topics = self.topics.iter();
-        let changed = topics.filter(|(key, topic)| *topic.md5 != *md5_of(store, key));
-        let changed: Vec<_> = changed.map(|(key, _)| key.clone()).collect();
+        let changed: Vec<_> = topics
+            .filter(|(key, topic)| *topic.md5 != *md5_of(store, key))
+            .map(|(key, _)| key.clone())
+            .collect();
         changed.iter().for_each(|key| self.on_change(key, store));
     }
 

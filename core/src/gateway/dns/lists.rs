@@ -267,8 +267,12 @@ impl ListCache {
 
     /// Removes the services that are idle or expired, or whose first list never came.
     pub(super) fn remove_old(&mut self, now: Instant) {
-        let old = self.by_service.iter().filter(|(_, it)| it.is_old(now));
-        let old: Vec<_> = old.map(|(service, _)| service.clone()).collect();
+        let old: Vec<_> = self
+            .by_service
+            .iter()
+            .filter(|(_, it)| it.is_old(now))
+            .map(|(service, _)| service.clone())
+            .collect();
         old.iter().for_each(|service| self.remove(service));
     }
 

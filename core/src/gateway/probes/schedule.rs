@@ -68,8 +68,13 @@ impl<K: Ord + Clone> ProbeSchedule<K> {
         now: Instant,
         mut start: impl FnMut(&K) -> bool,
     ) {
-        let due = self.hosts.iter().take_while(|&&(due, _)| due <= now);
-        let due: Vec<_> = due.map(|&(_, host)| host).take(limits::STORED_SCAN_MAX).collect();
+        let due: Vec<_> = self
+            .hosts
+            .iter()
+            .take_while(|&&(due, _)| due <= now)
+            .map(|&(_, host)| host)
+            .take(limits::STORED_SCAN_MAX)
+            .collect();
         let mut visits = 0..limits::STORED_SCAN_MAX;
         let running_max = self.shares.running_max(self.entries.len());
         for host in due {

@@ -65,8 +65,8 @@ impl DnsAnswer {
         let (mut hosts, mut ports, mut texts) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for distance in 0..if is_exclusive { 1 } else { 2 } {
             let group = &mut answer.by_distance[distance];
-            let endpoints = providers.endpoints.iter();
-            let endpoints = endpoints.filter(|it| distance_of(it.zone) == distance);
+            let endpoints =
+                providers.endpoints.iter().filter(|it| distance_of(it.zone) == distance);
             match kind {
                 RecordType::TXT => {
                     let all = providers.texts.iter();

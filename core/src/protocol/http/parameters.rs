@@ -68,8 +68,9 @@ impl Parameters {
     /// escapes stay as they are, invalid UTF-8 is replaced, and excess parameters are dropped.
     pub fn parse_lossy(text: &[u8]) -> Self {
         let decoded = |text| String::from_utf8_lossy(&unescape(text)).into_owned();
-        let pairs = split(text).take(limits::HTTP_PARAMETERS_MAX);
-        let pairs = pairs.map(|(name, value)| (decoded(name), decoded(value)));
+        let pairs = split(text)
+            .take(limits::HTTP_PARAMETERS_MAX)
+            .map(|(name, value)| (decoded(name), decoded(value)));
         Self(pairs.collect())
     }
 

@@ -387,8 +387,8 @@ mod tests {
         for key in ["$serde_json::private::RawValue", "$serde_json::private::Number"] {
             let nested = format!(r#"{{"{key}":"1"}}"#);
             let metadata = format!(r#"{{"{key}":"x","nested":{nested}}}"#);
-            let expected = [(key, "x"), ("nested", &nested)];
-            let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let expected = [(key, "x"), ("nested", &nested)]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()));
 
             let in_json = instance(&format!(r#"{{"ip":"a","port":1,"metadata":{metadata}}}"#));
 

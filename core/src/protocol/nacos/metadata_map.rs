@@ -162,8 +162,8 @@ mod tests {
         let words = ["b", "", "ab", "é", "a", "服务", "B"];
         for count in 0..60 {
             let entries = (0..count).map(|it| (words[it * 3 % 7], words[it % 5]));
-            let (map, expected) =
-                (MetadataMap::from_iter(entries.clone()), BTreeMap::from_iter(entries));
+            let map = MetadataMap::from_iter(entries.clone());
+            let expected = BTreeMap::from_iter(entries);
 
             assert!(words.iter().all(|it| map.get(it) == expected.get(it).copied()));
             assert!(map.iter().eq(expected));

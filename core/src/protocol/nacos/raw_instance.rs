@@ -66,8 +66,8 @@ impl TryFrom<RawInstance> for Instance {
             Ok(value.unwrap_or(true))
         };
         let weight = raw.weight.map_or(Ok(None), |it| it.number("weight"))?;
-        let cluster = raw.cluster_name.and_then(Scalar::text);
-        let cluster = cluster.or(raw.cluster.and_then(Scalar::text));
+        let cluster =
+            raw.cluster_name.and_then(Scalar::text).or(raw.cluster.and_then(Scalar::text));
         Ok(Self {
             id: raw.instance_id.and_then(Scalar::text),
             has_brackets: ip.len() < sent.len(),

@@ -201,8 +201,9 @@ impl NacosCall {
         let kind = metadata.r#type.as_str();
         let (request_id, request) = if kind.starts_with("Config") {
             let RequestId { request_id } = parse(&body)?;
-            let request = ConfigRequest::decode(kind, &body).map_err(malformed)?;
-            let request = request.ok_or_else(|| NacosRequestError::UnknownType(kind.to_owned()))?;
+            let request = ConfigRequest::decode(kind, &body)
+                .map_err(malformed)?
+                .ok_or_else(|| NacosRequestError::UnknownType(kind.to_owned()))?;
             (request_id, NacosRequest::Configuration(request))
         } else {
             let mut fields: RequestFields = parse(&body)?;
@@ -306,8 +307,8 @@ impl NacosStreamMessage {
             let app = labels.remove("AppName").flatten();
             let app = app.filter(|app| app != "-" && app != "unknown");
             let tenant = ("tenant".to_owned(), fields.tenant);
-            let labels = labels.into_iter().chain([tenant]);
-            let labels = labels.filter_map(|(name, value)| Some((name, value?)));
+            let labels =
+                labels.into_iter().chain([tenant]).filter_map(|(name, value)| Some((name, value?)));
             let fits = |(name, value): &(String, String)| {
                 !value.is_empty() && name.len() + value.len() <= limits::NACOS_LABEL_BYTES_MAX
             };

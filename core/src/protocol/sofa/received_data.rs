@@ -300,9 +300,9 @@ mod tests {
 
     #[test]
     fn a_compressed_list_decodes_like_the_original() {
-        let texts =
-            (0..1_000).map(|number| format!("10.0.{}.{}:12200", number / 250, number % 250));
-        let texts: Vec<_> = texts.collect();
+        let texts: Vec<_> = (0..1_000)
+            .map(|number| format!("10.0.{}.{}:12200", number / 250, number % 250))
+            .collect();
         let boxes: Boxes = texts.iter().map(String::as_str).collect();
         let whole = encoded(7, &[("DEFAULT_ZONE", &boxes)]);
         let zones = [("DEFAULT_ZONE", std::iter::once(&boxes))];

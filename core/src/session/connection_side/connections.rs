@@ -91,8 +91,7 @@ impl ClientConnection {
 
     /// Whether the connection's address, or one of its applications, is among these clients.
     fn belongs_to(&self, clients: &ClientSelector) -> bool {
-        let apps = self.apps.others.iter();
-        let mut apps = apps.chain(&self.apps.last);
+        let mut apps = self.apps.others.iter().chain(&self.apps.last);
         clients.matches(self.peer, "") || apps.any(|app| clients.matches(self.peer, app))
     }
 

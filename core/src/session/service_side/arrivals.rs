@@ -105,8 +105,8 @@ impl Arrivals {
             let interval = self.interval(now);
             let arrival = self.services.get_mut(&id)?;
             // A real version would make clients accept the empty list of an unknown service.
-            let version = interests.shown(&id).map(|it| it.version);
-            let version = version.filter(|&it| it > DatumVersion::UNKNOWN);
+            let version =
+                interests.shown(&id).map(|it| it.version).filter(|&it| it > DatumVersion::UNKNOWN);
             let Some(version) = version.filter(|&it| arrival.renewed.is_none_or(|old| it <= old))
             else {
                 self.services.remove(&id);

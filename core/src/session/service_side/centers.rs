@@ -78,9 +78,11 @@ impl RemoteCenters {
     /// The data centers with a due timer.
     pub(super) fn due(&self, now: Instant) -> Vec<Name> {
         let is_due = |interests: &Interests| interests.next_timeout().is_some_and(|at| at <= now);
-        let due = self.watched.iter();
-        let due = due.filter(|(_, interests)| is_due(interests));
-        due.map(|(name, _)| Name::clone(name)).collect()
+        self.watched
+            .iter()
+            .filter(|(_, interests)| is_due(interests))
+            .map(|(name, _)| Name::clone(name))
+            .collect()
     }
 
     /// The interests in a center, created on first use.

@@ -230,8 +230,11 @@ impl DegradedHandler<'_> {
         let mut changed = Vec::new();
         services.retain(|id, service| {
             let is_watched = self.interests.is_watched(id);
-            let copy = self.shard.datum(id).map(|it| it.version());
-            let copy = copy.filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
+            let copy = self
+                .shard
+                .datum(id)
+                .map(|it| it.version())
+                .filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
             let is_released = service.is_withheld && may_show;
             if !slots.contains(id) || is_released || copy > service.list.base_version() {
                 changed.push(id.clone());
@@ -302,8 +305,7 @@ impl DegradedHandler<'_> {
         }
         service.needs_renewal = false;
         service.is_edited |= !service.list.has_base_like(&publishers);
-        let previous = shown.map(|it| it.version).max(base);
-        let previous = previous.unwrap_or(DatumVersion::UNKNOWN);
+        let previous = shown.map(|it| it.version).max(base).unwrap_or(DatumVersion::UNKNOWN);
         let version = if is_partial {
             issuer.partial(previous, self.now)
         } else if service.is_edited {

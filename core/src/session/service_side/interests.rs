@@ -415,8 +415,8 @@ impl Interests {
             return;
         };
         let lists = [watched.view.as_ref(), watched.overlay.as_deref()];
-        let have = lists.into_iter().flatten().map(|it| it.version).max();
-        let have = have.unwrap_or(DatumVersion::UNKNOWN);
+        let have =
+            lists.into_iter().flatten().map(|it| it.version).max().unwrap_or(DatumVersion::UNKNOWN);
         if !watched.is_awaiting_owner {
             watched.is_awaiting_owner = true;
             // Bounded by the watched services: each has at most one pending request.

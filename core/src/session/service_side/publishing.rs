@@ -87,8 +87,8 @@ impl ServiceHandler<'_> {
         id: RegisterId,
         cause: Cause,
     ) {
-        let (pending, holder) =
-            (PendingResponse::new(origin, id, 0), self.context.holder(origin.connect_id));
+        let pending = PendingResponse::new(origin, id, 0);
+        let holder = self.context.holder(origin.connect_id);
         let actions = &mut self.side.registration_actions;
         self.side.registrations.withdraw(
             self.now.wall_ms,
@@ -155,8 +155,8 @@ impl ServiceHandler<'_> {
             }
             return;
         }
-        let (registrations, actions) =
-            (&mut self.side.registrations, &mut self.side.registration_actions);
+        let registrations = &mut self.side.registrations;
+        let actions = &mut self.side.registration_actions;
         let has_ended = registrations.end_graces(service, id, Some(through), actions).is_some();
         if (has_ended || through == Precedence::UNCLAIMED)
             && registrations.find(service, id).is_none()

@@ -144,8 +144,7 @@ impl RefreshHandler<'_> {
         }
         refresh.due_at = self.now + limits::RESEND_AFTER;
         if is_changed {
-            let stored = self.shard.and_then(|it| it.datum(service));
-            let stored = stored.map(|it| it.publishers());
+            let stored = self.shard.and_then(|it| it.datum(service)).map(|it| it.publishers());
             let publishers = shown.map(|it| &it.publishers).or(stored);
             refresh.merges_until = self.now + merge_interval(publishers.map_or(0, |it| it.len()));
             refresh.due_at = refresh.merges_until;

@@ -441,8 +441,7 @@ impl SessionRegistrations {
         clients: &ClientSelector,
         actions: &mut Vec<RegistrationAction>,
     ) -> usize {
-        let claims = self.ledger.claims_for(connect_id, clients);
-        let claims: Vec<_> = claims.cloned().collect();
+        let claims: Vec<_> = self.ledger.claims_for(connect_id, clients).cloned().collect();
         let count = claims.len();
         for (register_id, data_info_id) in claims {
             self.ledger.unindex_claim(connect_id, &data_info_id, &register_id);

@@ -37,9 +37,10 @@ impl ServiceIndex {
 
     /// The services in this range of ring hashes.
     pub(super) fn within(&self, hashes: RangeInclusive<u64>) -> impl Iterator<Item = &DataInfoId> {
-        let services = self.services.range((*hashes.start(), None)..);
-        let services = services.take_while(move |(hash, _)| hash <= hashes.end());
-        services.filter_map(|(_, id)| id.as_ref())
+        self.services
+            .range((*hashes.start(), None)..)
+            .take_while(move |(hash, _)| hash <= hashes.end())
+            .filter_map(|(_, id)| id.as_ref())
     }
 }
 

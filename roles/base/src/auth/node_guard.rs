@@ -110,8 +110,9 @@ impl NodeGuard {
         match credential {
             Credential::Token(token) => guard.provisional_login(token, now_ms),
             Credential::Password(name, given) if keys.is_provisional(name) => {
-                let claim = keys.provisional_claim(name, given);
-                let claim = claim.filter(|it| self.delay(address, it).is_zero())?;
+                let claim = keys
+                    .provisional_claim(name, given)
+                    .filter(|it| self.delay(address, it).is_zero())?;
                 let hash = lock(&self.passwords.cache).provisional_hash(&claim);
                 if hash.is_none() {
                     // The result shows that no other client uses this password, even if it is never hashed.

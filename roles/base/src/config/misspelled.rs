@@ -46,8 +46,10 @@ pub(super) fn intended<'a>(
         [format!("{section}{key}"), key.to_owned()]
             .map(|it| (it, environment_variable(section, key)))
     });
-    let others = HTTP_GUESSES.map(|guess| (guess, HTTP_VARIABLE)).into_iter();
-    let others = others.chain([("config", CONFIG_VARIABLE), ("configfile", CONFIG_VARIABLE)]);
+    let others = HTTP_GUESSES
+        .map(|guess| (guess, HTTP_VARIABLE))
+        .into_iter()
+        .chain([("config", CONFIG_VARIABLE), ("configfile", CONFIG_VARIABLE)]);
     let candidates = others.map(|(guess, it)| (guess.to_owned(), it.to_owned())).chain(settings);
     let similar = candidates.filter_map(|(guess, variable)| Some((edits(&guess)?, variable)));
     similar.min_by_key(|(edits, _)| *edits).map(|(_, variable)| variable)

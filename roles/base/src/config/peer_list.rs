@@ -43,8 +43,8 @@ impl Config {
     /// comes first, because DNS may not know a new container yet.
     fn own_entry(&self, settings: &mut RawSettings) -> Option<Advertise> {
         let port = self.cluster.listen.port();
-        let entries = self.cluster.meta.iter().filter(|it| it.port() == port);
-        let entries: Vec<_> = entries.map(|it| &it.0).collect();
+        let entries: Vec<_> =
+            self.cluster.meta.iter().filter(|it| it.port() == port).map(|it| &it.0).collect();
         let name = self.node.name();
         let named = only(entries.iter().filter(|it| is_same_host(it.host(), &name)));
         if named.is_some() || settings.is_for_command {
@@ -52,8 +52,9 @@ impl Config {
         }
         let (local, mut unresolved) = (all_addresses(), Vec::new());
         let is_local = |entry: &&Advertise| {
-            let addresses = (entry.host(), port).to_socket_addrs();
-            let addresses = addresses.map_err(|_| unresolved.push(entry.host().to_owned()));
+            let addresses = (entry.host(), port)
+                .to_socket_addrs()
+                .map_err(|_| unresolved.push(entry.host().to_owned()));
             addresses.is_ok_and(|mut all| all.any(|it| local.contains(&it.ip())))
         };
         let found: Vec<_> = entries.into_iter().filter(is_local).collect();

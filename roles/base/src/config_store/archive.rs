@@ -182,8 +182,10 @@ impl<R: Read + Seek> ExportReader<'_, R> {
                 "the content is empty, which Nacos clients treat as a missing entry".to_owned()
             );
         }
-        let kind = attributes.kind.as_deref();
-        let kind = kind.map_or(inferred_kind(data_id), |it| known_kind(it).unwrap_or(it));
+        let kind = attributes
+            .kind
+            .as_deref()
+            .map_or(inferred_kind(data_id), |it| known_kind(it).unwrap_or(it));
         let described = ConfigAttributes {
             kind: kind.into(),
             app: attributes.app.unwrap_or_default().into(),
@@ -203,8 +205,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
     /// The bytes of a file. The size that the archive states is not trusted.
     fn decompress(&mut self, file: &ArchivedFile, limit: usize) -> Result<Vec<u8>, String> {
         let unreadable = |error: &dyn std::error::Error| format!("cannot unpack the file: {error}");
-        let source = self.zip.by_index(file.index);
-        let source = source.map_err(|error| unreadable(&error))?;
+        let source = self.zip.by_index(file.index).map_err(|error| unreadable(&error))?;
         let stated_bytes = source.size();
         if source.is_symlink() {
             return Err("the file is a symbolic link".to_owned());
@@ -279,8 +280,8 @@ mod tests {
             app: "007".into(),
             description: " \"a\": \\ #\r\n\0\u{85}\u{2028}\u{feff}😀".into(),
         };
-        let entry = ConfigEntry::new(key, "a\r\n".into(), attributes, 0);
-        let entry = entry.and_then(|it| it.with_tags("a,b")?.with_data_key("k=="));
+        let entry = ConfigEntry::new(key, "a\r\n".into(), attributes, 0)
+            .and_then(|it| it.with_tags("a,b")?.with_data_key("k=="));
         let entry = entry.expect("a small entry");
 
         let [older, newer] = [ExportFormat::V1, ExportFormat::V2].map(|format| {

@@ -93,8 +93,7 @@ impl TaskDriver {
 
     /// Serves one connection until it ends, and returns the reason.
     async fn serve(&self, socket: ServerSocket) -> Result<Infallible, String> {
-        let stream = TcpStream::from_std(socket.stream);
-        let mut stream = stream.map_err(|error| error.to_string())?;
+        let mut stream = TcpStream::from_std(socket.stream).map_err(|error| error.to_string())?;
         self.registry.connected(self.member, &socket.server, socket.endpoints);
         let mut link = ServerLink::new(Arc::clone(&self.registry), self.member, socket.tls_mode);
         let mut alarm = pin!(sleep(Duration::ZERO));

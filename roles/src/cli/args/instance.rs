@@ -87,9 +87,11 @@ pub struct InstanceArgs {
 }
 
 fn weight(text: &str) -> Result<serde_json::Number, &'static str> {
-    let weight = text.parse().ok().filter(|it| (0.0..=10_000.0).contains(it));
-    let weight = weight.and_then(serde_json::Number::from_f64);
-    weight.ok_or("must be a number from 0 to 10000")
+    text.parse()
+        .ok()
+        .filter(|it| (0.0..=10_000.0).contains(it))
+        .and_then(serde_json::Number::from_f64)
+        .ok_or("must be a number from 0 to 10000")
 }
 
 fn entry(text: &str) -> Result<(String, String), &'static str> {

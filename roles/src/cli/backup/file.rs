@@ -25,8 +25,8 @@ pub(super) struct BackupFile {
 impl BackupFile {
     /// The error says why the text is not a backup.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let documents = serde_json::Deserializer::from_str(text).into_iter();
-        let documents: Result<Vec<Value>, _> = documents.collect();
+        let documents: Result<Vec<Value>, _> =
+            serde_json::Deserializer::from_str(text).into_iter().collect();
         let mut documents = documents.map_err(|error| error.to_string())?;
         match documents.as_mut_slice() {
             [] => Err("it is empty".to_owned()),

@@ -56,11 +56,11 @@ impl Ledger {
 
     /// Writes the files that have records.
     pub(super) fn save(&self) -> Result<(), CertificateError> {
-        let issued = self.issued.iter();
-        let issued =
-            issued.map(|it| format!("{} {} {}\n", hex(&it.serial), it.not_before_s, it.name));
-        let revoked = self.revoked.iter();
-        let revoked = revoked.map(|(serial, name)| format!("{} {name}\n", hex(serial)));
+        let issued = self
+            .issued
+            .iter()
+            .map(|it| format!("{} {} {}\n", hex(&it.serial), it.not_before_s, it.name));
+        let revoked = self.revoked.iter().map(|(serial, name)| format!("{} {name}\n", hex(serial)));
         for (file, text) in [
             (&self.issued_file, issued.collect::<String>()),
             (&self.revoked_file, revoked.collect()),

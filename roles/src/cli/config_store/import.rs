@@ -31,8 +31,10 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
         return Ok(Output::line(format!("Imported into namespace {namespace}: {counts}")));
     }
     let counts = counts(&plan, invalid);
-    let rows = records.into_iter().zip(plan.actions);
-    let rows = rows.map(|(it, action)| [outcome(action).to_owned(), it.group, it.data_id]);
+    let rows = records
+        .into_iter()
+        .zip(plan.actions)
+        .map(|(it, action)| [outcome(action).to_owned(), it.group, it.data_id]);
     let summary = format!("Dry run for namespace {namespace}: {counts}; nothing was changed");
     Ok(table(["WOULD BE", "GROUP", "DATA_ID"], rows).then(Output::line(summary)))
 }
@@ -71,10 +73,11 @@ fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize)
 
 /// Why the plan cannot be carried out, one line each.
 fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
-    let conflicts = records.iter().zip(&plan.actions);
-    let conflicts = conflicts.filter(|(_, action)| **action == ImportAction::Abort);
-    let conflicts =
-        conflicts.map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
+    let conflicts = records
+        .iter()
+        .zip(&plan.actions)
+        .filter(|(_, action)| **action == ImportAction::Abort)
+        .map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
     let mut lines: Vec<_> = conflicts.collect();
     if !lines.is_empty() {
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
@@ -88,9 +91,12 @@ fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
 fn counts(report: &ImportReport, invalid: usize) -> String {
     use ImportAction::{Create, Overwrite, Skip, Unchanged};
     let counts = [Create, Overwrite, Unchanged, Skip].map(|it| (count(report, it), outcome(it)));
-    let counts = counts.into_iter().chain([(invalid, "invalid")]);
-    let counts = counts.filter(|(count, _)| *count > 0);
-    let counts: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
+    let counts: Vec<_> = counts
+        .into_iter()
+        .chain([(invalid, "invalid")])
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!("{count} {what}"))
+        .collect();
     counts.join(", ")
 }
 

@@ -156,8 +156,8 @@ impl CatalogReader {
         self.read_details(job)?;
         self.is_resuming &= self.services.values().any(TrackedService::is_urgent);
 
-        let services = self.services.iter();
-        let mut services = services.map(|(id, it)| (id.clone(), Arc::clone(&it.current))).collect();
+        let mut services =
+            self.services.iter().map(|(id, it)| (id.clone(), Arc::clone(&it.current))).collect();
         if self.frozen_at.is_some() {
             self.clients.correct_all(&mut services, &self.unread_namespaces);
         }

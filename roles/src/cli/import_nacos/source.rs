@@ -161,8 +161,10 @@ impl NacosSource {
             .iter()
             .map(|it| text(&it["namespace"]))
             .chain(used.into_iter().flatten().map(|(id, _)| id.as_str()))
-            .chain([PUBLIC_NAMESPACE]);
-        let ids = ids.filter(|it| !it.is_empty()).map(str::to_owned).collect();
+            .chain([PUBLIC_NAMESPACE])
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect();
         Ok(NacosNamespaces { created, ids, has_all_used: used.is_some() })
     }
 

@@ -109,8 +109,9 @@ fn is_fully_read(catalog: &NacosCatalog, id: &DataInfoId, stored: Option<&String
 
 /// Records the outcome of a value that needs no write.
 fn needs_write(job: &ImportJob<'_>, (id, value): ValueChange<'_>, stored: Option<&str>) -> bool {
-    let (kind, name, limit) =
-        (kind_of(id), name_of(id), limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX);
+    let kind = kind_of(id);
+    let name = name_of(id);
+    let limit = limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX;
     let (nacos, rollcall) =
         (value.map(|it| job.version(it)), stored.map(|it| version(job, id, it)));
     let (mark, bytes) = (job.mark(kind, &name), value.map_or(0, str::len));

@@ -48,9 +48,11 @@ struct SourceAddress {
 
 impl SourceAddress {
     fn text(self) -> String {
-        let joined = self.ip_address.map(|ip| SocketAddr::new(ip, self.port));
-        let joined = joined.map(|it| it.to_string());
-        joined.or(self.address_string).unwrap_or_default()
+        self.ip_address
+            .map(|ip| SocketAddr::new(ip, self.port))
+            .map(|it| it.to_string())
+            .or(self.address_string)
+            .unwrap_or_default()
     }
 }
 

@@ -45,8 +45,8 @@ pub fn publish(
     let renew =
         |node: &CommandClient| node.confirmed(&node.request("PUT", &renew_path, "")?).map(drop);
     let (sender, ended) = mpsc::sync_channel(1);
-    let forwarder = command.as_ref().map(|_| SignalForwarder::catch());
-    let forwarder = forwarder.transpose().map_err(failed)?;
+    let forwarder =
+        command.as_ref().map(|_| SignalForwarder::catch()).transpose().map_err(failed)?;
     if forwarder.is_none() {
         let sender = sender.clone();
         signal::on_stop(move || drop(sender.send(Ok(0)))).map_err(failed)?;

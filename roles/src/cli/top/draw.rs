@@ -122,9 +122,10 @@ fn health_of(view: &TopView, lines: usize) -> Text<'_> {
 }
 
 fn draw_counts(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
-    let rows = view.counts.iter();
-    let rows =
-        rows.map(|[name, count, rate]| Row::new([plain(name), number(count).bold(), plain(rate)]));
+    let rows = view
+        .counts
+        .iter()
+        .map(|[name, count, rate]| Row::new([plain(name), number(count).bold(), plain(rate)]));
     let widths = [Constraint::Length(13), Constraint::Length(9), Constraint::Fill(1)];
     frame.render_widget(Table::new(rows, widths).column_spacing(1), area);
 }
@@ -132,9 +133,10 @@ fn draw_counts(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
 fn draw_latency(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let until = format!("Latency, {}", view.latency_period);
     let head = Row::new([plain(&until), number("p50"), number("p99")]).dim();
-    let rows = view.latency.iter();
-    let rows =
-        rows.map(|[name, median, high]| Row::new([plain(name), number(median), number(high)]));
+    let rows = view
+        .latency
+        .iter()
+        .map(|[name, median, high]| Row::new([plain(name), number(median), number(high)]));
     let widths = [Constraint::Fill(1), Constraint::Length(7), Constraint::Length(7)];
     let table = Table::new(rows, widths).header(head).column_spacing(1);
     frame.render_widget(table, area);

@@ -23,8 +23,10 @@ pub(super) struct TopSample {
 
 impl TopSample {
     pub(super) fn fetch(client: &CommandClient, options: &TopOptions) -> Result<Self, StatusError> {
-        let of = options.node.as_deref();
-        let of = of.map_or(String::new(), |node| format!("?node={}", escaped(node)));
+        let of = options
+            .node
+            .as_deref()
+            .map_or(String::new(), |node| format!("?node={}", escaped(node)));
         let named = escaped(&options.search);
         let status = status::fetch(client)?;
         // A node with a stalled core has no load figures, and the faults say why.

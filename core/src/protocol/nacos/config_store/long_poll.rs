@@ -90,11 +90,10 @@ mod tests {
 
     #[test]
     fn a_line_has_three_or_four_fields_and_may_be_encoded_again() {
-        let expected = [("a", "", ""), ("b", "m", "dev"), ("c", "m", "")];
-        let expected = expected.map(|(data_id, md5, tenant)| ListenedConfig {
-            name: name(data_id, tenant),
-            md5: md5.to_owned(),
-        });
+        let expected =
+            [("a", "", ""), ("b", "m", "dev"), ("c", "m", "")].map(|(data_id, md5, tenant)| {
+                ListenedConfig { name: name(data_id, tenant), md5: md5.to_owned() }
+            });
 
         for text in [
             "a\x02G\x02\x01b\x02G\x02m\x02dev\x01c\x02G\x02m\x02\x01",

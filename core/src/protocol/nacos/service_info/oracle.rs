@@ -53,8 +53,9 @@ fn candidates<'a>(
             let Some(parsed) = InstanceText::parse(&text) else {
                 continue;
             };
-            let cluster = visibility.cluster_of(&publisher.register_id, &publisher.zone);
-            let cluster = cluster.unwrap_or_else(|| parsed.cluster());
+            let cluster = visibility
+                .cluster_of(&publisher.register_id, &publisher.zone)
+                .unwrap_or_else(|| parsed.cluster());
             let address =
                 ListPlace::new(parsed.host, parsed.port, &cluster, &publisher.register_id);
             let (is_enabled, is_healthy) = (parsed.is_enabled(), parsed.is_healthy());

@@ -244,8 +244,8 @@ mod tests {
         let instances = [
             "10.0.0.1:80?nacos.enabled=false",
             "10.0.0.2:80?nacos.healthy=false&nacos.cluster=EAST",
-        ];
-        let instances = instances.map(|text| Instance::parse(text).expect("an instance"));
+        ]
+        .map(|text| Instance::parse(text).expect("an instance"));
         let id = DataInfoId::new("shop", "", "G");
         let summary = |protect_threshold, instances| {
             let settings = ServiceSettings { protect_threshold, ..ServiceSettings::default() };

@@ -61,8 +61,7 @@ pub fn listing(is_on: impl Fn(NacosSwitch) -> bool) -> Value {
 pub fn parse_change(entry: &str, value: &str) -> Result<Option<(NacosSwitch, bool)>, String> {
     let value = value.trim().to_ascii_lowercase();
     if let Some(switch) = NacosSwitch::ALL.into_iter().find(|it| it.name() == entry) {
-        let is_on = value.parse();
-        let is_on = is_on.map_err(|_| format!("switch {entry} must be true or false"))?;
+        let is_on = value.parse().map_err(|_| format!("switch {entry} must be true or false"))?;
         return Ok(Some((switch, is_on)));
     }
     // A node reports UP whenever it can serve.

@@ -141,10 +141,8 @@ mod tests {
     /// One connection with `PUSHES` unacknowledged pushes of different services, sent evenly over
     /// half the timeout.
     fn unanswered() -> (PushScheduler, ConnectionTable, Stats) {
-        let (mut pushes, mut connections) = (
-            PushScheduler::new(Seed(1), Name::from("here"), BudgetShare::default()),
-            ConnectionTable::default(),
-        );
+        let mut pushes = PushScheduler::new(Seed(1), Name::from("here"), BudgetShare::default());
+        let mut connections = ConnectionTable::default();
         let peer: SocketAddr = "127.0.0.1:1".parse().expect("an address");
         connections.open(0, CONNECT_ID, 0, peer, peer);
         let connection = connections.find(CONNECT_ID).expect("just opened");

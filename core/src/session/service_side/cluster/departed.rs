@@ -111,8 +111,7 @@ impl DepartureRecorder<'_> {
         for publisher in viewed.filter(|it| !listed.contains(&it.register_id)) {
             self.record_seen(publisher);
         }
-        let own = self.registrations.active(self.service);
-        let own = own.map(|it| &it.register_id);
+        let own = self.registrations.active(self.service).map(|it| &it.register_id);
         // Hash tables have no stable order.
         let missing: BTreeSet<_> = own.filter(|id| !listed.contains(id)).collect();
         for id in missing {

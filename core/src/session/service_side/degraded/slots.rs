@@ -71,8 +71,7 @@ impl DegradedSlots {
     fn is_blocked(&self, table: &SlotTable, row: &SlotRow) -> bool {
         let learner = row.learner().map(|it| it.node);
         let awaited = [Some(row.owner), row.first_replica, learner, row.handoff_from];
-        let sessions = table.sessions().iter().map(|it| it.node);
-        let sessions = sessions.filter(|_| row.awaits_sessions());
+        let sessions = table.sessions().iter().map(|it| it.node).filter(|_| row.awaits_sessions());
         let mut awaited = awaited.into_iter().flatten().chain(sessions);
         awaited.any(|node| self.unreachable.contains(&node))
     }

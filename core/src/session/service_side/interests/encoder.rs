@@ -97,11 +97,11 @@ impl<'a> ListEncoder<'a> {
                     forms = available_forms(&forms, threshold, slice)?;
                 }
                 if encoding == Encoding::Bolt {
-                    let zones =
-                        forms.chunk_by(|one, other| one.publisher.zone == other.publisher.zone);
-                    let zones = zones.map(|zone| {
-                        (&*zone[0].publisher.zone, zone.iter().map(|it| &it.publisher.boxes))
-                    });
+                    let zones = forms
+                        .chunk_by(|one, other| one.publisher.zone == other.publisher.zone)
+                        .map(|zone| {
+                            (&*zone[0].publisher.zone, zone.iter().map(|it| &it.publisher.boxes))
+                        });
                     return Ok(received_data::encode_body(zones));
                 }
                 if !self.fits(&forms, encoding, slice)? {
@@ -211,8 +211,8 @@ fn edited_forms<'e>(
             forms.push(&**published);
             continue;
         };
-        let (cell, publisher) =
-            (&overridden.forms[usize::from(includes_metadata)], &published.publisher);
+        let cell = &overridden.forms[usize::from(includes_metadata)];
+        let publisher = &published.publisher;
         let apply = |_: &Publisher| {
             overrides
                 .apply(std::slice::from_ref(publisher), includes_metadata, growth_max)?
@@ -256,9 +256,9 @@ fn available_forms<'e>(
 /// The `data` map of a push.
 fn encode_zones(zones: &[Zone], visibility: Visibility) -> Vec<u8> {
     let zones = zones.iter().map(|zone| {
-        let visible = zone.iter();
-        let visible =
-            visible.filter(move |publisher| visibility.is_visible(&publisher.register_id, false));
+        let visible = zone
+            .iter()
+            .filter(move |publisher| visibility.is_visible(&publisher.register_id, false));
         (&**zone.name(), visible.map(|publisher| &publisher.boxes))
     });
     received_data::encode_body(zones)

@@ -127,8 +127,10 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(data_info_id) else {
             return false;
         };
-        let until = watched.merges_until.filter(|until| *until > now);
-        let until = until.filter(|_| watched.waiting.is_empty());
+        let until = watched
+            .merges_until
+            .filter(|until| *until > now)
+            .filter(|_| watched.waiting.is_empty());
         if let Some(until) = until {
             watched.postponed_until = Some(until);
             self.postponed.insert((until, data_info_id.clone()));
@@ -217,8 +219,8 @@ mod tests {
         let (id, core, start) = (DataInfoId::new("s", "", "G"), CoreId(0), Instant::default());
         let version = |number: u64| (0..number).fold(DatumVersion::UNKNOWN, |it, _| it.successor());
         let is_sent = |interests: &mut Interests, number, bytes| {
-            let (list, mut actions) =
-                (vec![Arc::new(Publisher::sample(&[&"x".repeat(bytes)]))], Vec::new());
+            let list = vec![Arc::new(Publisher::sample(&[&"x".repeat(bytes)]))];
+            let mut actions = Vec::new();
             interests.on_snapshot(id.clone(), version(number), list, &mut actions);
             interests.send_due_bodies(
                 start + Duration::from_millis(10 * number),

@@ -69,8 +69,8 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> bool {
         let id = &lease.register_id;
-        let claims = self.ledger.find(service, id);
-        let claims = claims.filter(|it| it.is_claimed_by(lease.holder.connect_id));
+        let claims =
+            self.ledger.find(service, id).filter(|it| it.is_claimed_by(lease.holder.connect_id));
         if claims.is_none_or(|it| it.is_refused()) {
             self.unlisted_leases += 1;
             return false;

@@ -168,8 +168,7 @@ impl ClaimLedger {
         connect_id: ConnectId,
         clients: &ClientSelector,
     ) -> impl Iterator<Item = &(RegisterId, DataInfoId)> {
-        let claims = self.by_connection.get(&connect_id).into_iter();
-        let claims = claims.flat_map(ClaimSet::iter);
+        let claims = self.by_connection.get(&connect_id).into_iter().flat_map(ClaimSet::iter);
         let claim_of = move |(register_id, data_info_id): &(_, _)| {
             let mut all_claims = self.find(data_info_id, register_id)?.claims();
             all_claims.find(|publisher| publisher.holder.connect_id == connect_id)
@@ -367,9 +366,10 @@ impl ClaimLedger {
         token: Token,
         retry_token: Token,
     ) -> bool {
-        let registration = self.find_mut(data_info_id, register_id);
-        let registration = registration.filter(|it| it.last_token == token);
-        registration.map(|it| it.last_token = retry_token).is_some()
+        self.find_mut(data_info_id, register_id)
+            .filter(|it| it.last_token == token)
+            .map(|it| it.last_token = retry_token)
+            .is_some()
     }
 
     /// Raises the active claim's stamp above a removal, and returns the claim to be sent with

@@ -17,8 +17,8 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> Vec<ToSocket> {
         let connections = self.ledger.connections();
-        let affected = connections.filter(|it| it.core == core && !revocation.spared.contains(it));
-        let mut affected: Vec<_> = affected.collect();
+        let mut affected: Vec<_> =
+            connections.filter(|it| it.core == core && !revocation.spared.contains(it)).collect();
         affected.sort_unstable();
         let mut messages = Vec::new();
         for connect_id in affected {

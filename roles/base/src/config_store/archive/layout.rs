@@ -31,8 +31,7 @@ pub(super) struct Layout {
 impl ArchivedFile {
     /// Returns `None` for a directory, and for a file that an operating system added.
     fn new(index: usize, name: &str) -> Option<Self> {
-        let parts = name.splitn(DEPTH_MAX, ['/', '\\']);
-        let parts = parts.filter(|part| !matches!(*part, "" | "."));
+        let parts = name.splitn(DEPTH_MAX, ['/', '\\']).filter(|part| !matches!(*part, "" | "."));
         let path: Vec<_> = parts.map(str::to_owned).collect();
         let file = path.last().filter(|_| !name.ends_with(['/', '\\']))?;
         let is_added = file.starts_with("._")
@@ -58,9 +57,10 @@ impl ArchivedFile {
 impl Layout {
     /// The layout of an archive with these names, in order. The error says why it is not one export.
     pub(super) fn of(names: impl Iterator<Item = impl AsRef<str>>) -> Result<Self, String> {
-        let files = names.enumerate();
-        let files = files.filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref()));
-        let files: Vec<_> = files.collect();
+        let files: Vec<_> = names
+            .enumerate()
+            .filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref()))
+            .collect();
         let root = root(&files)?.to_vec();
         let is_inside = |file: &ArchivedFile| file.folder().starts_with(&root);
         let (mut files, outside): (Vec<_>, Vec<_>) = files.into_iter().partition(is_inside);

@@ -54,8 +54,9 @@ impl Metadata {
             if matches!(line, "" | "---" | "...") || line.starts_with('#') {
                 continue;
             }
-            let pair = line.split_once('=');
-            let pair = pair.and_then(|(key, app)| Some((key.trim().strip_suffix(".app")?, app)));
+            let pair = line
+                .split_once('=')
+                .and_then(|(key, app)| Some((key.trim().strip_suffix(".app")?, app)));
             let Some((key, app)) = pair else {
                 let why = format!("line {number} is not GROUP.DATA_ID.app=APPLICATION");
                 return Err(ArchiveError::invalid_item(why));
