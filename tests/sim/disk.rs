@@ -115,10 +115,13 @@ impl SimDisk {
         self.fails_until = until;
     }
 
-    /// The operations that complete by this time.
-    pub(crate) fn due(&self, until: Instant) -> Vec<usize> {
-        let due = self.in_flight.iter().filter(|it| it.at <= until);
-        due.map(|it| it.number).collect()
+    /// The oldest operation that completes by this time.
+    pub(crate) fn next_due(&self, until: Instant) -> Option<usize> {
+        self.in_flight.iter().find(|it| it.at <= until).map(|it| it.number)
+    }
+
+    pub(crate) fn completes_at(&self) -> Option<Instant> {
+        self.in_flight.iter().map(|it| it.at).min()
     }
 
     pub(crate) fn finish(&mut self, number: usize) -> DiskResult {

@@ -27,7 +27,58 @@ fn instances_are_listed_while_they_live_and_gone_in_time() {
 
 #[test]
 fn every_guarantee_holds_with_paced_pushes() {
-    holds(60, |_| true, owners::run_paced);
+    holds(40, |it| it.is_paced, |seed| owners::run(seed, None).map(drop));
+}
+
+#[test]
+fn a_third_of_the_seeds_have_three_nodes_with_nacos_clients_and_a_tenth_have_paced_lists() {
+    const SEEDS: usize = 10_000;
+    for first in [0, 1_000_000, u64::MAX / 2] {
+        let worlds = || (first..).take(SEEDS).map(Scenario::of);
+        assert!(3 * worlds().filter(|it| it.nodes == 3 && it.has_fleet).count() >= SEEDS);
+        assert!(10 * worlds().filter(|it| it.is_paced).count() >= SEEDS);
+    }
+}
+
+fn seeds_with_keys() -> impl Iterator<Item = u64> {
+    (0..).filter(|&seed| Scenario::of(seed).has_keys)
+}
+
+#[test]
+fn the_seeds_reach_keys_limits_probes_balancing_and_admission() {
+    let seeds = seeds_with_keys().filter(|&seed| Scenario::of(seed).has_balancing).take(12);
+    let runs =
+        Vec::from_iter(seeds.map(|seed| owners::run(seed, None).expect("it holds").coverage));
+    println!("{runs:#?}");
+
+    assert!(runs.iter().any(|it| it.revocations > 0));
+    assert!(runs.iter().any(|it| it.limited_requests > 0));
+    assert!(runs.iter().any(|it| it.probes > 0));
+    assert!(runs.iter().any(|it| it.has_balanced));
+    assert!(runs.iter().any(|it| it.redirects > 0));
+    assert!(runs.iter().any(|it| it.delayed_requests > 0));
+}
+
+fn worlds_with_keys_find(rule: OmittedRule, symptom: &str) {
+    assert_found(
+        seeds_with_keys().take(50).filter_map(|seed| owners::run(seed, Some(rule)).err()),
+        symptom,
+    );
+}
+
+#[test]
+fn a_core_that_does_not_reload_its_keys_keeps_a_revoked_client() {
+    worlds_with_keys_find(OmittedRule::KeysReloaded, "listed without its key");
+}
+
+#[test]
+fn a_leaked_permit_locks_an_address_out() {
+    worlds_with_keys_find(OmittedRule::PermitsReleased, "missing although it has its key");
+}
+
+#[test]
+fn without_probes_a_dead_instance_stays_healthy() {
+    worlds_with_keys_find(OmittedRule::InstancesProbed, "has the wrong health");
 }
 
 fn assert_found(failures: impl Iterator<Item = String>, symptom: &str) {
@@ -69,7 +120,7 @@ fn python_never_returns_if_a_health_check_without_a_stream_gets_301() {
 #[test]
 fn go_gives_up_its_subscriptions_after_an_error_response() {
     let is_fit = |it: Scenario| it.has_fleet && owners::is_fit_for_power_losses(it);
-    let seeds = (0..).filter(|&seed| is_fit(Scenario::of(seed))).take(100);
+    let seeds = (0..).filter(|&seed| is_fit(Scenario::basic(seed))).take(100);
     let rule = Some(OmittedRule::MissingListIsTyped);
     assert_found(
         seeds.filter_map(|seed| owners::run_power_losses(seed, rule).err()),
@@ -94,7 +145,7 @@ fn a_node_that_is_behind_takes_a_listener_back() {
 
 fn seeds_hold(seeds: &[u64]) {
     for &seed in seeds {
-        assert_eq!(owners::run(seed, None).map(drop), Ok(()));
+        assert_eq!(owners::run_basic(seed, None).map(drop), Ok(()));
     }
 }
 

@@ -1,41 +1,28 @@
-//! Deterministic simulation of the real engine. A seed decides what is lost, delayed, duplicated or
+//! Deterministic simulation of the production worker. A seed decides what is lost, delayed, duplicated or
 //! disconnected, and invariants are checked at every tick. A failure prints its seed, and the same
 //! seed fails the same way.
 
-mod client;
 mod consensus;
-mod cores;
-mod crash_points;
-mod crashes;
 mod disk;
 mod fleet;
-mod invariants;
 mod model_log;
-mod network;
-mod observer;
 mod overload;
 mod owners;
-mod planted;
 mod random;
-mod script;
 mod soak;
-mod sockets;
-mod thieves;
-mod workload;
-mod world;
 
 use std::num::NonZero;
 use std::thread;
 use std::time::Duration;
 
-use crash_points::CrashScenario;
-use owners::{OmittedRule, OutageKind, Scenario};
-use planted::PlantedBug;
-use random::Random;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::support::tables::Seed;
+
+use owners::churn::crash_points::{self, CrashScenario};
+use owners::churn::{PlantedBug, WorldSize, crashes, script, workload};
+use owners::{INTERVAL, OmittedRule, OutageKind, Scenario};
+use random::Random;
 use soak::Soak;
-use world::WorldSize;
 
 const SIZES: [WorldSize; 6] =
     [size(1, 1), size(1, 2), size(1, 5), size(2, 1), size(2, 2), size(3, 2)];
@@ -128,7 +115,7 @@ fn a_node_that_crashes_and_restarts_drops_no_live_publisher() {
 }
 
 fn crash_holds(seed: u64, size: WorldSize) {
-    for durability in [crashes::INTERVAL, Durability::Always] {
+    for durability in [INTERVAL, Durability::Always] {
         let run = |tables| crashes::run_with(seed, size, None, tables, durability);
         let trace = run(Seed(seed)).unwrap_or_else(|what| panic!("{size:?} {durability:?} {what}"));
         assert_eq!(
@@ -151,7 +138,7 @@ fn settings(durability: Durability) -> impl Iterator<Item = CrashScenario> {
 
 #[test]
 fn a_node_that_goes_down_at_any_step_of_its_disk_loses_nothing() {
-    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation);
+    settings(INTERVAL).for_each(crash_points::at_every_operation);
 }
 
 #[test]
@@ -161,12 +148,12 @@ fn a_node_that_syncs_always_loses_nothing_with_the_power_at_any_step() {
 
 #[test]
 fn a_node_that_goes_down_again_at_any_step_of_its_start_loses_nothing() {
-    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation_of_a_start);
+    settings(INTERVAL).for_each(crash_points::at_every_operation_of_a_start);
 }
 
 #[test]
 fn recovery_from_a_power_loss_resumes_after_an_early_shutdown() {
-    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation_and_stopped_early);
+    settings(INTERVAL).for_each(crash_points::at_every_operation_and_stopped_early);
 }
 
 #[test]
@@ -266,11 +253,19 @@ fn a_disk_that_was_slow_at_the_crash_may_lack_pushed_versions() {
     crash_holds(1651, size(1, 2));
 }
 
+/// Runs the basic worlds of these seeds. One with a second fault also runs without it.
 fn cluster_holds(seeds: &[u64]) {
     for &seed in seeds {
-        let ran = owners::run_without_second_fault(seed).and_then(|()| owners::run(seed, None));
-        ran.unwrap_or_else(|what| panic!("{what}"));
+        let mut scenario = Scenario::basic(seed);
+        world_holds(scenario, seed);
+        if scenario.outage.and(scenario.second_fault.take()).is_some() {
+            world_holds(scenario, seed);
+        }
     }
+}
+
+fn world_holds(scenario: Scenario, seed: u64) {
+    owners::run_with(scenario, seed, None, Seed(seed)).unwrap_or_else(|what| panic!("{what}"));
 }
 
 #[test]
@@ -386,14 +381,14 @@ fn what_the_rust_client_publishes_is_listed_wherever_it_connects() {
 fn slots_change_owners_without_effect_on_clients() {
     for seed in 1..=14 {
         let trace = owners::run(seed, None).unwrap_or_else(|what| panic!("{what}"));
-        let again = owners::run_with(seed, None, Seed(!seed));
+        let again = owners::run_with(Scenario::of(seed), seed, None, Seed(!seed));
         assert_eq!(again, Ok(trace), "seed={seed} differs from itself");
     }
 }
 
 #[test]
 fn the_restart_of_a_node_without_clients_pushes_nothing() {
-    let seeds = (0..).filter(|&seed| owners::is_fit_for_restarts(Scenario::of(seed)));
+    let seeds = (0..).filter(|&seed| owners::is_fit_for_restarts(Scenario::basic(seed)));
     for seed in seeds.take(16) {
         owners::run_restarts(seed, None).unwrap_or_else(|what| panic!("{what}"));
     }
@@ -429,7 +424,7 @@ fn a_grace_period_ends_in_time_only_if_replicas_learn_its_deadline() {
 fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
     let has_all_slots = |it: Scenario| it.nodes == usize::from(it.copies);
     let is_fit = |it: Scenario| owners::is_fit_for_restarts(it) && has_all_slots(it);
-    let seed = (0..).find(|&seed| is_fit(Scenario::of(seed)));
+    let seed = (0..).find(|&seed| is_fit(Scenario::basic(seed)));
     let run = |omitted| owners::run_restarts(seed.expect("some world fits"), omitted);
 
     assert_eq!(run(None), Ok(()));
@@ -441,7 +436,7 @@ fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
 fn a_power_loss_of_any_nodes_shortens_no_list() {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(24) as usize;
-    let seeds = (first..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::of(seed)));
+    let seeds = (first..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::basic(seed)));
     let failure = |seed| owners::run_power_losses(seed, None).err();
     let failures: Vec<_> = seeds.take(count).filter_map(failure).collect();
     assert!(failures.is_empty(), "{failures:#?}");
@@ -455,7 +450,7 @@ fn the_wait_for_an_absent_replica_does_not_restart_when_the_owner_returns() {
 
 #[test]
 fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
-    let seeds = (0..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::of(seed)));
+    let seeds = (0..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::basic(seed)));
     let run = |seed| owners::run_power_losses(seed, Some(OmittedRule::UnsyncedJournalsCount));
     let mut failures = seeds.take(8).filter_map(|seed| run(seed).err());
 
@@ -465,7 +460,12 @@ fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
 /// Runs the first worlds that have a feature.
 fn clusters_hold_with(count: usize, has_it: impl Fn(Scenario) -> bool) {
     let seeds = (0..).filter(|&seed| has_it(Scenario::of(seed)));
-    cluster_holds(&seeds.take(count).collect::<Vec<_>>());
+    seeds.take(count).for_each(|seed| world_holds(Scenario::of(seed), seed));
+}
+
+#[test]
+fn a_standalone_node_serves_all_kinds_of_client_across_crashes() {
+    clusters_hold_with(12, |it| it.is_standalone && it.has_fleet);
 }
 
 #[test]
@@ -561,11 +561,11 @@ fn may_need(rule: OmittedRule, world: Scenario) -> bool {
 fn is_needed(rule: OmittedRule, known_seed: u64) {
     const SEARCHED_MAX: usize = 10_000;
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default();
-    let others = (first..).filter(|&seed| may_need(rule, Scenario::of(seed)));
+    let others = (first..).filter(|&seed| may_need(rule, Scenario::basic(seed)));
     let mut seeds = [known_seed].into_iter().chain(others.take(SEARCHED_MAX));
     let found = seeds.find_map(|seed| {
-        let failure = owners::run(seed, Some(rule)).err()?;
-        owners::run(seed, None).is_ok().then_some(failure)
+        let failure = owners::run_basic(seed, Some(rule)).err()?;
+        owners::run_basic(seed, None).is_ok().then_some(failure)
     });
     println!("{rule:?}: {}", found.as_deref().unwrap_or("not found"));
     assert!(found.is_some(), "no invariant fails without {rule:?}");

@@ -1,6 +1,6 @@
-//! Simulates clusters of up to seven nodes with up to three cores each: the real state machines of
-//! all roles and of the membership, a model log in place of Raft, and clients that know what they
-//! published. A quarter of the worlds have a fleet of Nacos and HTTP clients beside those of Bolt.
+//! The simulated world: a standalone node, or a cluster of up to seven. Every core runs the production
+//! worker machine, and every cluster node the production membership. A model log stands in for Raft,
+//! and the clients know what they have published.
 //!
 //! Peer messages arrive in order, late or not at all, and a link may be slow or fail in one direction.
 //! Clocks are skewed and get reset. Nodes crash, freeze, stop, are declared dead while alive, and
@@ -8,13 +8,20 @@
 //! lasting outage. The invariants are checked at every push and every second, and in the end the
 //! state must converge.
 
+mod admission;
+mod balancing;
+mod bolt;
+mod channels;
+pub(crate) mod churn;
 mod clients;
 mod control;
+mod cores;
 mod faults;
 mod fleet;
 mod followers;
 mod founding;
 mod graces;
+mod host;
 mod invariants;
 mod journals;
 mod links;
@@ -40,7 +47,6 @@ mod serving;
 mod slow_cores;
 mod slow_links;
 mod sockets;
-mod workers;
 mod zones;
 
 use std::time::Duration;
@@ -56,7 +62,7 @@ pub(crate) use omissions::OmittedRule;
 pub(crate) use overload::{OverloadFault, OverloadPlan, run_overload};
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};
-pub(crate) use scenario::{OutageKind, Scenario};
+pub(crate) use scenario::{INTERVAL, OutageKind, Scenario};
 pub(crate) use second_faults::SecondFault;
 
 const TICK: Duration = Duration::from_millis(10);
@@ -70,37 +76,49 @@ const SETTLING: Duration = Duration::from_secs(3);
 const NODES_MAX: usize = 7;
 const NEVER: Instant = Instant(u64::MAX);
 
-/// Runs one seed. Returns the digest of what was pushed, or the first violated invariant.
-pub(crate) fn run(seed: u64, omitted: Option<OmittedRule>) -> Result<u64, String> {
-    run_with(seed, omitted, Seed(seed))
+/// What a run has exercised. A check proves nothing in worlds that never reach it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Coverage {
+    /// Checks that found the registrations of a removed key gone.
+    pub(crate) revocations: u32,
+    /// Requests that a connection limit has refused.
+    pub(crate) limited_requests: u32,
+    /// Requests that admission control has held back.
+    pub(crate) delayed_requests: u32,
+    /// Probes of persistent instances.
+    pub(crate) probes: u32,
+    /// gRPC clients that were sent to a named node.
+    pub(crate) redirects: u32,
+    /// Whether a round of balancing has moved a client.
+    pub(crate) has_balanced: bool,
 }
 
-/// Like `run`, with this hash seed, which must not affect the result.
+/// The result of a run in which every invariant has held.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct RunSummary {
+    /// A digest of what was pushed.
+    digest: u64,
+    pub(crate) coverage: Coverage,
+}
+
+/// Runs the world of a seed. Returns the first violated invariant.
+pub(crate) fn run(seed: u64, omitted: Option<OmittedRule>) -> Result<RunSummary, String> {
+    run_with(Scenario::of(seed), seed, omitted, Seed(seed))
+}
+
+/// Like `run`, in the seed's [basic](Scenario::basic) world.
+pub(crate) fn run_basic(seed: u64, omitted: Option<OmittedRule>) -> Result<RunSummary, String> {
+    run_with(Scenario::basic(seed), seed, omitted, Seed(seed))
+}
+
+/// Like `run`, in this world. The hash seed `tables` must not affect the result.
 pub(crate) fn run_with(
+    scenario: Scenario,
     seed: u64,
     omitted: Option<OmittedRule>,
     tables: Seed,
-) -> Result<u64, String> {
-    run_world(ClusterWorld::new(seed, omitted, tables))
-}
-
-/// Runs a seed with paced pushes.
-pub(crate) fn run_paced(seed: u64) -> Result<(), String> {
-    let scenario = Scenario { is_paced: true, ..Scenario::of(seed) };
-    run_world(ClusterWorld::of(scenario, seed, None, Seed(seed))).map(drop)
-}
-
-/// Runs a world that has a second fault without it. A regression seed may need that run.
-pub(crate) fn run_without_second_fault(seed: u64) -> Result<(), String> {
-    let mut scenario = Scenario::of(seed);
-    if scenario.outage.and(scenario.second_fault.take()).is_some() {
-        run_world(ClusterWorld::of(scenario, seed, None, Seed(seed)))?;
-    }
-    Ok(())
-}
-
-fn run_world(mut world: ClusterWorld) -> Result<u64, String> {
-    let seed = world.seed;
+) -> Result<RunSummary, String> {
+    let mut world = ClusterWorld::of(scenario, seed, omitted, tables);
     world.log(|| format!("seed={seed} {:?}", world.scenario));
     let mut ticks = world.scenario.outage.map_or(BUSY_TICKS, |_| BUSY_TICKS / 2);
     while ticks > 0 {
@@ -126,5 +144,5 @@ fn run_world(mut world: ClusterWorld) -> Result<u64, String> {
         world.kill(node);
     }
     world.verdict()?;
-    Ok(world.trace)
+    Ok(RunSummary { digest: world.trace, coverage: world.coverage })
 }

@@ -61,10 +61,9 @@ fn run(seed: u64) -> Result<(), String> {
     owners::run(seed, None)?;
     match seed % 101 {
         0 => owners::run_drills(seed, None).map_err(|it| format!("drills of {it}")),
-        1..4 if owners::is_fit_for_power_losses(Scenario::of(seed)) => {
+        1..4 if owners::is_fit_for_power_losses(Scenario::basic(seed)) => {
             owners::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
         }
-        4..8 => owners::run_paced(seed).map_err(|it| format!("pacing of {it}")),
         _ => Ok(()),
     }
 }

@@ -5,23 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::meta::MetaState;
-use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::meta::cluster::{ClusterCommand, NodeRecord};
 use rollcall_core::meta::cluster_settings::ConfiguredSettings;
 use rollcall_core::meta::consensus::Consensus;
 use rollcall_core::meta::membership::{
     Action, Event, LocalStatus, Membership, MembershipOptions, Notice, Phase, Source,
 };
 use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
-use rollcall_core::model::names::NodeId;
-use rollcall_core::{limits, session};
+use rollcall_core::meta::{MetaCommand, MetaState, drained};
+use rollcall_core::model::names::{CoreId, NodeId};
+use rollcall_core::worker::{ClusterTopology, CoreReport, Ticket, ToCore};
 
-use super::fleet::GatewayInput;
+use super::balancing::SimBalancer;
+use super::fleet::config_key;
 use super::followers::LinkFollower;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
-use super::workers::CoreInput;
 use super::{NEVER, TICK};
 use crate::model_log::ModelConsensus;
 
@@ -33,6 +34,7 @@ pub(super) struct SimControl {
     /// The Raft member of a meta node.
     raft: Option<ModelConsensus>,
     pub(super) follower: Option<LinkFollower>,
+    pub(super) balancer: SimBalancer,
     /// Events, with the times at which they arrive.
     inbox: Vec<(Instant, Event)>,
     /// The next arrival or timeout.
@@ -75,6 +77,7 @@ impl ClusterWorld {
         };
         SimControl {
             raft: me.roles.meta.then(|| self.start_raft(me.id)),
+            balancer: SimBalancer::new(me.id),
             membership: Membership::new(MembershipOptions {
                 me,
                 settings,
@@ -104,8 +107,8 @@ impl ClusterWorld {
 
     /// Gives the membership of a node an event at this time, unless the node is down.
     pub(super) fn notify(&mut self, node: usize, at: Instant, event: Event) {
-        if let Some(process) = &mut self.processes[node] {
-            process.control.receive(at, event);
+        if let Some(control) = self.processes[node].as_mut().and_then(|it| it.control.as_mut()) {
+            control.receive(at, event);
         }
     }
 
@@ -130,7 +133,7 @@ impl ClusterWorld {
                 has_events = true;
             }
         }
-        let control = &mut self.process_mut(node).control;
+        let control = self.process_mut(node).control_mut();
         if !has_events && now.monotonic < control.wakes_at {
             return;
         }
@@ -138,12 +141,12 @@ impl ClusterWorld {
         for (_, event) in inbox.extract_if(.., |(at, _)| *at <= now.monotonic) {
             self.handle_at_member(node, event);
         }
-        let control = &mut self.process_mut(node).control;
+        let control = self.process_mut(node).control_mut();
         inbox.append(&mut control.inbox);
         control.inbox = inbox;
         self.handle_timeouts(node);
         let process = self.process_mut(node);
-        let control = &mut process.control;
+        let control = process.control_mut();
         let arrivals = control.inbox.iter().map(|(at, _)| *at);
         control.wakes_at = arrivals.chain(control.membership.next_timeout()).min().unwrap_or(NEVER);
         let is_ready = control.membership.problem().is_none() && !control.is_draining();
@@ -155,25 +158,25 @@ impl ClusterWorld {
         if source == Source::Raft && self.is_raft_silent(node) {
             return None;
         }
-        self.process_mut(node).control.consensus(source)
+        self.process_mut(node).control_mut().consensus(source)
     }
 
     fn handle_at_member(&mut self, node: usize, event: Event) {
         self.log(|| format!("n{} membership receives {event:?}", node + 1));
         let (now, mut actions) = (self.now_at(node), std::mem::take(&mut self.actions));
-        self.process_mut(node).control.membership.handle(now, event, &mut actions);
+        self.process_mut(node).control_mut().membership.handle(now, event, &mut actions);
         self.perform_actions(node, actions);
     }
 
     fn handle_timeouts(&mut self, node: usize) {
         let now = self.now_at(node);
         for _ in 0..TIMEOUTS_PER_TURN_MAX {
-            let membership = &self.process(node).control.membership;
+            let membership = &self.process(node).control().membership;
             if membership.next_timeout().is_none_or(|at| now.monotonic < at) {
                 return;
             }
             let mut actions = std::mem::take(&mut self.actions);
-            self.process_mut(node).control.membership.handle_timeout(now, &mut actions);
+            self.process_mut(node).control_mut().membership.handle_timeout(now, &mut actions);
             self.perform_actions(node, actions);
         }
         self.report(format!("the membership of n{} spins", node + 1));
@@ -198,7 +201,7 @@ impl ClusterWorld {
                 }
             }
             Action::StartFollowing(after) => self.start_following(node, after),
-            Action::StopFollowing => self.process_mut(node).control.follower = None,
+            Action::StopFollowing => self.process_mut(node).control_mut().follower = None,
             // Peers that are still in the old generation are refused.
             Action::EnterGeneration(_) => {
                 (0..self.processes.len()).for_each(|other| self.cut(node, other))
@@ -217,25 +220,20 @@ impl ClusterWorld {
                     self.send_to_member(node, to, Event::Summary(id, summary.clone()));
                 }
             }
-            Action::ProbeCore(core) => self.probe_core(node, core),
+            Action::ProbeCore(core) => self.core_mut(node, core).is_probed = true,
             Action::ProbePorts(peer) => self.probe_ports(node, peer),
             Action::SetUnreachable(peers) => self.set_unreachable(node, &peers),
-            Action::MoveClients(window) => self.broadcast(node, || CoreInput::MoveClients(window)),
+            Action::MoveClients(window) => self.broadcast(node, || ToCore::Evacuate(window)),
             Action::Log(Notice::RemovingUnresponsive(peer)) => self.check_removal(&peer),
             Action::Log(Notice::RemovingUnreachable(peer)) => {
                 self.check_removal(&peer);
                 self.forget_history_if_sacrificed(peer.id);
             }
-            Action::SetLoad(signs) => self.broadcast(node, || CoreInput::Load(signs)),
-            Action::SetCutOff(it) => self.tell_gateways(node, |_| GatewayInput::CutOff(it)),
-            Action::SetBehind(it) => self.tell_gateways(node, |_| GatewayInput::Behind(it)),
-            Action::ApplySettings(it) => {
-                self.tell_gateways(node, |_| GatewayInput::Apply(it.clone()))
-            }
-            Action::ReplaceSettings => self.tell_gateways(node, |world| {
-                let state = world.process(node).control.membership.state();
-                GatewayInput::Replace(Box::new(state.settings().clone()))
-            }),
+            Action::SetLoad(signs) => self.broadcast(node, || ToCore::Load(signs)),
+            Action::SetCutOff(it) => self.broadcast(node, || ToCore::CutOff(it)),
+            Action::SetBehind(it) => self.broadcast(node, || ToCore::Behind(it)),
+            Action::ApplySettings(command) => self.apply_setting(node, &command),
+            Action::ReplaceSettings => self.replace_settings(node),
             // The simulated links read the identity from the machine.
             Action::Applied(..)
             | Action::Restored(_)
@@ -247,19 +245,82 @@ impl ClusterWorld {
         }
     }
 
-    pub(super) fn broadcast(&mut self, node: usize, input: impl Fn() -> CoreInput) {
-        for core in self.cores_of(node) {
-            self.post(node, core, input());
+    pub(super) fn on_core_report(&mut self, node: usize, core: CoreId, report: CoreReport) {
+        let now = self.now.monotonic;
+        match report {
+            CoreReport::Probed(core, links, stored) => {
+                self.notify(node, now, Event::CoreStores(core, stored));
+                self.notify(node, now, Event::CoreProbed { core, links });
+            }
+            CoreReport::Load(signs) => self.notify(node, now, Event::CoreLoad(signs)),
+            CoreReport::Owner(report) if !self.is_lost_in_storm() => {
+                self.notify(node, now, Event::Owner(report))
+            }
+            CoreReport::EndOverride(ending) => self.check_ending(&ending),
+            CoreReport::Drained => self.core_mut(node, core).is_drained = true,
+            CoreReport::Owner(_) | CoreReport::Done(..) => {}
         }
+    }
+
+    /// Commits a change of the settings. A standalone node applies it at once.
+    pub(super) fn commit_setting(&mut self, command: MetaCommand) {
+        self.meta.log.commit_admin_command(ClusterCommand::Admin(command.clone()));
+        if self.scenario.is_standalone && self.processes[0].is_some() {
+            self.apply_setting(0, &command);
+        }
+    }
+
+    /// The settings that a running node has applied.
+    fn settings_at(&self, node: usize) -> MetaState {
+        match &self.process(node).control {
+            Some(control) => control.membership.state().settings().clone(),
+            None => self.meta.state().settings().clone(),
+        }
+    }
+
+    fn apply_setting(&mut self, node: usize, command: &MetaCommand) {
+        if let MetaCommand::Config(_) = command {
+            let store = Arc::new(self.settings_at(node).configs().clone());
+            let written: Arc<[_]> = Arc::new([config_key()]);
+            self.broadcast(node, || {
+                ToCore::Configs(Ticket(0), Arc::clone(&store), Some(Arc::clone(&written)))
+            });
+        } else {
+            self.broadcast(node, || ToCore::Apply(Ticket(0), command.clone()));
+        }
+    }
+
+    pub(super) fn replace_settings(&mut self, node: usize) {
+        let settings = self.settings_at(node);
+        let store = Arc::new(settings.configs().clone());
+        self.broadcast(node, || ToCore::Replace(Box::new(settings.clone())));
+        self.broadcast(node, || ToCore::Configs(Ticket(0), Arc::clone(&store), None));
+    }
+
+    /// Sends a slot table to the cores. It counts as a saved one until the node has joined.
+    pub(super) fn send_topology(&mut self, node: usize, table: &Arc<SlotTable>) {
+        let process = self.process(node);
+        let membership = &process.control().membership;
+        let peers = table.nodes().iter().filter(|it| it.id != process.me().id);
+        let topology = Arc::new(ClusterTopology {
+            table: self.table_for_engines(table),
+            is_saved: process.installed.is_none(),
+            peers: peers.map(|it| (it.id, Box::default(), it.incarnation.0)).collect(),
+            stopping: drained::stopping_nodes(membership.state().settings(), table).collect(),
+            incarnation: process.me().incarnation,
+            labels: Arc::default(),
+            grace: membership.grace(),
+        });
+        self.broadcast(node, || ToCore::Topology(Arc::clone(&topology)));
     }
 
     fn install_table(&mut self, node: usize, table: &Arc<SlotTable>) {
         self.report_in_sync_early(node, table);
         let process = self.process_mut(node);
-        let (incarnation, grace) = (process.incarnation(), process.control.membership.grace());
+        let incarnation = process.incarnation();
         let former = process.installed.replace((Arc::clone(table), incarnation));
         self.has_rejoined |= former.is_some_and(|(_, former)| former != incarnation);
-        self.broadcast(node, || CoreInput::Table { table: Arc::clone(table), incarnation, grace });
+        self.send_topology(node, table);
     }
 
     fn set_unreachable(&mut self, node: usize, peers: &[NodeId]) {
@@ -267,9 +328,9 @@ impl ClusterWorld {
         let process = self.process_mut(node);
         let ongoing = process.degraded.take().filter(|it| it.end == NEVER);
         let since = ongoing.map_or(now, |it| it.start);
-        let is_over = peers.is_empty() && !process.control.membership.serves_saved_data();
+        let is_over = peers.is_empty() && !process.control().membership.serves_saved_data();
         process.degraded = Some(since..if is_over { now } else { NEVER });
-        self.broadcast(node, || CoreInput::Unreachable(peers.to_vec()));
+        self.broadcast(node, || ToCore::Unreachable(peers.to_vec()));
     }
 
     /// Whether this node gets a refusal when it connects to a peer.
@@ -289,35 +350,33 @@ impl ClusterWorld {
     pub(super) fn begin_stop(&mut self, node: usize, drain: Duration) {
         let now = self.now.monotonic;
         self.log(|| format!("n{} stops, with a drain of {drain:?}", node + 1));
-        self.process_mut(node).control.stop = Some((StopSequence::new(now, drain), drain));
+        self.process_mut(node).control_mut().stop = Some((StopSequence::new(now, drain), drain));
         let leaves_first = self.omitted == Some(OmittedRule::LeavesLast);
         self.notify(node, now, if leaves_first { Event::Leave } else { Event::Stop });
     }
 
     pub(super) fn advance_stop(&mut self, node: usize) {
         let now = self.now.monotonic;
-        let control = &self.process(node).control;
+        let control = self.process(node).control();
         let membership = &control.membership;
         // The machine may not have received the stop yet.
         if !control.is_stopping() || membership.phase() < Phase::Stopping {
             return;
         }
-        let mut gateways = self.process(node).workers.iter().flat_map(|it| &it.gateway);
+
         let progress = StopProgress {
             is_handing_over: membership.is_handing_over(),
             has_only_copy: membership.has_only_copy(),
-            has_clients: self.connections().any(|wire| wire.node == node)
-                || gateways.any(|it| it.has_clients()),
+            has_clients: self.process(node).workers.iter().any(|it| !it.is_drained),
             is_member: membership.phase() != Phase::Left,
             has_leader: membership.leader().is_some(),
         };
-        let (stop, drain) = self.process_mut(node).control.stop.as_mut().expect("it stops");
+        let (stop, drain) = self.process_mut(node).control_mut().stop.as_mut().expect("it stops");
         let drain = *drain;
         match stop.advance(now, progress) {
             Some(StopStage::Draining) => {
                 self.process_mut(node).ready_since = None;
-                self.broadcast(node, || CoreInput::Session(session::Event::Draining));
-                self.broadcast(node, || CoreInput::MoveClients(drain));
+                self.broadcast(node, || ToCore::Drain(drain));
             }
             Some(StopStage::Leaving) => self.notify(node, now, Event::Leave),
             Some(StopStage::Finished) => {

@@ -37,7 +37,7 @@ impl ClusterWorld {
     /// Tells the nodes whose probes of a port are refused.
     fn detect_exit(&mut self, exited: usize) {
         for node in 0..self.processes.len() {
-            let state = self.processes[node].as_ref().map(|it| it.control.membership.state());
+            let state = self.processes[node].as_ref().map(|it| it.control().membership.state());
             let listed = state.and_then(|state| state.node(self.node_ids[exited]));
             if let Some(listed) = listed.filter(|_| self.is_refused_by(node, exited)) {
                 let event = Event::PeerExited { node: listed.id, incarnation: listed.incarnation };
@@ -222,6 +222,10 @@ impl ClusterWorld {
         if self.random.chance(4) && nodes > 1 && self.is_safe_to_lose() {
             self.fail(node, next);
         }
+        if self.scenario.is_standalone && self.random.chance(1) && self.is_stable() {
+            self.crash_all();
+        }
+        self.even_out_by_command(node, next);
         if self.scenario.has_storms && self.is_taking_over() && self.random.chance(200) {
             self.crash_all();
         }
@@ -284,12 +288,15 @@ impl ClusterWorld {
 
     /// Whether every slot is replicated, and no node is about to leave or to be declared dead.
     pub(super) fn is_stable(&self) -> bool {
+        if self.scenario.is_standalone {
+            return self.is_running(0);
+        }
         let is_well = |process: &SimProcess| {
             let incarnation = process.incarnation();
             let follows = process.installed.as_ref().map(|(_, incarnation)| *incarnation);
             self.meta.incarnation(process.me().id) == Some(incarnation)
                 && follows == Some(incarnation)
-                && !process.control.is_stopping()
+                && !process.control().is_stopping()
                 && process.degraded.as_ref().is_none_or(|it| it.end != NEVER)
         };
         let mut processes = self.processes.iter();

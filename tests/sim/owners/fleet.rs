@@ -7,6 +7,7 @@ mod drills;
 mod gateway;
 mod go;
 mod grpc;
+mod guests;
 mod http;
 mod lists;
 mod persistent;
@@ -24,20 +25,23 @@ use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
 use rollcall_core::virtual_connections::CallResult;
 
+use super::cores::ClientInput;
 use super::nodes::ClusterWorld;
 use super::omissions::OmittedRule;
-use super::workers::CoreInput;
 use crate::random::Random;
 use checks::FleetChecks;
-pub(crate) use drills::run_drills;
 use gateway::Request;
-pub(super) use gateway::{GatewayInput, SimGateway};
 use grpc::GrpcState;
+use guests::Guests;
 use http::HttpState;
 use lists::{Consumer, InstanceList};
 use persistent::ProbedServices;
 use provider::{Intent, Provider};
 use settings::SettingsWriter;
+
+pub(crate) use drills::run_drills;
+pub(super) use gateway::{GatewayInput, GatewaySockets, SimGateway};
+pub(super) use settings::config_key;
 
 const SERVICES: usize = 3;
 /// The application whose instance an operator takes offline and back.
@@ -156,6 +160,8 @@ enum Delivery {
     Response(u64, CallResult, DatumVersion),
     Push(usize, Target, ConnectId, InstanceList),
     Closed(usize, Target, ConnectId),
+    /// A request to reconnect to the node with this index.
+    Redirect(usize, Target, ConnectId, usize),
     /// The content of the config entry, or `None` for a notification.
     Config(usize, Target, Option<(u64, String)>),
 }
@@ -177,6 +183,9 @@ pub(super) struct Fleet {
     calls: BTreeMap<u64, OpenCall>,
     last_ticket: u64,
     inbox: Vec<Delivery>,
+    /// The clients that are behind with their pushes, and until when.
+    blocked: Vec<(Instant, Target, ConnectId)>,
+    guests: Guests,
     settings: SettingsWriter,
     probed: ProbedServices,
     checks: FleetChecks,
@@ -208,6 +217,8 @@ impl Fleet {
             calls: BTreeMap::new(),
             last_ticket: 0,
             inbox: Vec::new(),
+            blocked: Vec::new(),
+            guests: Guests::default(),
             settings: SettingsWriter::default(),
             probed: ProbedServices::new(now),
             checks: FleetChecks::default(),
@@ -228,6 +239,12 @@ impl ClusterWorld {
         self.note_disturbances();
         self.flush_deliveries();
         self.write_settings();
+        self.run_guests();
+        while let Some(index) = self.fleet.blocked.iter().position(|it| it.0 <= self.now.monotonic)
+        {
+            let (_, target, id) = self.fleet.blocked.remove(index);
+            self.send_to(target, GatewayInput::Writable(id));
+        }
         for (app, sdk) in SDKS.into_iter().enumerate() {
             match sdk {
                 Sdk::Java2 | Sdk::Go | Sdk::Go22 | Sdk::Python => self.run_grpc(app),
@@ -319,6 +336,7 @@ impl ClusterWorld {
                 one.grpc.wire.take_if(|it| *it == (target, id));
                 one.http.watch.take_if(|it| *it == (target, id));
             }
+            Delivery::Redirect(app, target, id, to) => self.on_redirect(app, target, id, to),
             Delivery::Config(app, target, content) => self.on_config(app, target, content),
         }
     }
@@ -354,7 +372,7 @@ impl ClusterWorld {
 
     fn send_to(&mut self, target: Target, input: GatewayInput) {
         if self.is_alive(target) {
-            self.post(target.node, target.core, CoreInput::Gateway(Box::new(input)));
+            self.post(target.node, target.core, ClientInput::Gateway(Box::new(input)));
         }
     }
 

@@ -50,12 +50,12 @@ impl ClusterWorld {
             consensus: self.meta.log.start_follower(name, after),
             reports: LeaderReports::default(),
         };
-        self.process_mut(node).control.follower = Some(follower);
+        self.process_mut(node).control_mut().follower = Some(follower);
     }
 
     /// Now and then completes the polls of a node.
     pub(super) fn follow_over_links(&mut self, node: usize) {
-        let Some(follower) = &self.process(node).control.follower else {
+        let Some(follower) = &self.process(node).control().follower else {
             return;
         };
         let mut reports = follower.reports;
@@ -71,8 +71,8 @@ impl ClusterWorld {
             |meta: &usize| reports[*meta].is_some_and(|it| it.answered_at == self.now.monotonic);
         let source =
             nearest.map_or_else(|| metas().find(answers), |(meta, _)| Some(meta).filter(answers));
-        let index = source.map(|meta| self.process(meta).control.membership.last_index());
-        let follower = self.process_mut(node).control.follower.as_mut().expect("it follows");
+        let index = source.map(|meta| self.process(meta).control().membership.last_index());
+        let follower = self.process_mut(node).control_mut().follower.as_mut().expect("it follows");
         follower.reports = reports;
         follower.consensus.relay(index.unwrap_or_default(), nearest.map(|(_, leader)| leader));
         if source.is_none() {
@@ -87,7 +87,7 @@ impl ClusterWorld {
         if !self.is_running(meta) || !self.network.is_connected(node, meta) {
             return last.filter(|it| now.since(it.answered_at) < limits::META_POLL_SILENCE_MAX);
         }
-        let leader = process.control.membership.raft_leader();
+        let leader = process.control().membership.raft_leader();
         Some(LeaderReport {
             leader,
             since: last.filter(|it| it.leader == leader).map_or(now, |it| it.since),

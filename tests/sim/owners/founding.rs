@@ -28,7 +28,7 @@ fn run_until(world: &mut ClusterWorld, seconds: u64, is_done: impl Fn(&ClusterWo
 
 fn is_replicated(world: &ClusterWorld) -> bool {
     let mut processes = world.processes.iter().flatten();
-    world.is_everyone_ready() && processes.all(|it| it.control.membership.has_been_replicated())
+    world.is_everyone_ready() && processes.all(|it| it.control().membership.has_been_replicated())
 }
 
 #[test]

@@ -57,7 +57,6 @@ pub(crate) fn run_moves_in_grace(seed: u64, omitted: Option<OmittedRule>) -> Res
 /// Loses a host whose clients never reconnect. Fails unless they stay listed for as long as a client can
 /// need to notice that, and no longer.
 pub(crate) fn run_silent_loss(seed: u64) -> Result<(), String> {
-    // Only worlds with a fleet pass the settings to their engines.
     let scenario = Scenario { has_fleet: true, ..Scenario::three_nodes() };
     let mut world = ClusterWorld::of(scenario, seed, None, Seed(seed));
     let node = world.random.index(world.processes.len());

@@ -13,22 +13,18 @@ use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
 use rollcall_core::cluster::send_queue::SendQueue;
 use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::gateway::leases::{LeaseEvent, LeaseMessage};
+use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
+use rollcall_core::worker::{PeerArrival, SiblingMessage};
 
-use super::fleet::GatewayInput;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
 use super::resends::{ResendCauses, SentRequests};
 use super::slow_links::{QueuedLists, SlowPath};
-use super::workers::CoreInput;
 use super::{NEVER, NODES_MAX};
-
-/// The last link protocol whose data links differ from the current ones.
-const OLDER_PROTOCOL: u8 = 4;
 
 /// How long the kernel may keep sending the data of a process that has exited.
 const LINGER_MS_MAX: u64 = 5_000;
@@ -67,19 +63,19 @@ impl LinkConnection {
             requests: SentRequests::default(),
             lists: QueuedLists::default(),
             encoder: PeerEncoder::new(protocol),
-            decoder: PeerDecoder::new(protocol),
+            decoder: PeerDecoder::default(),
         }
     }
 
-    /// Passes a message through the codec. Returns its size, and what the peer decodes.
-    fn write(&mut self, message: &PeerMessage) -> (u64, Vec<PeerMessage>) {
+    /// Passes a message through the codec. Returns its frame, and what the peer decodes.
+    fn write(&mut self, message: &PeerMessage) -> (Vec<u8>, Vec<PeerMessage>) {
         let (mut frame, mut decoded) = (Vec::with_capacity(256), Vec::new());
         self.encoder.encode(message, &mut frame);
-        self.encoder.end(&mut frame);
+
         let read = self.decoder.decode(&frame, |it| decoded.push(it));
         read.expect("it decodes");
         self.sent_bytes += frame.len() as u64;
-        (frame.len() as u64, decoded)
+        (frame, decoded)
     }
 }
 
@@ -123,10 +119,9 @@ impl ClusterLinks {
         self.get(from, core, to).connection.as_deref_mut()
     }
 
-    /// The number of nodes to which a core should have a link.
-    pub(super) fn peer_count(&self, node: usize, core: CoreId) -> usize {
-        let links = self.all[node][core.index()].iter();
-        links.filter(|it| it.target.is_some()).count()
+    /// The nodes to which a core should have a link.
+    pub(super) fn peers(&self, node: usize, core: CoreId) -> Vec<NodeId> {
+        self.all[node][core.index()].iter().filter_map(|it| Some(it.target?.0)).collect()
     }
 
     fn get(&mut self, from: usize, core: CoreId, to: usize) -> &mut ClusterLink {
@@ -209,7 +204,11 @@ impl ClusterWorld {
             return;
         }
         let is_older = self.scenario.has_older_node && (from == 0 || to == 0);
-        let protocol = if is_older { OLDER_PROTOCOL } else { ProtocolRange::SUPPORTED.highest };
+        let protocol = if is_older {
+            ProtocolRange::SUPPORTED.lowest
+        } else {
+            ProtocolRange::SUPPORTED.highest
+        };
         let link = self.links.get(from, core, to);
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
         link.connection = Some(Box::new(LinkConnection::new(protocol)));
@@ -223,25 +222,37 @@ impl ClusterWorld {
         };
         self.links.push((from, core, to), linked);
         let peer = self.node_ids[to];
-        let engine = &mut self.process_mut(from).worker(core).engine;
-        engine.set_peer_protocol(peer, protocol);
-        self.links.causes[from].on_restart(now);
-        self.post(from, core, CoreInput::Linked(peer));
+        self.core_mut(from, core).wake().from_links.push(PeerArrival::Linked(peer, protocol));
     }
 
-    pub(super) fn send(&mut self, from: usize, core: CoreId, to: NodeId, message: &PeerMessage) {
-        let index = node_index(to);
-        if self.omitted.is_some() && self.is_omitted(from, index, message) {
+    pub(super) fn send(
+        &mut self,
+        from: usize,
+        core: CoreId,
+        to: NodeId,
+        message: Box<PeerMessage>,
+    ) {
+        let id = (from, core, node_index(to));
+        if self.omitted.is_some() && self.is_omitted(from, id.2, &message) {
             return;
         }
-        let link = self.links.get(from, core, index);
-        let is_target = link.target.is_some_and(|(id, _)| id == to);
-        if let Some(connection) = link.connection.as_mut().filter(|_| is_target) {
-            connection.lists.on_queued(message);
-            connection.queue.push(self.now.monotonic, Box::new(message.clone()));
-            self.check_resend((from, core, index), message);
-            self.write_queued((from, core, index));
+        if self.has_flaky_links() && self.random.chance(20) {
+            self.cut_link(from, core, id.2);
         }
+        if self.links.get(from, core, id.2).target.is_none_or(|(target, _)| target != to) {
+            return;
+        }
+        self.check_resend(id, &message);
+        if let Some(connection) = self.links.connection(id) {
+            connection.lists.on_queued(&message);
+            connection.queue.push(self.now.monotonic, message);
+            self.write_queued(id);
+        }
+    }
+
+    /// Whether a link may break at any message, or deliver it twice.
+    fn has_flaky_links(&self) -> bool {
+        self.scenario.is_churning && !self.calm
     }
 
     /// Returns false if there is no link.
@@ -257,7 +268,8 @@ impl ClusterWorld {
         let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
             && format!("{message:?}").contains("Offer(");
         if is_up && !is_dropped {
-            let decoded = LeaseMessage::decode(&message.encode()).expect("it decodes");
+            let protocol = link.connection.as_ref().expect("it is up").protocol;
+            let decoded = LeaseMessage::decode(&message.encode_for(protocol)).expect("it decodes");
             let item = InFlight {
                 arrives_at: self.later(60),
                 sender: self.node_ids[from],
@@ -282,13 +294,19 @@ impl ClusterWorld {
                 return;
             };
             let outdated = link.lists.on_sent(&message, is_merging, link.queue.is_empty());
-            let (bytes, decoded) = link.write(&message);
-            let duration = path.map_or(Duration::ZERO, |it| it.duration_of(now, bytes));
+            let (frame, decoded) = link.write(&message);
+            let duration =
+                path.map_or(Duration::ZERO, |it| it.duration_of(now, frame.len() as u64));
             link.free_at = now + duration;
+            self.digest_effect(&frame);
             if let Err(what) = outdated {
                 self.report(what);
             }
             for message in decoded {
+                if self.has_flaky_links() && self.random.chance(60) {
+                    let duplicate = self.in_flight(id.0, now, &message);
+                    self.links.push(id, duplicate);
+                }
                 let item = InFlight {
                     arrives_at: self.later(60) + duration,
                     sender: self.node_ids[id.0],
@@ -349,31 +367,46 @@ impl ClusterWorld {
     }
 
     fn deliver(&mut self, node: usize, sending_core: CoreId, item: InFlight) {
+        // A process has no data links before its first slot table.
+        let Some(process) = self.processes[node].as_ref().filter(|it| it.installed.is_some())
+        else {
+            return;
+        };
+        let core = process.core_for(sending_core);
         if let Some(message) = item.lease {
-            let input = Box::new(GatewayInput::Lease(LeaseEvent::Message(message)));
-            return self.post(
-                node,
-                self.process(node).core_for(sending_core),
-                CoreInput::Gateway(input),
-            );
+            self.log(|| format!("n{} leases receive {message:?}", node + 1));
+            return self.hand_to_core(node, core, PeerArrival::Lease(message));
         }
-        if let Some(message) = item.message {
-            self.links.causes[node].on_message(self.now.monotonic, &message);
-            return self.on_peer_message(node, item.sender, message);
-        }
-        self.links.causes[node].on_restart(self.now.monotonic);
-        let sender = NodeCore { node: item.sender, core: sending_core };
-        // Any core may have lost messages from the sending core.
-        for core in self.cores_of(node) {
-            self.post(node, core, CoreInput::LinkedFrom(sender));
-        }
-        // A node that reaches this one is probably reachable, so the accepting core dials at once.
-        if let Some(process) = &self.processes[node] {
-            let (core, now) = (process.core_for(sending_core), self.now.monotonic);
-            for link in &mut self.links.all[node][core.index()] {
-                link.dials_at = link.dials_at.min(now);
+        if let Some(mut message) = item.message {
+            if self.omitted.is_none() || self.passes_omission(node, item.sender, &mut message) {
+                self.hand_to_core(node, core, PeerArrival::Message(item.sender, message));
             }
-            self.links.dials_at[node] = now;
+            return;
+        }
+        let sender = NodeCore { node: item.sender, core: sending_core };
+        self.hand_to_core(node, core, PeerArrival::LinkedFrom(sender));
+        // A node that reaches this one is probably reachable, so the accepting core dials at once.
+        for link in &mut self.links.all[node][core.index()] {
+            link.dials_at = link.dials_at.min(self.now.monotonic);
+        }
+        self.links.dials_at[node] = self.now.monotonic;
+    }
+
+    /// Gives an arrival to the core that has its link. That core would spend a turn on forwarding it to
+    /// others, which most worlds save.
+    fn hand_to_core(&mut self, node: usize, core: CoreId, arrival: PeerArrival) {
+        let skips_hop = !self.scenario.forwards_arrivals;
+        match arrival {
+            PeerArrival::Message(from, message) if skips_hop => {
+                let to = message.slot.core(self.process(node).cores());
+                self.send_to_core(node, core, to, SiblingMessage::FromNode(from, message));
+            }
+            PeerArrival::LinkedFrom(sender) if skips_hop => {
+                for to in self.cores_of(node) {
+                    self.send_to_core(node, core, to, SiblingMessage::LinkedFrom(sender));
+                }
+            }
+            arrival => self.core_mut(node, core).wake().from_links.push(arrival),
         }
     }
 

@@ -10,12 +10,13 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
 use rollcall_core::protocol::sofa::Boxes;
+use rollcall_core::session;
+use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
-use rollcall_core::session::{self, request::ClientRequest};
 
 use super::clients::{ClusterConnection, declared};
+use super::cores::ClientInput;
 use super::nodes::{ClusterWorld, node_index};
-use super::workers::CoreInput;
 use crate::random::Random;
 
 const CLIENTS: usize = 180;
@@ -168,11 +169,12 @@ impl ClusterWorld {
         }
     }
 
-    /// Moves the clients of a node that has exited. They repeat all their instances at once.
-    pub(super) fn move_load_from(&mut self, node: usize) {
-        self.load.started.retain(|(at, _), _| *at != node);
-        for client in 0..CLIENTS {
-            if self.load.wires[client].node == node {
+    /// Reconnects the clients of these connections. They repeat all their instances at once.
+    pub(super) fn move_load(&mut self, is_closed: impl Fn(ClusterConnection) -> bool) {
+        for client in 0..self.load.wires.len() {
+            let wire = self.load.wires[client];
+            if is_closed(wire) {
+                self.load.started.remove(&(wire.node, wire.connect_id));
                 self.load.wires[client] = self.connect_load_client();
                 for instance in (client..INSTANCES).step_by(CLIENTS) {
                     self.send_attempt(instance, 1);
@@ -239,16 +241,14 @@ impl ClusterWorld {
 
     /// Checks that a connection's requests for one instance reach the engine in order. The lists would not
     /// show a violation, because Bolt requests have versions. Those of Nacos have none.
-    pub(super) fn check_start_order(&mut self, node: usize, admitted: &[CoreInput]) {
-        for input in admitted {
-            if let CoreInput::Session(session::Event::Request { connect_id, request, .. }) = input
-                && let ClientRequest::Publisher { info, .. } = request
-                && let Some(started) = self.load.started.get_mut(&(node, *connect_id))
-                && let Some(previous) = started.insert(info.register_id.clone(), info.version)
-                && previous >= info.version
-            {
-                self.report(format!("{info:?} starts after version {previous}"));
-            }
+    pub(super) fn check_start_order(&mut self, node: usize, input: &ClientInput) {
+        if let ClientInput::Bolt(session::Event::Request { connect_id, request, .. }) = input
+            && let ClientRequest::Publisher { info, .. } = request
+            && let Some(started) = self.load.started.get_mut(&(node, *connect_id))
+            && let Some(previous) = started.insert(info.register_id.clone(), info.version)
+            && previous >= info.version
+        {
+            self.report(format!("{info:?} starts after version {previous}"));
         }
     }
 
@@ -260,7 +260,7 @@ impl ClusterWorld {
             let Some(owner) = &self.processes[node_index(table.row(slot).owner)] else {
                 continue;
             };
-            let data = owner.workers[slot.core(owner.me().weight).index()].engine.data();
+            let data = owner.workers[slot.core(owner.cores()).index()].engine.data();
             let stored =
                 data.datum(&one.service).and_then(|it| it.find(&RegisterId::new(&one.name)));
             let version = stored.map(|it| it.precedence.version);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
+use rollcall_core::session::ClosedBy;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_core::support::budget::{MemoryBudget, MemoryCharge};
 
@@ -63,11 +64,9 @@ impl ClusterWorld {
         is_here: impl Fn(ClusterConnection) -> bool,
         answer: &ClientResponse,
     ) {
-        let mut wires = self.subscribers.iter().filter_map(|it| it.connection);
-        if matches!(answer, ClientResponse::Refused(_))
-            && let Some(wire) = wires.find(|&wire| is_here(wire))
-        {
-            self.moving.push((self.now.monotonic, wire));
+        let wire = self.subscribers.iter().filter_map(|it| it.connection).find(|&it| is_here(it));
+        if let (ClientResponse::Refused(_), Some(wire)) = (answer, wire) {
+            self.hang_up(wire.node, wire.connect_id, ClosedBy::Client);
         }
     }
 }

@@ -76,6 +76,12 @@ impl SimMeta {
 impl ClusterWorld {
     /// Commits commands, delivers them to the meta nodes, and changes leaders.
     pub(super) fn run_meta(&mut self) {
+        if self.scenario.is_standalone {
+            // The log stands for its settings file, which needs no majority.
+            self.meta.leader = Some(0);
+            self.meta.led_at = self.now.monotonic;
+            return;
+        }
         self.elect();
         if self.calm {
             while self.meta.log.commit() {}
@@ -156,6 +162,6 @@ impl ClusterWorld {
     /// Whether a node's Raft member is frozen. A leader still learns that it has lost its majority.
     pub(super) fn is_raft_silent(&self, node: usize) -> bool {
         self.outage.is_at(node, OutageKind::FrozenRaftDisk)
-            && self.process(node).control.membership.raft_leader() != Some(self.node_ids[node])
+            && self.process(node).control().membership.raft_leader() != Some(self.node_ids[node])
     }
 }

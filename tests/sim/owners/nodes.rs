@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use rollcall_core::cluster::slots::plan::{self, Refill};
 use rollcall_core::cluster::slots::{Epoch, Slot};
+use rollcall_core::data::Data;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::membership::Action;
-use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
+use super::churn::{Churn, CrashTrigger, PlantedBug};
 use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
 use super::fleet::Fleet;
 use super::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};
@@ -26,7 +28,7 @@ use super::remote_center::SimRemoteCenter;
 use super::rust_client::SimRustClient;
 use super::scenario::Scenario;
 use super::serving::ServingChecks;
-use super::{NODES_MAX, TICK};
+use super::{Coverage, NODES_MAX, TICK};
 use crate::random::Random;
 
 pub(super) const SERVICES: usize = 6;
@@ -80,12 +82,15 @@ pub(super) struct ClusterWorld {
     pub(super) subscribers: Vec<ClusterSubscriber>,
     pub(super) fleet: Fleet,
     pub(super) load: ClientLoad,
+    pub(super) churn: Churn,
+    pub(super) crash_trigger: CrashTrigger,
+    pub(super) coverage: Coverage,
     /// The second data center, in some worlds.
     pub(super) remote_center: Option<SimRemoteCenter>,
     /// Closed connections, and when their servers notice.
     pub(super) closing: Vec<(Instant, ClusterConnection)>,
-    /// Connections that their servers are about to close, and when.
-    pub(super) moving: Vec<(Instant, ClusterConnection)>,
+    /// The number of Bolt connections so far.
+    pub(super) accepted: u32,
     pub(super) versions: ListsByVersion,
     pub(super) last_number: u64,
     /// When each node was last reachable.
@@ -108,6 +113,7 @@ pub(super) struct ClusterWorld {
     pub(super) witnessed_removal: Option<PublisherId>,
     skews_ms: Vec<u64>,
     pub(super) omitted: Option<OmittedRule>,
+    pub(super) planted: Option<PlantedBug>,
     pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,
     /// The slot epochs for which empty resyncs were forged.
     pub(super) forged: BTreeSet<(Slot, Epoch)>,
@@ -118,21 +124,24 @@ pub(super) struct ClusterWorld {
 }
 
 impl ClusterWorld {
-    pub(super) fn new(seed: u64, omitted: Option<OmittedRule>, hash_seed: Seed) -> Self {
-        Self::of(Scenario::of(seed), seed, omitted, hash_seed)
-    }
-
     pub(super) fn of(
         scenario: Scenario,
         seed: u64,
         omitted: Option<OmittedRule>,
         hash_seed: Seed,
     ) -> Self {
+        let mut world = Self { omitted, ..Self::empty(scenario, seed, hash_seed) };
+        world.populate(scenario.nodes);
+        world
+    }
+
+    /// Creates a world without processes and clients.
+    pub(super) fn empty(scenario: Scenario, seed: u64, hash_seed: Seed) -> Self {
         let now = Now { monotonic: Instant(1_000_000_000), wall_ms: 1_800_000_000_000 };
         let mut random = Random::new(seed);
         let nodes = scenario.nodes;
         let outage_at = now.monotonic + Duration::from_millis(2_000 + random.below(4_000));
-        let mut world = Self {
+        Self {
             seed,
             scenario,
             step: TICK,
@@ -162,9 +171,12 @@ impl ClusterWorld {
             subscribers: Vec::new(),
             fleet: Fleet::new(seed, scenario.has_fleet, now.monotonic),
             load: ClientLoad::new(seed),
+            churn: Churn::default(),
+            crash_trigger: CrashTrigger::default(),
+            coverage: Coverage::default(),
             remote_center: None,
             closing: Vec::new(),
-            moving: Vec::new(),
+            accepted: 0,
             versions: ListsByVersion::default(),
             last_number: nodes as u64,
             seen_at: vec![now.monotonic; nodes],
@@ -176,14 +188,13 @@ impl ClusterWorld {
             has_lost_degraded_versions: false,
             witnessed_removal: None,
             skews_ms: vec![0; nodes],
-            omitted,
+            omitted: None,
+            planted: None,
             interests_sent: BTreeMap::new(),
             forged: BTreeSet::new(),
             protected: BTreeMap::new(),
             violation: None,
-        };
-        world.populate(nodes);
-        world
+        }
     }
 
     /// Starts the nodes, their subscribers, the clients and, for some seeds, a remote center.
@@ -272,6 +283,7 @@ impl ClusterWorld {
         self.send_requests();
         self.close_all();
         self.run_fleet();
+        self.run_churning_clients();
         self.receive_reordered();
         for node in 0..self.processes.len() {
             self.run(node);
@@ -293,14 +305,15 @@ impl ClusterWorld {
     /// Checks after the calm phase that every node is ready, every owner is complete, and every list
     /// matches what the clients publish.
     pub(super) fn check_quiet(&mut self) -> Result<(), String> {
-        let checked = self.check_nodes().and_then(|()| self.check_lists());
+        let checked =
+            self.check_nodes().and_then(|()| self.check_plan()).and_then(|()| self.check_lists());
         checked.map_err(|what| format!("seed={}: {what}", self.seed))
     }
 
     fn check_nodes(&mut self) -> Result<(), String> {
         for (process, node) in self.processes.iter_mut().zip(1..) {
             let process = process.as_mut().ok_or(format!("n{node} is down"))?;
-            if let Some(problem) = process.control.membership.problem() {
+            if let Some(problem) = process.control.as_ref().and_then(|it| it.membership.problem()) {
                 return Err(format!("n{node} is not ready: {problem}"));
             }
             for worker in &mut process.workers {
@@ -322,21 +335,39 @@ impl ClusterWorld {
         Ok(())
     }
 
-    fn check_lists(&self) -> Result<(), String> {
-        let table = self.meta.table().expect("there is one");
+    fn check_plan(&self) -> Result<(), String> {
+        let Some(table) = self.meta.table() else {
+            return Ok(());
+        };
         let copies = self.meta.state().settings().replicas().unwrap_or(self.scenario.copies);
         let zones = self.meta.state().zones();
         let planned = plan::next(&table, &zones, usize::from(copies), Refill::All);
         if !planned.is_empty() {
             return Err(format!("{planned:?} is left to be done"));
         }
+        Ok(())
+    }
+
+    /// The node and the core that own a service. `None` while that node is down.
+    pub(super) fn owner_of(&self, id: &DataInfoId) -> Option<(usize, CoreId)> {
+        let slot = self.scenario.slots.slot_of(id.ring_hash());
+        let node = if self.scenario.is_standalone {
+            0
+        } else {
+            node_index(self.meta.table()?.row(slot).owner)
+        };
+        Some((node, slot.core(self.processes[node].as_ref()?.cores())))
+    }
+
+    /// The shard of that core.
+    pub(super) fn shard_of(&self, id: &DataInfoId) -> Option<&Data> {
+        self.owner_of(id).map(|(node, core)| self.core(node, core).engine.data())
+    }
+
+    fn check_lists(&self) -> Result<(), String> {
         for (service, id) in self.ids.iter().enumerate() {
-            let slot = table.slot_of(id);
-            let row = table.row(slot);
-            let owner = self.process(node_index(row.owner));
-            let core = slot.core(owner.me().weight);
-            if !owner.workers[core.index()].engine.data().is_complete(id) {
-                return Err(format!("{row:?} of {id} is not complete"));
+            if !self.shard_of(id).is_some_and(|it| it.is_complete(id)) {
+                return Err(format!("the owner of {id} is not complete"));
             }
             let clients = self.clients.iter();
             let expected: PushedList = clients.flat_map(|it| it.published(service)).collect();

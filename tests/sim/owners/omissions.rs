@@ -21,7 +21,9 @@ use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId, RegisterId};
 use rollcall_core::session::response::{ClientResponse, RegistrationKind, ReplyTo};
 use rollcall_core::session::{self, Session};
+use rollcall_core::worker::{ChannelInput, ClusterTopology, PeerArrival, SiblingMessage, ToCore};
 
+use super::churn::ShardObserver;
 use super::nodes::ClusterWorld;
 use super::restarts::publishers_in;
 use super::sockets::CLIENTS_AT;
@@ -120,10 +122,19 @@ pub(crate) enum OmittedRule {
     ListenersSpared,
     /// A slow core starts every request at once.
     AdmissionControlled,
+    /// A core stores a change of the access keys, but keeps using the old ones.
+    KeysReloaded,
+    /// A closed connection keeps counting toward the limit of its address.
+    PermitsReleased,
+    /// No probe of a persistent instance finishes.
+    InstancesProbed,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
+#[derive(Default)]
 pub(super) struct OmittingObserver {
+    /// Set in a churning world.
+    pub(super) shard: Option<Box<ShardObserver>>,
     pub(super) omitted: Option<OmittedRule>,
     /// The incarnation in which the core joined the cluster.
     pub(super) first_incarnation: Option<Incarnation>,
@@ -151,8 +162,11 @@ impl Observer for OmittingObserver {
         }
     }
 
-    fn on_data_event(&mut self, now: Now, _data: &Data, event: &mut data::Event) -> bool {
+    fn on_data_event(&mut self, now: Now, data: &Data, event: &mut data::Event) -> bool {
         self.trace(now, "data receives", event);
+        if let Some(shard) = &mut self.shard {
+            return shard.on_data_event(now, data, event);
+        }
         if let data::Event::FromNode { message, .. } = event {
             self.received_publishers += publishers_in(&message.content);
         }
@@ -181,7 +195,13 @@ impl Observer for OmittingObserver {
         if let data::Effect::ToSession { message, .. } = effect {
             self.trace(now, "session receives", message);
         }
-        true
+        self.shard.as_mut().is_none_or(|it| it.on_data_effect(now, effect))
+    }
+
+    fn after_data_step(&mut self, data: &Data) {
+        if let Some(shard) = &mut self.shard {
+            shard.after_data_step(data);
+        }
     }
 }
 
@@ -242,7 +262,8 @@ impl ClusterWorld {
     pub(super) fn is_action_omitted(&mut self, node: usize, action: &Action) -> bool {
         match (self.omitted, action) {
             (Some(OmittedRule::CoresProbed), Action::ProbeCore(core)) => {
-                self.answer_probe(node, *core);
+                let probed = Event::CoreProbed { core: *core, links: self.silences(node, *core) };
+                self.notify(node, self.now.monotonic, probed);
                 true
             }
             (Some(OmittedRule::FollowsOverLinks), Action::StartFollowing(_)) => {
@@ -257,6 +278,76 @@ impl ClusterWorld {
             | (Some(OmittedRule::DegradedMode), Action::SetUnreachable(_)) => true,
             _ => false,
         }
+    }
+
+    /// Whether the omitted rule keeps this input from the machine, and does only a part of its work.
+    #[inline]
+    pub(super) fn is_input_omitted(
+        &mut self,
+        node: usize,
+        core: CoreId,
+        input: &ChannelInput,
+    ) -> bool {
+        match (self.omitted, input) {
+            (
+                Some(OmittedRule::ResentAfterLink),
+                ChannelInput::Sibling(_, SiblingMessage::LinkedFrom(sender)),
+            ) => self.inject(node, core, data::Event::LinkedFrom(*sender)),
+            (Some(OmittedRule::KeysReloaded), ChannelInput::Control(ToCore::Apply(_, command))) => {
+                self.core_mut(node, core).engine.apply_setting(command.clone())
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// The same for what arrives on a link.
+    pub(super) fn is_arrival_omitted(
+        &mut self,
+        node: usize,
+        core: CoreId,
+        arrival: &PeerArrival,
+    ) -> bool {
+        let (Some(OmittedRule::ResentAfterLink), &PeerArrival::Linked(peer, protocol)) =
+            (self.omitted, arrival)
+        else {
+            return false;
+        };
+        self.core_mut(node, core).engine.set_peer_protocol(peer, protocol);
+        self.inject(node, core, data::Event::Linked(peer));
+        true
+    }
+
+    /// Applies the omitted rule to a peer's message. Returns false if that drops it.
+    pub(super) fn passes_omission(
+        &mut self,
+        node: usize,
+        from: NodeId,
+        message: &mut PeerMessage,
+    ) -> bool {
+        self.relabel_incarnation(node, from, message);
+        !self.is_answered_by_former(node, from, message) && !self.is_fenced_by_epoch(node, message)
+    }
+
+    /// Applies the omitted rule to a core that has just installed a slot table.
+    pub(super) fn omit_after_table(
+        &mut self,
+        node: usize,
+        core: CoreId,
+        topology: &ClusterTopology,
+    ) {
+        let first = &mut self.core_mut(node, core).engine.observer.first_incarnation;
+        if first.is_none() {
+            *first = Some(Incarnation(topology.incarnation));
+        } else {
+            self.forge_resyncs(node, core, &topology.table);
+            self.end_graces(node, core);
+        }
+    }
+
+    /// Gives the shard of a core an event that only an omitted rule or a planted bug produces.
+    pub(super) fn inject(&mut self, node: usize, core: CoreId, event: data::Event) {
+        self.core_mut(node, core).wake().engine.handle_data_event(event);
     }
 
     /// Answers the requests of a client that have waited for half a second.
@@ -363,12 +454,7 @@ impl ClusterWorld {
     }
 
     /// Relabels a session's message with the session's current incarnation.
-    pub(super) fn relabel_incarnation(
-        &self,
-        node: usize,
-        from: NodeId,
-        peer_message: &mut PeerMessage,
-    ) {
+    fn relabel_incarnation(&self, node: usize, from: NodeId, peer_message: &mut PeerMessage) {
         let process = self.processes[node].as_ref();
         let Some((table, _)) = process.and_then(|process| process.installed.as_ref()) else {
             return;
@@ -384,12 +470,7 @@ impl ClusterWorld {
 
     /// Makes the previous owner of a slot confirm a registration from a session with an outdated
     /// table. Returns whether it did.
-    pub(super) fn is_answered_by_former(
-        &mut self,
-        node: usize,
-        from: NodeId,
-        request: &PeerMessage,
-    ) -> bool {
+    fn is_answered_by_former(&mut self, node: usize, from: NodeId, request: &PeerMessage) -> bool {
         let process = self.processes[node].as_ref();
         let follows = process.and_then(|process| process.installed.as_ref());
         let (Some(OmittedRule::FormerOwnerSilent), Some((table, _))) = (self.omitted, follows)
@@ -397,7 +478,7 @@ impl ClusterWorld {
             return false;
         };
         let (is_over, cores) =
-            (request.epoch < table.row(request.slot).epoch, process.map_or(1, |it| it.me().weight));
+            (request.epoch < table.row(request.slot).epoch, process.map_or(1, |it| it.cores()));
         let PeerPayload::ToData(ToData::Put { token, .. }) = request.content else {
             return false;
         };
@@ -407,7 +488,7 @@ impl ClusterWorld {
                 content: PeerPayload::ToSession(ToSession::Done { token, refused }),
                 ..request.clone()
             };
-            self.send(node, request.slot.core(cores), from, &done);
+            self.send(node, request.slot.core(cores), from, Box::new(done));
         }
         is_over
     }
@@ -432,7 +513,7 @@ impl ClusterWorld {
     }
 
     /// Ends the grace period for the clients of dead sessions.
-    pub(super) fn end_graces(&mut self, node: usize, core: CoreId) {
+    fn end_graces(&mut self, node: usize, core: CoreId) {
         if self.omitted == Some(OmittedRule::GraceForDeadSessions) {
             let all = ClientSelector::by_addresses([CLIENTS_AT.ip()]);
             self.inject(node, core, data::Event::Expel(all));
@@ -462,7 +543,7 @@ impl ClusterWorld {
     }
 
     /// Whether a session drops this message only because it has a newer slot table.
-    pub(super) fn is_fenced_by_epoch(&self, node: usize, peer_message: &PeerMessage) -> bool {
+    fn is_fenced_by_epoch(&self, node: usize, peer_message: &PeerMessage) -> bool {
         let process = self.processes[node].as_ref();
         let follows = process.and_then(|process| process.installed.as_ref());
         self.omitted == Some(OmittedRule::FencedByEpoch)
@@ -471,9 +552,9 @@ impl ClusterWorld {
     }
 
     /// Gives a new owner an empty resync from every session.
-    pub(super) fn forge_resyncs(&mut self, node: usize, core: CoreId, table: &SlotTable) {
+    fn forge_resyncs(&mut self, node: usize, core: CoreId, table: &SlotTable) {
         let process = self.processes[node].as_ref().expect("it runs");
-        let cores = process.me().weight;
+        let cores = process.cores();
         if self.omitted != Some(OmittedRule::ResyncedByAll) {
             return;
         }

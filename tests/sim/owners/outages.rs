@@ -269,9 +269,9 @@ impl ClusterWorld {
     fn restart_foreign_nodes(&mut self) {
         for node in self.scenario.meta_nodes..self.processes.len() {
             let process = self.processes[node].as_ref();
-            if process
-                .is_some_and(|it| it.control.membership.problem() == Some(&Problem::ForeignCluster))
-            {
+            if process.is_some_and(|it| {
+                it.control().membership.problem() == Some(&Problem::ForeignCluster)
+            }) {
                 self.crash(node);
                 // The new cluster refuses the links of the old one.
                 self.links.reordered.clear();

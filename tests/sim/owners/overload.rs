@@ -168,7 +168,7 @@ impl OverloadRun {
                 self.freeze(node, offered)?;
             }
             self.world.crash(node).restarts_at = NEVER;
-            self.world.move_load_from(node);
+            self.world.move_load(|wire| wire.node == node);
             // Each survivor gets a half of the load instead of a third.
             capacity = capacity * 2 / 3;
         }

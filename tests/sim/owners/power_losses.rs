@@ -29,7 +29,7 @@ pub(crate) fn is_fit_for_power_losses(world: Scenario) -> bool {
 
 /// Cuts the power several times, each time in the middle of changes.
 pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
-    let mut world = ClusterWorld::new(seed, omitted, Seed(seed));
+    let mut world = ClusterWorld::of(Scenario::basic(seed), seed, omitted, Seed(seed));
     world.calm_down();
     world.run_until_quiet()?;
     for _ in 0..ROUNDS {

@@ -1,37 +1,42 @@
 //! The processes of a cluster world: one engine per core, the membership that they share, and how
 //! they start and exit.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::ops::Range;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::admission::connections::Admission;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::gateway::stored::ListingOptions;
 use rollcall_core::history::{BlockPool, Recorder};
-use rollcall_core::machine::Instant;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::meta::MetaState;
 use rollcall_core::meta::cluster::{ClusterId, NodeRecord};
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::session::{self, Session, SessionOptions};
-use rollcall_core::support::budget::MemoryBudget;
+use rollcall_core::worker::WorkerOptions;
 
+use super::channels::SlowChannel;
 use super::control::SimControl;
-use super::fleet::SimGateway;
+use super::cores::SimCore;
+use super::fleet::{GatewaySockets, SimGateway};
 use super::journals::SavedJournals;
 use super::memory::SimMemory;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::{OmittedRule, OmittingObserver};
-use super::workers::SimWorker;
 
 /// The cores that a process may have. It starts with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
 
 /// One run of a node.
 pub(super) struct SimProcess {
-    pub(super) control: SimControl,
-    pub(super) workers: Vec<SimWorker>,
+    /// `None` on a standalone node.
+    pub(super) control: Option<SimControl>,
+    pub(super) workers: Vec<SimCore>,
     pub(super) memory: SimMemory,
     pub(super) number: u64,
     pub(super) cluster: ClusterId,
@@ -41,8 +46,20 @@ pub(super) struct SimProcess {
     pub(super) ready_since: Option<Instant>,
     /// The last time in degraded mode. It has no end while the mode lasts.
     pub(super) degraded: Option<Range<Instant>>,
-    /// The last stamp given to a connection.
-    pub(super) stamp: u64,
+    pub(super) stamps: Stamps,
+    /// The counts of the connection limits.
+    connections: Arc<Admission>,
+}
+
+/// The stamps of a process's connections. They increase even if the clock goes back.
+#[derive(Clone, Default)]
+pub(super) struct Stamps(Rc<Cell<u64>>);
+
+impl Stamps {
+    pub(super) fn next(&self, wall_ms: u64) -> u64 {
+        self.0.update(|last| (wall_ms << 16).max(last + 1));
+        self.0.get()
+    }
 }
 
 /// A node whose process has exited.
@@ -56,8 +73,20 @@ pub(super) struct DownNode {
 }
 
 impl SimProcess {
+    pub(super) fn control(&self) -> &SimControl {
+        self.control.as_ref().expect("it is a cluster node")
+    }
+
+    pub(super) fn control_mut(&mut self) -> &mut SimControl {
+        self.control.as_mut().expect("it is a cluster node")
+    }
+
+    pub(super) fn cores(&self) -> u16 {
+        self.workers.len() as u16
+    }
+
     pub(super) fn me(&self) -> &NodeRecord {
-        self.control.membership.me()
+        self.control().membership.me()
     }
 
     /// The incarnation under which the process talks to peers.
@@ -73,18 +102,14 @@ impl SimProcess {
 
     /// Whether the cores have the cluster's slot table, or else the saved one.
     pub(super) fn has_table(&self) -> bool {
-        self.installed.is_some() || self.control.membership.serves_saved_data()
+        self.installed.is_some() || self.control().membership.serves_saved_data()
     }
 
     /// A node serves clients from its first slot table until it drains.
     pub(super) fn accepts_clients(&self) -> bool {
-        self.has_table() && self.me().roles.session && !self.control.is_draining()
-    }
-
-    /// The stamp of a new connection. Stamps increase even if the clock goes back.
-    pub(super) fn stamp(&mut self, wall_ms: u64) -> u64 {
-        self.stamp = (wall_ms << 16).max(self.stamp + 1);
-        self.stamp
+        self.control
+            .as_ref()
+            .is_none_or(|it| self.has_table() && self.me().roles.session && !it.is_draining())
     }
 
     /// The core that accepts the connection with this number.
@@ -94,10 +119,10 @@ impl SimProcess {
 
     /// The core that accepts the links of this core of a peer.
     pub(super) fn core_for(&self, remote: CoreId) -> CoreId {
-        CoreId(remote.0 % self.me().weight)
+        CoreId(remote.0 % self.cores())
     }
 
-    pub(super) fn worker(&mut self, core: CoreId) -> &mut SimWorker {
+    pub(super) fn worker(&mut self, core: CoreId) -> &mut SimCore {
         &mut self.workers[core.index()]
     }
 }
@@ -129,16 +154,70 @@ impl ClusterWorld {
     /// The cores of a node; none while it is down.
     pub(super) fn cores_of(&self, node: usize) -> impl Iterator<Item = CoreId> + use<> {
         let process = self.processes[node].as_ref();
-        (0..process.map_or(0, |process| process.me().weight)).map(CoreId)
+        (0..process.map_or(0, |process| process.cores())).map(CoreId)
     }
 
+    /// Starts a node from what its last process has left on disk.
     pub(super) fn start(&mut self, node: usize) {
-        let fresh = self.next_number();
-        let cores = 1 + CORES[self.random.index(CORES.len())].0;
         let saved = self.down[node].take().and_then(|down| down.journals);
-        let mut me = NodeRecord {
+        let restored_publishers = saved.as_ref().map(SavedJournals::publisher_count);
+        self.launch(node, saved.unwrap_or_default());
+        self.start_cores(node);
+        if self.scenario.is_standalone {
+            self.process_mut(node).ready_since = Some(self.now.monotonic);
+            return;
+        }
+        let me = self.record_of(node, restored_publishers.is_some());
+        self.log(|| format!("n{} starts as {me:?}", node + 1));
+        self.process_mut(node).control =
+            Some(self.start_control(me, restored_publishers.unwrap_or(0)));
+        self.announce_links(node);
+    }
+
+    /// Creates a process that has read its journals, and has written nothing yet.
+    pub(super) fn launch(&mut self, node: usize, mut saved: SavedJournals) {
+        let fresh = self.next_number();
+        let cores =
+            self.scenario.cores.unwrap_or_else(|| 1 + CORES[self.random.index(CORES.len())].0);
+        self.processes[node] = Some(SimProcess {
+            number: self.starting_incarnation(node, fresh),
+            control: None,
+            workers: Vec::with_capacity(cores.into()),
+            memory: SimMemory::new(&self.scenario),
+            cluster: self.meta.cluster,
+            installed: None,
+            frozen: Range::default(),
+            ready_since: None,
+            degraded: None,
+            stamps: Stamps::default(),
+            connections: Admission::new(self.connection_limits()),
+        });
+        for core in (0..cores).map(CoreId) {
+            let created =
+                self.create_core(NodeCore { node: self.node_ids[node], core }, cores, &mut saved);
+            self.process_mut(node).workers.push(created);
+        }
+    }
+
+    pub(super) fn start_cores(&mut self, node: usize) {
+        for core in self.cores_of(node) {
+            self.start_core(node, core);
+        }
+    }
+
+    /// What a node reports about itself when it joins.
+    fn record_of(&self, node: usize, has_journals: bool) -> NodeRecord {
+        let process = self.process(node);
+        let restores_lists = |core: &SimCore| match self.omitted {
+            Some(OmittedRule::PreviousReplicasFirst) => false,
+            Some(OmittedRule::UnsyncedJournalsCount) => {
+                core.engine.data().journal().survives_restart()
+            }
+            _ => core.engine.data().journal().restores_lists(),
+        };
+        NodeRecord {
             id: self.node_ids[node],
-            incarnation: self.starting_incarnation(node, fresh),
+            incarnation: process.number,
             name: format!("n{}", node + 1).into(),
             roles: self.scenario.roles_of(node),
             advertised: Advertised {
@@ -146,77 +225,67 @@ impl ClusterWorld {
                 clients: None,
             },
             zone: format!("zone-{}", self.zone_of(node)).into(),
-            weight: cores,
+            weight: process.cores(),
             version: "1".into(),
-            has_previous_data: saved.is_some()
-                && self.omitted != Some(OmittedRule::PreviousReplicasFirst),
-        };
-        let mut saved = saved.unwrap_or_default();
-        let restored_publishers = saved.publisher_count();
-        let memory = SimMemory::new(&self.scenario);
-        let workers =
-            (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut saved, &memory.budget));
-        let workers: Vec<_> = workers.collect();
-        let mut journals = workers.iter().map(|it| it.engine.data().journal());
-        me.has_previous_data &= journals.all(|journal| match self.omitted {
-            Some(OmittedRule::UnsyncedJournalsCount) => journal.survives_restart(),
-            _ => journal.restores_lists(),
-        });
-        self.log(|| format!("n{} starts as {me:?}", node + 1));
-        self.processes[node] = Some(SimProcess {
-            number: me.incarnation,
-            control: self.start_control(me, restored_publishers),
-            workers,
-            memory,
-            cluster: self.meta.cluster,
-            installed: None,
-            frozen: Range::default(),
-            ready_since: None,
-            degraded: None,
-            stamp: 0,
-        });
-        self.announce_links(node);
+            has_previous_data: has_journals && process.workers.iter().all(restores_lists),
+        }
     }
 
-    /// Starts one core from its part of the journal.
-    fn start_worker(
-        &self,
-        node: &NodeRecord,
-        core: CoreId,
-        saved: &mut SavedJournals,
-        memory: &Arc<MemoryBudget>,
-    ) -> SimWorker {
-        let index = node_index(node.id);
-        let (cores, seed) = (node.weight, self.hash_seed);
-        let me = NodeCore { node: node.id, core };
-        let (mut data, disk) = self.recover(index, core, cores, saved, memory);
+    /// Creates one core from its part of the journals.
+    fn create_core(&self, me: NodeCore, cores: u16, saved: &mut SavedJournals) -> SimCore {
+        let node = node_index(me.node);
+        let process = self.process(node);
+        let memory = &process.memory.budget;
+        let seed = self.hash_seed;
+        let is_cluster_node = !self.scenario.is_standalone;
+        let (mut data, disk) = self.recover(node, me.core, cores, saved, memory);
         if self.scenario.is_drill {
             data.record_history(Recorder::new(BlockPool::new(memory, 1)));
         }
-        let session = Session::with_options(
-            session::SessionIdentity::new(me, node.incarnation, cores),
-            seed,
-            SessionOptions {
-                memory: Arc::clone(memory),
-                is_cluster_node: true,
-                pacing: self.scenario.pacing(),
-                ..SessionOptions::default()
-            },
-        );
+
+        // A cluster node gets its settings from the log.
+        let settings = if is_cluster_node {
+            MetaState::default()
+        } else {
+            self.meta.state().settings().clone()
+        };
+        let sockets = GatewaySockets::new(Arc::clone(&process.connections), self.omitted);
+        let gateway = SimGateway::new(self.now_at(node), me.core, seed, sockets, &settings);
+        let options = SessionOptions {
+            memory: Arc::clone(memory),
+            is_cluster_node,
+            pacing: self.scenario.pacing(),
+            ..SessionOptions::default()
+        };
+        let identity = session::SessionIdentity::new(me, process.number, cores);
+        let session = Session::with_options(identity, seed, options).with_settings(settings);
         let observer = OmittingObserver {
             omitted: self.omitted,
-            first_incarnation: None,
-            snapshot_entries: 0,
-            received_publishers: 0,
-            stream_points: BTreeMap::new(),
-            trace_label: self.is_traced.then(|| format!("n{} {core:?}", index + 1)),
+            trace_label: self.is_traced.then(|| format!("n{} {:?}", node + 1, me.core)),
+            ..OmittingObserver::default()
         };
-        let options = EngineOptions { me, cores, seed };
-        let mut engine = Engine::new(options, self.now_at(index), session, data, observer);
+        let mut engine = Engine::new(
+            EngineOptions { me, cores, seed },
+            self.now_at(node),
+            session,
+            data,
+            observer,
+        );
         engine.stored().load(ListingOptions { zone: "zone".into(), ..ListingOptions::default() });
-        let gateway = || SimGateway::new(engine.now(), core, seed);
-        let gateway = self.scenario.has_fleet.then(gateway);
-        SimWorker::start(engine, disk, gateway)
+
+        let stamps = process.stamps.clone();
+        let stamp = Box::new(move |now: Now| stamps.next(now.wall_ms));
+        let mut core = SimCore::new(
+            WorkerOptions { cores, is_cluster_node, stamp },
+            engine,
+            gateway,
+            disk,
+            seed,
+        );
+        if self.scenario.is_churning {
+            core.channels.resize_with(cores.into(), SlowChannel::default);
+        }
+        core
     }
 
     /// One turn of a process that is not frozen.
@@ -224,16 +293,31 @@ impl ClusterWorld {
         if !self.is_running(node) {
             return;
         }
+        if self.scenario.is_standalone {
+            return self.run_cores(node);
+        }
         self.run_control(node);
+        self.balance_clients(node);
         if self.are_cores_held(node) {
             return;
         }
         self.dial(node);
         self.receive_from_nodes(node);
+        self.run_cores(node);
+        // A forwarded message must not wait for the next tick, which may be long.
+        if self.scenario.forwards_arrivals {
+            self.run_cores(node);
+        }
+        self.advance_stop(node);
+    }
+
+    fn run_cores(&mut self, node: usize) {
+        if self.scenario.is_churning {
+            self.deliver_batches(node);
+        }
         for core in self.cores_of(node) {
             self.run_core(node, core);
         }
-        self.advance_stop(node);
     }
 
     /// Ends a process and its connections. Only its journals survive, and it returns within a few

@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use rollcall_core::cluster::slots::Epoch;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::ReceivedData;
@@ -114,9 +115,10 @@ impl ClusterWorld {
         // Every node that knew of the removal may have crashed.
         let is_forgotten =
             |id| self.has_rejoined || self.crashes > 1 && self.witnessed_removal != Some(id);
-        let table = self.meta.table().expect("somebody owns it");
-        let epoch = table.row(table.slot_of(&self.ids[service])).epoch;
-        drop(table);
+        let epoch = self
+            .meta
+            .table()
+            .map_or(Epoch::FIRST, |it| it.row(it.slot_of(&self.ids[service])).epoch);
         let clients = &self.clients;
         for (id, confirmed) in clients.iter().flat_map(|client| client.confirmed(service)) {
             if confirmed.entry.is_some() || !is_forgotten(id) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::cluster::exchange::{ToData, Token};
-use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{Epoch, Slot};
@@ -11,10 +10,10 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
+use rollcall_core::worker::{ChannelInput, PeerArrival, SiblingMessage, ToCore};
 
 use super::links::LinkId;
 use super::nodes::ClusterWorld;
-use super::scenario::OutageKind;
 
 /// When each request was last sent over one link.
 #[derive(Default)]
@@ -63,7 +62,27 @@ impl ResendCauses {
         self.restarted_at = now;
     }
 
-    pub(super) fn on_message(&mut self, now: Instant, message: &PeerMessage) {
+    pub(super) fn on_arrival(&mut self, now: Instant, arrival: &PeerArrival) {
+        match arrival {
+            PeerArrival::Linked(..) => self.on_restart(now),
+            PeerArrival::Message(_, message) => self.on_message(now, message),
+            PeerArrival::LinkedFrom(_) | PeerArrival::Lease(_) => {}
+        }
+    }
+
+    pub(super) fn on_channel_input(&mut self, now: Instant, input: &ChannelInput) {
+        match input {
+            ChannelInput::Sibling(_, SiblingMessage::FromNode(_, message)) => {
+                self.on_message(now, message)
+            }
+            // The end of degraded mode is a reason too.
+            ChannelInput::Sibling(_, SiblingMessage::LinkedFrom(_))
+            | ChannelInput::Control(ToCore::Unreachable(_)) => self.on_restart(now),
+            _ => {}
+        }
+    }
+
+    fn on_message(&mut self, now: Instant, message: &PeerMessage) {
         match &message.content {
             PeerPayload::ToSession(answer) if !answer.is_notice() => {
                 self.answered_at.extend(answer.data_info_id().map(|id| (id.clone(), now)));
@@ -94,20 +113,16 @@ impl ClusterWorld {
         let Some(request) = SentRequest::of(&message.content) else {
             return;
         };
-        // A stalled or slow core handles its reasons late, and the end of degraded mode is one too.
-        let is_exempt = self.scenario.outage == Some(OutageKind::StalledCore)
-            || self.load.has_clients() && self.crashes > 0
-            || self.process(from).degraded.is_some()
-            || self.omitted.is_some();
+        // A run with a planted fault must fail for what its clients see.
+        let is_exempt = self.omitted.is_some() || self.planted.is_some();
         let cause_at = self.links.causes[from].latest_for(&request);
         let Some(link) = self.links.connection(id).filter(|_| !is_exempt) else {
             return;
         };
-        let is_older = link.protocol < ProtocolRange::SUPPORTED.highest;
+
         let key = (message.slot, message.epoch, request.clone());
         if let Some(sent_at) = link.requests.0.insert(key, now)
             && cause_at < sent_at
-            && !(is_older && now.since(sent_at) >= limits::OLDER_PEER_QUERY_AFTER / 2)
             && now.since(sent_at) >= limits::RESEND_AFTER
         {
             let (from, to, slot) = (from + 1, id.2 + 1, message.slot);

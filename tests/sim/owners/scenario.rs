@@ -1,8 +1,11 @@
 //! What kind of cluster a seed simulates, and which faults it has. Each world has only a few kinds,
 //! so that a run stays short.
 
+use std::time::Duration;
+
 use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::SlotCount;
+use rollcall_core::data::journal::Durability;
 use rollcall_core::session::{Pacing, SessionOptions};
 
 use super::NODES_MAX;
@@ -53,6 +56,9 @@ const OUTAGES: [OutageKind; 14] = [
     OutageKind::SlowStop,
 ];
 
+pub(super) const SYNC_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
+
 /// The parameters of one world.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
@@ -77,7 +83,7 @@ pub(crate) struct Scenario {
     pub(crate) has_disk_faults: bool,
     /// Whether the data links between two nodes have little bandwidth at times.
     pub(crate) has_slow_links: bool,
-    /// Whether the links of the first node use an earlier protocol version.
+    /// Whether the links of the first node use the oldest supported protocol.
     pub(crate) has_older_node: bool,
     pub(crate) has_remote_center: bool,
     /// Whether there are clients of all other protocols beside those of Bolt.
@@ -95,12 +101,58 @@ pub(crate) struct Scenario {
     pub(crate) zones: usize,
     /// Whether the nodes have a small memory budget, which is full now and then.
     pub(crate) has_small_budget: bool,
+    /// Whether the only node runs without a membership and a slot table.
+    pub(crate) is_standalone: bool,
+    /// The cores of every process. Without a number, each start draws one.
+    pub(crate) cores: Option<u16>,
+    pub(crate) durability: Durability,
+    /// Whether the clients are those of `churn`, and disks and the channels between cores take time.
+    pub(crate) is_churning: bool,
+    /// Whether the fleet needs access keys, and has guests whose key comes and goes.
+    pub(crate) has_keys: bool,
+    /// Whether the nodes move clients to even out their load.
+    pub(crate) has_balancing: bool,
+    /// Whether a peer's message takes the hop from the core with its link to the core with its slot.
+    pub(crate) forwards_arrivals: bool,
 }
 
 impl Scenario {
+    /// The world of a seed. The most common deployment, three nodes with Nacos clients, is preferred.
     pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Random::new(seed.rotate_left(8) ^ 0x3a11);
+        let mut world = if random.chance(330) {
+            Self { has_fleet: true, ..Self::with_nodes(seed, 3) }
+        } else {
+            Self::basic(seed)
+        };
+        world.is_paced = random.chance(125);
+        world.has_keys = world.has_fleet && random.chance(300);
+        world.has_balancing = world.nodes > 1 && random.chance(250);
+        world.forwards_arrivals = random.chance(100);
+        if world.nodes == 1 && random.chance(600) { world.standalone() } else { world }
+    }
+
+    /// The faults of a seed on one to seven nodes, without what [`Self::of`] adds. Most regression seeds
+    /// were found in these worlds, so a new feature must not change them.
+    pub(crate) fn basic(seed: u64) -> Self {
+        Self::with_nodes(seed, 1 + (seed % NODES_MAX as u64) as usize)
+    }
+
+    /// This world on a single node outside a cluster.
+    pub(super) fn standalone(self) -> Self {
+        Self {
+            nodes: 1,
+            meta_nodes: 1,
+            is_standalone: true,
+            slots: SlotCount::DEFAULT,
+            has_operators: false,
+            has_older_node: false,
+            ..self
+        }
+    }
+
+    fn with_nodes(seed: u64, nodes: usize) -> Self {
         let mut random = Random::new(seed.rotate_left(32) ^ 0x5eed);
-        let nodes = 1 + (seed % NODES_MAX as u64) as usize;
         let meta_nodes = match (nodes, random.below(10)) {
             (1, _) | (2, 0..4) | (_, 0) => 1,
             (2, _) => 2,
@@ -131,11 +183,11 @@ impl Scenario {
             has_older_node: seed % 5 == 2,
             has_remote_center,
             has_fleet: Random::new(seed ^ 0x6a7e).chance(250),
-            is_paced: false,
-            is_drill: false,
+
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),
             second_fault: SecondFault::of(seed, outage),
+            ..Self::three_nodes()
         }
     }
 
@@ -163,6 +215,13 @@ impl Scenario {
             second_fault: None,
             zones: 1,
             has_small_budget: false,
+            is_standalone: false,
+            cores: None,
+            durability: INTERVAL,
+            is_churning: false,
+            has_keys: false,
+            has_balancing: false,
+            forwards_arrivals: false,
         }
     }
 
@@ -183,6 +242,12 @@ impl Scenario {
     /// The largest difference between two wall clocks. A client that leaves an isolated node gets
     /// the cluster's lists at once only if the clocks are close.
     pub(super) fn clock_skew_ms_max(&self) -> u64 {
-        if self.outage.is_some() || self.is_drill { 1_000 } else { 120_000 }
+        if self.is_churning {
+            10_000
+        } else if self.outage.is_some() || self.is_drill {
+            1_000
+        } else {
+            120_000
+        }
     }
 }

@@ -10,10 +10,8 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
-use super::fleet::GatewayInput;
 use super::nodes::{ClusterWorld, SERVICES};
 use super::scenario::OutageKind;
-use super::workers::CoreInput;
 use crate::model_log::ModelConsensus;
 use crate::random::Random;
 
@@ -166,11 +164,8 @@ impl ClusterWorld {
         self.outage.second.withheld_until[node] =
             self.now.monotonic + limits::WITHHELD_AFTER_POWER_LOSS + SLACK;
         // This stands for the settings file, which production cores read when they start.
-        self.tell_gateways(node, |world| {
-            let state = world.process(node).control.membership.state();
-            GatewayInput::Replace(Box::new(state.settings().clone()))
-        });
-        self.broadcast(node, || CoreInput::SavedTable(Arc::clone(table)));
+        self.replace_settings(node);
+        self.send_topology(node, table);
     }
 
     pub(super) fn withholds_saved_lists(&self, node: usize) -> bool {

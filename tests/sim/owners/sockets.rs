@@ -7,12 +7,13 @@ use std::time::Duration;
 use rollcall_core::cluster::slots::Epoch;
 use rollcall_core::data::datum::Datum;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::bolt;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{self, ClosedBy};
 
+use super::bolt::BoltPeer;
 use super::clients::{ClusterConnection, subscription};
 use super::invariants::ConfirmedChange;
 use super::nodes::{ClusterWorld, SERVICES, node_index};
@@ -91,22 +92,11 @@ impl ClusterWorld {
     /// Opens the connection with this number to a node, if the node accepts clients.
     pub(super) fn open_at(&mut self, node: usize, number: u64) -> Option<ClusterConnection> {
         let wall_ms = self.now_at(node).wall_ms;
-        let process = self.processes[node].as_mut();
-        let process = process.filter(|it| it.accepts_clients())?;
+        let process = self.processes[node].as_ref().filter(|it| it.accepts_clients())?;
         let core = process.accepting_core(number);
-        let stamp = process.stamp(wall_ms);
-        let worker = process.worker(core);
-        worker.connections += 1;
-        let connect_id = ConnectId { core, slot: worker.connections, generation: 1 };
-        let wire = ClusterConnection { node, connect_id, number };
-        let opened = session::Event::Opened {
-            connect_id,
-            stamp,
-            peer: CLIENTS_AT,
-            local: SocketAddr::from(([127, 0, 0, 1], 9600)),
-        };
-        self.enqueue(node, core, opened);
-        Some(wire)
+        let peer =
+            BoltPeer { address: CLIENTS_AT, stamp: process.stamps.next(wall_ms), principal: None };
+        Some(ClusterConnection { node, connect_id: self.accept(node, core, peer), number })
     }
 
     pub(super) fn send_request(
@@ -143,54 +133,45 @@ impl ClusterWorld {
         clients.chain(subscribers).chain(remote).flatten()
     }
 
-    /// Closes the connections of a core over this time.
-    pub(super) fn move_clients(&mut self, node: usize, core: CoreId, window: Duration) {
-        let here =
-            self.connections().filter(|wire| (wire.node, wire.connect_id.core) == (node, core));
-        for wire in here.collect::<Vec<_>>() {
-            let delay = window * self.random.below(1_000) as u32 / 1_000;
-            self.moving.push((self.now.monotonic + delay, wire));
-        }
+    /// Makes the client of a connection reconnect, because its server has closed it.
+    pub(super) fn on_hung_up(&mut self, connect_id: ConnectId) {
+        self.closing.retain(|(_, wire)| wire.connect_id != connect_id);
+        self.move_load(|wire| wire.connect_id == connect_id);
+        let Some(wire) = self.connections().find(|it| it.connect_id == connect_id) else {
+            return;
+        };
+        self.note_if_sent_nowhere(wire);
+        let back_at = self.later(1_000);
+        self.disconnect(back_at, |it| *it == wire);
     }
 
+    /// Lets the servers notice the connections that their clients have closed.
     pub(super) fn close_all(&mut self) {
-        let now = self.now.monotonic;
-        let is_due = |(at, _): &(Instant, ClusterConnection)| *at <= now;
-        while let Some(index) = self.closing.iter().position(is_due) {
-            let (_, wire) = self.closing.remove(index);
-            self.close(wire, ClosedBy::Client);
-        }
-        while let Some(index) = self.moving.iter().position(is_due) {
-            let (_, wire) = self.moving.remove(index);
-            if self.connections().any(|it| it == wire) {
-                self.note_if_sent_nowhere(wire);
-                let back_at = self.later(1_000);
-                self.disconnect(back_at, |it| *it == wire);
-                self.close(wire, ClosedBy::Redirect);
-            }
+        while let Some(index) = self.closing.iter().position(|(at, _)| *at <= self.now.monotonic) {
+            let (_, ClusterConnection { node, connect_id, .. }) = self.closing.remove(index);
+            self.enqueue(
+                node,
+                connect_id.core,
+                session::Event::Closed { connect_id, closed_by: ClosedBy::Client },
+            );
         }
     }
 
     /// Without a majority, a client that an isolated node sends away may only reach another isolated
     /// node. Its grace period then ends before an owner hears of it.
     fn note_if_sent_nowhere(&mut self, wire: ClusterConnection) {
-        let is_hopeless =
-            self.meta.leader.is_none() && self.process(wire.node).control.membership.is_isolated();
+        let is_hopeless = self.meta.leader.is_none()
+            && self.process(wire.node).control().membership.is_isolated();
         let mut clients = self.clients.iter_mut();
         if let Some(client) = clients.find(|it| is_hopeless && it.connection == Some(wire)) {
             client.stranded_through = wire.number;
         }
     }
 
-    fn close(&mut self, wire: ClusterConnection, closed_by: ClosedBy) {
-        let connect_id = wire.connect_id;
-        self.enqueue(wire.node, connect_id.core, session::Event::Closed { connect_id, closed_by });
-    }
-
     /// Ends the connections of a process that has exited.
     pub(super) fn disconnect_all(&mut self, node: usize) {
         self.closing.retain(|(_, wire)| wire.node != node);
-        self.moving.retain(|(_, wire)| wire.node != node);
+
         for client in self.clients.iter_mut().filter(|_| !self.outage.is_underway()) {
             if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
                 client.orphaned_through = wire.number;
@@ -292,7 +273,7 @@ impl ClusterWorld {
 
     fn datum_at<'a>(&self, process: &'a SimProcess, service: usize) -> Option<&'a Datum> {
         let id = &self.ids[service];
-        let core = self.scenario.slots.slot_of(id.ring_hash()).core(process.me().weight);
+        let core = self.scenario.slots.slot_of(id.ring_hash()).core(process.cores());
         process.workers[core.index()].engine.data().datum(id)
     }
 }

@@ -26,11 +26,11 @@ use crate::owners::nodes::ClusterWorld;
 use crate::owners::processes::SimProcess;
 
 /// The time within which a change reaches every cache. It covers one repeated call.
-const SETTLE_TIME: Duration = Duration::from_secs(4);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(4);
 /// How long after a fault an SDK may take to register and subscribe again.
 const RECOVERY_TIME: Duration = Duration::from_secs(17);
 /// How long after a fault the registrations of lost connections may stay.
-const GRACE_TIME: Duration = limits::RESTART_GRACE.saturating_add(SETTLE_TIME);
+pub(super) const GRACE_TIME: Duration = limits::RESTART_GRACE.saturating_add(SETTLE_TIME);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -101,10 +101,7 @@ impl ClusterWorld {
         self.check_step(call.app, call.target, list);
         let (now, checks) = (self.now.monotonic, &self.fleet.checks);
         let provider = &self.fleet.apps[call.app].provider;
-        if call.kind != CallKind::Verify(provider.revision)
-            || call.app == OVERRIDDEN
-            || self.scenario.has_older_node
-        {
+        if call.kind != CallKind::Verify(provider.revision) || call.app == OVERRIDDEN {
             return;
         }
         let (shown, wanted) =
@@ -233,12 +230,12 @@ impl ClusterWorld {
     }
 
     /// The overridden instance never stops.
-    pub(super) fn check_ending(&mut self, ending: &Ending) {
+    pub(in crate::owners) fn check_ending(&mut self, ending: &Ending) {
         self.report(format!("the override of a living instance ends: {ending:?}"));
     }
 
     /// Checks that each removal in a core's history has a possible cause.
-    pub(super) fn check_history(&mut self, node: usize, core: CoreId) {
+    pub(in crate::owners) fn check_history(&mut self, node: usize, core: CoreId) {
         let Some(history) = self.process_mut(node).worker(core).engine.data_mut().history() else {
             return;
         };
@@ -276,7 +273,11 @@ impl ClusterWorld {
         let quiet_for = now.since(checks.disturbed_at);
         if checks.due_at <= now && quiet_for > RECOVERY_TIME {
             checks.due_at = now + CHECK_INTERVAL;
-            if let Err(what) = self.check_calls().and_then(|()| self.check_caches(quiet_for)) {
+            if let Err(what) = self
+                .check_calls()
+                .and_then(|()| self.check_caches(quiet_for))
+                .and_then(|()| self.check_guests(quiet_for))
+            {
                 self.report(what);
             }
         }
@@ -320,8 +321,7 @@ impl ClusterWorld {
             return Err(format!("a call gets no response: {call:?}"));
         }
         let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        let mut clients =
-            workers.flat_map(|it| &it.gateway).flat_map(|it| it.table.lease_clients());
+        let mut clients = workers.flat_map(|it| it.gateway.table.lease_clients());
         let mut seen = BTreeSet::new();
         let twice = clients.find(|&it| !seen.insert(it));
         twice.map_or(Ok(()), |it| Err(format!("two nodes publish a lease: {it:?}")))

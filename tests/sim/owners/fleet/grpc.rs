@@ -142,6 +142,16 @@ impl ClusterWorld {
         }
     }
 
+    /// Java tries the named node first, and then the others.
+    pub(super) fn on_redirect(&mut self, app: usize, from: Target, id: ConnectId, to: usize) {
+        let state = &mut self.fleet.apps[app].grpc;
+        if state.wire.take_if(|it| *it == (from, id)).is_some() {
+            state.server = to + self.processes.len() - 1;
+            self.coverage.redirects += 1;
+            self.send_to(from, GatewayInput::Close(id));
+        }
+    }
+
     fn connect_grpc(&mut self, app: usize) {
         let (now, nodes) = (self.now.monotonic, self.processes.len());
         let state = &mut self.fleet.apps[app].grpc;

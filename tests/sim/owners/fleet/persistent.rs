@@ -7,23 +7,26 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
-use rollcall_core::engine::{Engine, Observer};
 use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
-use rollcall_core::gateway::stored::{Author, ListingEffect};
+use rollcall_core::gateway::stored::Probe;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::boxes::Boxes;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
+use rollcall_core::worker::ProbeEvent;
 
 use super::{SERVICES, service};
 use crate::owners::nodes::ClusterWorld;
+use crate::owners::omissions::OmittedRule;
 
 const PROBED_SERVICES: usize = 4;
 const LIVING: Ipv4Addr = Ipv4Addr::new(10, 2, 0, 1);
 const DEAD: Ipv4Addr = Ipv4Addr::new(10, 2, 0, 2);
 /// In this time without a fault, the probes find a dead instance and every copy fsyncs that.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
+/// How long a probe may take. A core that has other work gets the result sooner.
+const PROBE_TIME_MAX: Duration = Duration::from_millis(800);
 
 /// What the owners of those services must have.
 pub(super) struct ProbedServices {
@@ -72,28 +75,27 @@ impl ProbedServices {
     }
 }
 
-/// Does an engine's work for persistent instances. Probes finish at once.
-pub(super) fn poll<O: Observer>(engine: &mut Engine<O>, is_round_due: bool) {
-    if is_round_due {
-        engine.stored().run_round(Some(&ProbePolicy {
-            networks: ProbeNetworks::default(),
-            cluster: ClusterPorts::default(),
-        }));
-    }
-    while engine.has_stored_work() {
-        for effect in engine.stored().poll() {
-            if let ListingEffect::Probe(probe) = effect {
-                let result = match probe.address.ip() == DEAD {
-                    true => ProbeResult::Refused,
-                    false => ProbeResult::Passed,
-                };
-                engine.stored().on_probed(&probe, result);
-            }
-        }
-    }
-}
-
 impl ClusterWorld {
+    pub(in crate::owners) fn send_probe_policy(&mut self, node: usize, core: CoreId) {
+        let policy =
+            ProbePolicy { networks: ProbeNetworks::default(), cluster: ClusterPorts::default() };
+        self.core_mut(node, core).wake().probe_events.push(ProbeEvent::Policy(Some(policy)));
+    }
+
+    pub(in crate::owners) fn start_probe(&mut self, node: usize, core: CoreId, probe: Probe) {
+        if self.omitted == Some(OmittedRule::InstancesProbed) {
+            return;
+        }
+        self.coverage.probes += 1;
+        let result =
+            if probe.address.ip() == DEAD { ProbeResult::Refused } else { ProbeResult::Passed };
+        let ends_at = self.now.monotonic + PROBE_TIME_MAX;
+        self.core_mut(node, core)
+            .wake_by(ends_at)
+            .probe_events
+            .push(ProbeEvent::Finished(probe, result));
+    }
+
     /// Stores both instances as healthy, at the start of a Raft log.
     pub(super) fn store_probed_instances(&mut self) {
         self.fleet.probed = ProbedServices::new(self.now.monotonic);
@@ -105,7 +107,7 @@ impl ClusterWorld {
             self.commit_setting(MetaCommand::Put {
                 data_info_id: stored.id(0),
                 version: 1,
-                value: stored.value(Some(&Author::default())),
+                value: stored.value(Some(&self.author())),
             });
         }
     }
@@ -114,19 +116,21 @@ impl ClusterWorld {
         let probed = &mut self.fleet.probed;
         if quiet_for.min(self.now.monotonic.since(probed.unknown_at)) > DETECTION_TIME {
             probed.are_listed = true;
-            // Beside an older node, a home without a copy starts from the registered health.
-            probed.is_health_known = !self.scenario.has_older_node;
+            probed.is_health_known = true;
+        } else if self.scenario.has_older_node {
+            // Beside an older node, a new home without a copy starts from the registered health.
+            probed.is_health_known = false;
         }
-        let state = self.meta.state();
-        let Some(table) = state.slots().filter(|_| probed.are_listed) else {
+        if !probed.are_listed {
             return Ok(());
-        };
+        }
         for process in self.processes.iter().flatten().filter(|it| it.cluster == self.meta.cluster)
         {
             for service in &probed.services {
-                let core = table.slot_of(service).core(process.me().weight);
+                let core = self.scenario.slots.slot_of(service.ring_hash()).core(process.cores());
                 let worker = &process.workers[core.index()];
-                let has_joined = worker.gateway.as_ref().is_some_and(|it| it.has_table);
+                let has_joined =
+                    self.scenario.is_standalone || worker.gateway.table.homes().is_cluster();
                 if has_joined && worker.engine.data().is_complete(service) {
                     probed.check(worker.engine.data(), service)?;
                 }

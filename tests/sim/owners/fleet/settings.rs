@@ -4,18 +4,16 @@
 use rollcall_core::gateway::config_store::{key_of, put_command};
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
-use rollcall_core::meta::config_store::ConfigKey;
-use rollcall_core::meta::{MetaCommand, MetaState, overrides, time_scale};
+use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::config_store::{ConfigKey, ConfigStore};
+use rollcall_core::meta::{MetaCommand, overrides, time_scale};
 use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 
+use super::guests::{FLEET_KEY, principal};
 use super::{OVERRIDDEN, SDKS, Sdk, service};
 use crate::owners::nodes::ClusterWorld;
-
-const OFFLINE: &str =
-    r#"{"entries":[{"scope":"keyless","author":"operator","edits":{"enabled":false}}]}"#;
 
 #[derive(Default)]
 pub(super) struct SettingsWriter {
@@ -35,14 +33,14 @@ pub(super) fn config_name() -> ConfigName {
 }
 
 /// The content of the config entry, and its MD5.
-pub(super) fn config_of(settings: &MetaState) -> (u64, String) {
-    let entry = settings.configs().get(&config_key());
+pub(super) fn config_of(store: &ConfigStore) -> (u64, String) {
+    let entry = store.get(&config_key());
     entry
         .map(|it| (it.content().parse().expect("a number"), it.md5().to_owned()))
         .unwrap_or_default()
 }
 
-fn config_key() -> ConfigKey {
+pub(in crate::owners) fn config_key() -> ConfigKey {
     key_of(&config_name()).expect("a valid name")
 }
 
@@ -91,10 +89,20 @@ impl ClusterWorld {
         }
         let command = time_scale::command(self.meta.state().settings(), TimeScale::Milliseconds);
         self.commit_setting(command);
+        self.store_keys();
         self.store_probed_instances();
     }
 
+    /// Who registers the persistent instances.
+    pub(super) fn author(&self) -> Author {
+        Author {
+            principal: self.scenario.has_keys.then(|| principal(FLEET_KEY)),
+            ..Author::default()
+        }
+    }
+
     fn store_instance(&mut self, app: usize) {
+        let author = self.author();
         let provider = &mut self.fleet.apps[app].provider;
         let instance = Instance { ephemeral: false, ..provider.instance() };
         let persistent = PersistentInstance { service: service(provider.service), instance };
@@ -102,8 +110,7 @@ impl ClusterWorld {
             true => StoredChange::Register(persistent),
             false => StoredChange::Deregister(persistent),
         };
-        let write =
-            StoredWrite { author: Author::default(), address: Author::ADDRESS.ip(), change };
+        let write = StoredWrite { author, address: Author::ADDRESS.ip(), change };
         let step = StoredWriter::default().step(&write, self.meta.state().settings());
         let step = step.expect("it is allowed");
         provider.is_written = !matches!(step, WriteStep::Prepare(_));
@@ -117,13 +124,13 @@ impl ClusterWorld {
         let provider = &self.fleet.apps[OVERRIDDEN].provider;
         let address = provider.address().parse().expect("an address");
         let data_info_id = overrides::id(&self.fleet.services[provider.service], &address);
+        let scope = if self.scenario.has_keys { "all" } else { "keyless" };
+        let value = format!(
+            r#"{{"entries":[{{"scope":"{scope}","author":"operator","edits":{{"enabled":false}}}}]}}"#
+        );
         self.commit_setting(match is_offline {
-            true => MetaCommand::Put { data_info_id, version, value: OFFLINE.into() },
+            true => MetaCommand::Put { data_info_id, version, value: value.into() },
             false => MetaCommand::Remove { data_info_id, version },
         });
-    }
-
-    pub(super) fn commit_setting(&mut self, command: MetaCommand) {
-        self.meta.log.commit_admin_command(ClusterCommand::Admin(command));
     }
 }

@@ -10,55 +10,55 @@ use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 
-use crate::world::ConnectionKey;
+use super::ConnectionKey;
 
 /// The content of a push: the published texts by zone.
-pub(crate) type TextsByZone = BTreeMap<String, Vec<String>>;
+pub(super) type TextsByZone = BTreeMap<String, Vec<String>>;
 
-pub(crate) struct SimClient {
+pub(super) struct SimClient {
     /// The offset of the client's clock from the world's.
-    pub(crate) clock_offset_ms: i64,
+    pub(super) clock_offset_ms: i64,
     /// Whether registrations get a new timestamp on each connection. The Java client does this; the
     /// Node.js client does not.
-    pub(crate) renews_timestamps: bool,
-    pub(crate) peer: SocketAddr,
+    pub(super) renews_timestamps: bool,
+    pub(super) peer: SocketAddr,
     /// Whether the client's process is running.
-    pub(crate) is_alive: bool,
-    pub(crate) connection: Option<ConnectionKey>,
-    pub(crate) reconnects_at: Instant,
+    pub(super) is_alive: bool,
+    pub(super) connection: Option<ConnectionKey>,
+    pub(super) reconnects_at: Instant,
     /// Whether the client waits for each response before it sends the next request.
-    pub(crate) one_at_a_time: bool,
-    pub(crate) publishers: Vec<ClientPublisher>,
-    pub(crate) subscribers: Vec<ClientSubscriber>,
+    pub(super) one_at_a_time: bool,
+    pub(super) publishers: Vec<ClientPublisher>,
+    pub(super) subscribers: Vec<ClientSubscriber>,
 }
 
-pub(crate) struct ClientPublisher {
-    pub(crate) service: usize,
-    pub(crate) register_id: String,
-    pub(crate) zone: &'static str,
-    pub(crate) version: i64,
-    pub(crate) timestamp: i64,
-    pub(crate) text: String,
+pub(super) struct ClientPublisher {
+    pub(super) service: usize,
+    pub(super) register_id: String,
+    pub(super) zone: &'static str,
+    pub(super) version: i64,
+    pub(super) timestamp: i64,
+    pub(super) text: String,
     /// False while the publisher is being unregistered.
-    pub(crate) is_registered: bool,
-    pub(crate) state: SendState,
+    pub(super) is_registered: bool,
+    pub(super) state: SendState,
     /// The last acknowledged version and the connection it was acknowledged on.
-    pub(crate) acknowledged: Option<(i64, ConnectionKey)>,
+    pub(super) acknowledged: Option<(i64, ConnectionKey)>,
 }
 
-pub(crate) struct ClientSubscriber {
-    pub(crate) service: usize,
-    pub(crate) register_id: String,
-    pub(crate) zone: &'static str,
-    pub(crate) scope: Scope,
-    pub(crate) is_registered: bool,
-    pub(crate) state: SendState,
-    pub(crate) held: Option<(i64, TextsByZone)>,
+pub(super) struct ClientSubscriber {
+    pub(super) service: usize,
+    pub(super) register_id: String,
+    pub(super) zone: &'static str,
+    pub(super) scope: Scope,
+    pub(super) is_registered: bool,
+    pub(super) state: SendState,
+    pub(super) held: Option<(i64, TextsByZone)>,
 }
 
 /// The progress of a registration request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SendState {
+pub(super) enum SendState {
     Due,
     SentAt(Instant),
     Answered,
@@ -77,7 +77,7 @@ impl SendState {
 
 impl SimClient {
     /// Marks every registration to be sent on the new connection.
-    pub(crate) fn on_connected(&mut self, wall_ms: u64, key: ConnectionKey) {
+    pub(super) fn on_connected(&mut self, wall_ms: u64, key: ConnectionKey) {
         self.connection = Some(key);
         let timestamp = self.timestamp(wall_ms);
         for publishing in &mut self.publishers {
@@ -92,12 +92,12 @@ impl SimClient {
     }
 
     /// The time on the client's clock.
-    pub(crate) fn timestamp(&self, wall_ms: u64) -> i64 {
+    pub(super) fn timestamp(&self, wall_ms: u64) -> i64 {
         wall_ms.cast_signed() + self.clock_offset_ms
     }
 
     /// Returns the requests that are due.
-    pub(crate) fn requests(&mut self, now: Instant, services: &[DataInfoId]) -> Vec<ClientRequest> {
+    pub(super) fn requests(&mut self, now: Instant, services: &[DataInfoId]) -> Vec<ClientRequest> {
         let waits =
             |sending: SendState| matches!(sending, SendState::SentAt(_)) && !sending.is_due(now);
         let is_waiting = self.publishers.iter().any(|one| waits(one.state))
@@ -116,7 +116,7 @@ impl SimClient {
     }
 
     /// Handles a response. Responses to an older version are ignored.
-    pub(crate) fn on_answer(&mut self, key: ConnectionKey, register_id: &str, version: i64) {
+    pub(super) fn on_answer(&mut self, key: ConnectionKey, register_id: &str, version: i64) {
         let mut publishers = self.publishers.iter_mut();
         if let Some(one) = publishers.find(|one| one.register_id == register_id)
             && one.version == version
@@ -135,7 +135,7 @@ impl SimClient {
     }
 
     /// Handles a push.
-    pub(crate) fn on_push(&mut self, register_ids: &[String], version: i64, zones: &TextsByZone) {
+    pub(super) fn on_push(&mut self, register_ids: &[String], version: i64, zones: &TextsByZone) {
         for one in &mut self.subscribers {
             let is_newer = one.held.as_ref().is_none_or(|(held, _)| *held < version);
             if register_ids.contains(&one.register_id) && is_newer {
@@ -179,7 +179,7 @@ impl ClientSubscriber {
     }
 }
 
-pub(crate) fn declared(
+pub(super) fn declared(
     id: &DataInfoId,
     register_id: &str,
     version: i64,

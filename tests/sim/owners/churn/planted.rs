@@ -3,12 +3,15 @@
 //!
 //! One bug is enabled at a time, and an invariant must catch it. This tests the simulator itself.
 
-use rollcall_core::data::journal::{self, DiskOperation};
+use rollcall_core::data::journal::{DiskOperation, DiskQueue};
+use rollcall_core::model::names::CoreId;
 use rollcall_core::session::Event;
 use rollcall_core::session::core_message::{CoreMessage, ToHome};
+use rollcall_core::worker::SiblingMessage;
 
-use crate::disk::DiskResult;
-use crate::world::{ConnectionKey, SimWorld};
+use super::ConnectionKey;
+use crate::owners::journals::JournalDisk;
+use crate::owners::nodes::ClusterWorld;
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,97 +59,88 @@ pub(crate) enum PlantedBug {
     AnybodyUnregisters,
 }
 
-impl SimWorld {
-    pub(crate) fn is_planted(&self, bug: PlantedBug) -> bool {
+impl ClusterWorld {
+    pub(in crate::owners) fn is_planted(&self, bug: PlantedBug) -> bool {
         self.planted == Some(bug)
     }
 
-    /// Delivers the old registrations that a planted bug has scheduled for this core.
-    pub(crate) fn replay(&mut self, core: usize) {
+    /// Delivers the old registrations that a planted bug has scheduled.
+    pub(super) fn replay_old_registrations(&mut self) {
         let now = self.now.monotonic;
-        let engine = self.engine(core);
-        let replays = &mut engine.observer.replays;
-        let due: Vec<_> = replays.extract_if(.., |(at, _)| *at <= now).collect();
-        for (_, event) in due {
-            engine.handle_data_event(event);
+        for core in self.processes.iter_mut().flatten().flat_map(|it| &mut it.workers) {
+            while let Some(observer) = &mut core.engine.observer.shard
+                && let Some(index) = observer.replays.iter().position(|(at, _)| *at <= now)
+            {
+                let (_, event) = observer.replays.remove(index);
+                core.wake().engine.handle_data_event(event);
+            }
         }
     }
 
-    /// Reports a write as done at once, but only creates the file. The data is written with the
-    /// next write.
-    pub(crate) fn answer_early(&mut self, core: usize, number: usize, operation: DiskOperation) {
+    /// Makes a write only create its file. The data is written with the next write.
+    pub(in crate::owners) fn withhold_write(
+        &mut self,
+        node: usize,
+        core: CoreId,
+        operation: &mut DiskOperation,
+    ) {
         let now = self.now.monotonic;
-        let mut file_only = operation.clone();
-        let mut buffer = Vec::new();
-        if let DiskOperation::Write { bytes, .. } = &mut file_only {
-            buffer = std::mem::take(bytes);
+        let JournalDisk { disk, unwritten, .. } = &mut self.core_mut(node, core).disk;
+        if let Some(earlier) = unwritten.replace(operation.clone()) {
+            disk.submit(0, now, DiskQueue::Foreground, earlier);
+            disk.finish(0);
         }
-        let earlier = self.cores[core].unwritten.replace(operation);
-        let disk = self.cores[core].disk_mut();
-        for done in earlier.into_iter().chain([file_only]) {
-            disk.submit(number, now, journal::DiskQueue::Foreground, done);
-            disk.finish(number);
+        if let DiskOperation::Write { bytes, .. } = operation {
+            bytes.clear();
         }
-        self.cores[core].early_result =
-            Some(DiskResult { queue: journal::DiskQueue::Foreground, result: Ok(()), buffer });
     }
 
-    pub(crate) fn tamper_with_event(&mut self, core: usize, mut event: Event) -> Option<Event> {
-        if self.is_planted(PlantedBug::DrainRemoves) && matches!(event, Event::Draining) {
-            return None;
-        }
+    pub(super) fn tamper_with_event(&self, node: usize, event: &mut Event) {
         if self.is_planted(PlantedBug::ReusedSlot)
             && let Event::Acknowledged { connect_id, .. }
             | Event::Sent { connect_id, .. }
-            | Event::Closed { connect_id, .. } = &mut event
+            | Event::Closed { connect_id, .. } = event
         {
-            connect_id.generation = self.cores[core].generation(connect_id.slot);
-        }
-        Some(event)
-    }
-
-    pub(crate) fn tamper_with_core_message(
-        &mut self,
-        core: usize,
-        message: CoreMessage,
-    ) -> CoreMessage {
-        match message {
-            CoreMessage::ToHome(ToHome::Closed { mut connect_id, closed_by })
-                if self.is_planted(PlantedBug::LateCloseRemovesNewHolder) =>
-            {
-                let node = self.node_of(core);
-                let key = ConnectionKey { node, connect_id };
-                let client = self.connections.get(&key).map(|one| one.client);
-                let newest = client.and_then(|client| self.clients[client].connection);
-                if let Some(newest) = newest.filter(|newest| newest.node == node) {
-                    connect_id = newest.connect_id;
-                }
-                CoreMessage::ToHome(ToHome::Closed { connect_id, closed_by })
-            }
-            message => message,
+            *connect_id = self.core(node, connect_id.core).bolt.latest_in(connect_id.slot);
         }
     }
 
-    pub(crate) fn tamper_with_batch(&mut self, mut batch: Vec<CoreMessage>) -> Vec<CoreMessage> {
+    pub(in crate::owners) fn tamper_with_core_message(
+        &self,
+        node: usize,
+        message: &mut SiblingMessage,
+    ) {
+        if self.is_planted(PlantedBug::LateCloseRemovesNewHolder)
+            && let SiblingMessage::Session(CoreMessage::ToHome(ToHome::Closed {
+                connect_id, ..
+            })) = message
+            && let Some(closed) =
+                self.churn.connections.get(&ConnectionKey { node, connect_id: *connect_id })
+            && let Some(newest) =
+                self.churn.clients[closed.client].connection.filter(|it| it.node == node)
+        {
+            *connect_id = newest.connect_id;
+        }
+    }
+
+    pub(in crate::owners) fn tamper_with_batch(&self, batch: &mut [SiblingMessage]) {
         if self.is_planted(PlantedBug::ChannelReordersCloseAndRegister) {
-            let is_close = |message: &CoreMessage| {
-                matches!(message, CoreMessage::ToHome(ToHome::Closed { .. }))
-            };
-            batch.sort_by_key(|message| !is_close(message));
+            batch.sort_by_key(|it| {
+                !matches!(it, SiblingMessage::Session(CoreMessage::ToHome(ToHome::Closed { .. })))
+            });
         }
-        batch
     }
 
-    pub(crate) fn tamper_with_target(&mut self, key: ConnectionKey) -> ConnectionKey {
+    pub(super) fn tamper_with_target(&mut self, key: ConnectionKey) -> ConnectionKey {
         if !self.is_planted(PlantedBug::PushToAnother) || !self.random.chance(50) {
             return key;
         }
-        let others = self.connections.iter();
+        let others = self.churn.connections.iter();
         let mut others = others.filter(|(other, one)| **other != key && one.ended.is_none());
         others.next().map_or(key, |(&other, _)| other)
     }
 
-    pub(crate) fn tamper_with_acknowledgement(
+    pub(super) fn tamper_with_acknowledgement(
         &mut self,
         key: ConnectionKey,
         request_id: u32,
@@ -154,7 +148,7 @@ impl SimWorld {
         if !self.is_planted(PlantedBug::OldAcknowledgementCounts) {
             return request_id;
         }
-        let connection = self.connections.get(&key);
+        let connection = self.churn.connections.get(&key);
         let newest = connection.and_then(|connection| connection.sent.last());
         newest.copied().unwrap_or(request_id)
     }

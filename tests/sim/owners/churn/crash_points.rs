@@ -3,18 +3,20 @@
 
 use std::time::Duration;
 
-use rollcall_core::data;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::Scope;
-use rollcall_core::session::{self, ClosedBy};
+use rollcall_core::session::ClosedBy;
 use rollcall_core::support::tables::Seed;
+use rollcall_core::worker::ToCore;
 
-use crate::crashes::{CrashKind, INTERVAL, SYNC_EVERY, ServiceVersions, has_reached};
+use super::crashes::{CrashKind, ServiceVersions, has_reached};
+use super::workload::ZoneName;
+use super::{WorldSize, invariants};
 use crate::disk::Survival;
-use crate::invariants;
-use crate::workload::{TICK, ZoneName, step};
-use crate::world::{SimWorld, WorldSize};
+use crate::owners::TICK;
+use crate::owners::nodes::ClusterWorld;
+use crate::owners::scenario::{INTERVAL, SYNC_EVERY};
 
 const SEED: u64 = 1;
 /// How long the disks fail. The journal retries a little later.
@@ -37,10 +39,10 @@ pub(crate) struct CrashScenario {
 
 /// Counts the operations of all disks and triggers the planned crash.
 #[derive(Default)]
-pub(crate) struct CrashTrigger {
+pub(in crate::owners) struct CrashTrigger {
     count: usize,
     crash_point: Option<CrashPoint>,
-    pub(crate) is_down: bool,
+    pub(in crate::owners) is_down: bool,
 }
 
 /// The point at which the node crashes.
@@ -53,7 +55,7 @@ struct CrashPoint {
 
 /// A stage of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OperationStage {
+pub(in crate::owners) enum OperationStage {
     /// The operation was submitted. If none of it survives, this also stands for the moment before.
     Submitted,
     /// The operation is due to complete.
@@ -96,7 +98,7 @@ enum ScenarioAction {
 /// One run of the scenario, with its crashes and restarts.
 struct CrashTrial {
     setting: CrashScenario,
-    world: SimWorld,
+    world: ClusterWorld,
     /// The owner's versions after each tick since the last start, except those that a disk failure
     /// kept from being synced in time.
     past: Vec<(Instant, ServiceVersions)>,
@@ -107,13 +109,13 @@ struct CrashTrial {
 
 impl CrashTrigger {
     /// Numbers the next operation.
-    pub(crate) fn next(&mut self) -> usize {
+    pub(in crate::owners) fn next(&mut self) -> usize {
         self.count += 1;
         self.count
     }
 
     /// Notes that an operation has reached a stage. Returns whether the node is down.
-    pub(crate) fn pass(&mut self, number: usize, moment: OperationStage) -> bool {
+    pub(in crate::owners) fn pass(&mut self, number: usize, moment: OperationStage) -> bool {
         self.is_down |= self.crash_point == Some(CrashPoint { number, moment });
         self.is_down
     }
@@ -213,18 +215,16 @@ pub(crate) fn at_every_operation_and_stopped_early(setting: CrashScenario) {
 fn operations(setting: CrashScenario) -> usize {
     let mut trial = CrashTrial::new(setting);
     trial.holds(&[]);
-    trial.world.steps.count
+    trial.world.crash_trigger.count
 }
 
 impl CrashTrial {
     fn new(setting: CrashScenario) -> Self {
         let size = WorldSize { nodes: 1, cores: setting.cores };
-        let mut world = SimWorld::without_start(SEED, size, Seed(SEED));
-        world.calm = true;
-        world.is_untraced = true;
-        world.durability = setting.durability;
-        for core in &mut world.cores {
-            core.disk_mut().is_steady = true;
+        let mut world = ClusterWorld::churning(SEED, size, setting.durability, Seed(SEED));
+        world.launch_on_empty_disks();
+        for core in &mut world.process_mut(0).workers {
+            core.disk.disk.is_steady = true;
         }
         Self { setting, world, past: Vec::new(), is_stopping: false, recovered: Vec::new() }
     }
@@ -240,7 +240,7 @@ impl CrashTrial {
     fn run(&mut self, crashes: &[(CrashPoint, CrashMode)]) -> Result<bool, String> {
         self.run_scenario(crashes.first().map(|(cut, _)| *cut))?;
         let mut crashes = crashes.iter().peekable();
-        while self.world.steps.is_down {
+        while self.world.crash_trigger.is_down {
             let (_, crash) = crashes.next().expect("it goes down only where it is said");
             self.crash_and_restart(*crash, crashes.peek().map(|(cut, _)| *cut))?;
         }
@@ -264,9 +264,8 @@ impl CrashTrial {
     /// Runs the scenario up to the crash.
     fn run_scenario(&mut self, cut: Option<CrashPoint>) -> Result<(), String> {
         let world = &mut self.world;
-        world.steps.crash_point = cut;
-        (0..world.cores.len()).for_each(|core| world.restart(core));
-        (0..world.cores.len()).for_each(|core| world.finish_start(core));
+        world.crash_trigger.crash_point = cut;
+        world.start_cores(0);
         for one_at_a_time in [false, true, false, false, true] {
             world.add_idle_client(one_at_a_time);
         }
@@ -285,22 +284,23 @@ impl CrashTrial {
     }
 
     fn is_over(&self) -> bool {
-        let mut cores = self.world.cores.iter();
-        self.world.steps.is_down || cores.all(|core| core.data().journal().is_sealed())
+        let mut cores = self.world.process(0).workers.iter();
+        self.world.crash_trigger.is_down
+            || cores.all(|core| core.engine.data().journal().is_sealed())
     }
 
     fn pass(&mut self, ticks: usize) -> Result<(), String> {
         for _ in 0..ticks {
-            if self.world.steps.is_down {
+            if self.world.crash_trigger.is_down {
                 return Ok(());
             }
             if !self.is_stopping {
                 self.world.reconnect();
             }
-            step(&mut self.world, TICK)?;
+            self.world.tick(TICK)?;
             let now = self.world.now.monotonic;
-            let mut cores = self.world.cores.iter();
-            if cores.any(|core| core.data().journal().is_bypassed()) {
+            let mut cores = self.world.process(0).workers.iter();
+            if cores.any(|core| core.engine.data().journal().is_bypassed()) {
                 self.past.retain(|(at, _)| is_durable(*at, now));
             } else {
                 self.past.push((now, self.world.published_versions()));
@@ -311,7 +311,7 @@ impl CrashTrial {
 
     fn act(&mut self, act: ScenarioAction) {
         let world = &mut self.world;
-        if world.steps.is_down {
+        if world.crash_trigger.is_down {
             return;
         }
         match act {
@@ -319,13 +319,13 @@ impl CrashTrial {
             ScenarioAction::Republish(client, index) => world.republish_one(client, index),
             ScenarioAction::Unpublish(client, index) => world.unpublish_one(client, index),
             ScenarioAction::Die(client) => {
-                world.leave(client, Duration::ZERO, ClosedBy::Client);
-                world.clients[client].is_alive = false;
+                world.abandon_connection(client, Duration::ZERO, ClosedBy::Client);
+                world.churn.clients[client].is_alive = false;
             }
             ScenarioAction::DisksFail(time) => {
                 let until = world.now.monotonic + time;
-                for core in &mut world.cores {
-                    core.disk_mut().fail_until(until);
+                for core in &mut world.process_mut(0).workers {
+                    core.disk.disk.fail_until(until);
                 }
             }
             ScenarioAction::Later(by) => {
@@ -338,19 +338,8 @@ impl CrashTrial {
 
     fn stop(&mut self) {
         self.is_stopping = true;
-        let world = &mut self.world;
-        for core in 0..world.cores.len() {
-            world.enqueue(core, session::Event::Draining);
-        }
-        let keys: Vec<_> = world.connections.keys().copied().collect();
-        for key in keys {
-            world.end(key, ClosedBy::Server);
-        }
-        for core in 0..world.cores.len() {
-            let engine = world.engine(core);
-            engine.settle();
-            engine.handle_data_event(data::Event::Seal);
-        }
+        self.world.broadcast(0, || ToCore::Drain(Duration::ZERO));
+        self.world.broadcast(0, || ToCore::Stop);
     }
 
     /// Delivers everything that was sent to clients, crashes, and restarts.
@@ -362,23 +351,21 @@ impl CrashTrial {
         let world = &mut self.world;
         world.deliver_all();
         world.crash_and_replay(crash.loss, &mut crash.survives.survival());
-        world.steps = CrashTrigger { crash_point, ..CrashTrigger::default() };
+        world.crash_trigger = CrashTrigger { crash_point, ..CrashTrigger::default() };
         self.recovered = world.published_versions();
         self.check_interval(crash.loss)?;
         self.past.clear();
         self.is_stopping = false;
         let world = &mut self.world;
-        for client in &mut world.clients {
+        for client in &mut world.churn.clients {
             let away =
                 Duration::from_millis(world.random.below(RECONNECT_DELAY_MAX.as_millis() as u64));
             client.reconnects_at = world.now.monotonic + away;
         }
-        for core in 0..world.cores.len() {
-            world.finish_start(core);
-        }
+        world.start_cores(0);
         self.pass(usize::try_from(START.as_millis() / TICK.as_millis()).expect("few"))?;
-        let mut cores = self.world.cores.iter();
-        match cores.find_map(|core| core.data().journal().failure()) {
+        let mut cores = self.world.process(0).workers.iter();
+        match cores.find_map(|core| core.engine.data().journal().failure()) {
             Some(error) => Err(format!("the journal fails on a sound disk: {error}")),
             None => Ok(()),
         }
@@ -387,7 +374,7 @@ impl CrashTrial {
     /// Checks that everything older than one sync interval survived a power loss.
     fn check_interval(&mut self, loss: CrashKind) -> Result<(), String> {
         let world = &mut self.world;
-        if (loss, world.durability) != (CrashKind::Power, INTERVAL) {
+        if (loss, world.scenario.durability) != (CrashKind::Power, INTERVAL) {
             return Ok(());
         }
         let now = world.now.monotonic;
@@ -404,7 +391,7 @@ impl CrashTrial {
     /// Lets all clients reconnect, then checks that further changes are pushed and become durable.
     fn check_convergence(&mut self) -> Result<(), String> {
         let world = &mut self.world;
-        world.steps.crash_point = None;
+        world.crash_trigger.crash_point = None;
         if self.is_stopping {
             return self.check_durable();
         }
@@ -417,18 +404,18 @@ impl CrashTrial {
             let end = world.now.monotonic + time;
             while world.now.monotonic < end {
                 world.reconnect();
-                step(world, tick)?;
+                world.tick(tick)?;
             }
-            world.lost.clear();
+            world.churn.lost.clear();
         }
         for client in 0..2 {
             world.republish_one(client, 0);
         }
         for _ in 0..20 {
-            step(world, TICK)?;
+            world.tick(TICK)?;
         }
         for _ in 0..20 {
-            step(world, TICK * 10)?;
+            world.tick(TICK * 10)?;
         }
         invariants::check_quiet(world)?;
         self.check_durable()

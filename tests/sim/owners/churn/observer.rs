@@ -11,23 +11,24 @@ use rollcall_core::cluster::peer_message::PeerPayload;
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::Observer;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{DataInfoId, NodeCore, RegisterId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, RegisterId};
 use rollcall_core::model::publisher::{Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
+use rollcall_core::session;
 
-use crate::invariants::OwnerState;
-use crate::planted::PlantedBug;
+use super::invariants::OwnerState;
+use super::planted::PlantedBug;
+use crate::owners::nodes::{ClusterWorld, SERVICES, node_index};
 use crate::random::Random;
 
 /// Marks a registration that a planted bug delivers again, so that it is not tampered with twice.
 const REPLAYED: Token = Token(u64::MAX);
 
 /// An entry of the observer's log.
-pub(crate) enum Observation {
+pub(super) enum Observation {
     /// The state of a service, by its number, after a step of its owner.
     State(usize, OwnerState),
-    /// A message of the owner to the local session, for the trace.
-    Trace(String),
+
     /// A message about this service reached a core that does not own it.
     Misrouted(DataInfoId),
     /// A planted bug confirms a registration to this session without the owner having seen it.
@@ -35,20 +36,19 @@ pub(crate) enum Observation {
 }
 
 /// Watches the shard of one core.
-pub(crate) struct ShardObserver {
+pub(in crate::owners) struct ShardObserver {
     me: NodeCore,
     /// The services that this core owns, with their numbers.
     owned: Vec<(usize, DataInfoId)>,
-    /// The only service that the current step can change, if it is about one.
-    current: Option<DataInfoId>,
-    is_traced: bool,
-    pub(crate) log: Vec<Observation>,
+    /// The last state of each service in the log. Most steps leave it as it is.
+    logged: [Option<(DatumVersion, Vec<Arc<Publisher>>)>; SERVICES],
+    pub(super) log: Vec<Observation>,
     planted: Option<PlantedBug>,
     random: Random,
     /// The latest registration under each id.
     puts: BTreeMap<(DataInfoId, RegisterId), Arc<Publisher>>,
     /// Old registrations to deliver again, and when.
-    pub(crate) replays: Vec<(Instant, data::Event)>,
+    pub(super) replays: Vec<(Instant, data::Event)>,
     /// The start version of the notices that were dropped, by receiver.
     dropped: BTreeMap<(NodeCore, DataInfoId), DatumVersion>,
     /// The latest snapshot sent to each session.
@@ -59,28 +59,36 @@ impl Observer for ShardObserver {
     fn on_data_event(&mut self, now: Now, data: &Data, event: &mut data::Event) -> bool {
         let (session, message) = match event {
             data::Event::FromSession { session, message } => (*session, message),
-            data::Event::FromNode { node, message: parcel } => match &mut parcel.content {
-                PeerPayload::ToData(message) => (NodeCore { node: *node, ..self.me }, message),
-                _ => return true,
-            },
+            data::Event::FromNode { node, message: peer_message } => {
+                match &mut peer_message.content {
+                    PeerPayload::ToData(message) => (NodeCore { node: *node, ..self.me }, message),
+                    _ => return true,
+                }
+            }
             _ => return true,
         };
         let id = message.data_info_id().clone();
         if self.owned.iter().all(|(_, owned)| *owned != id) {
             self.log.push(Observation::Misrouted(id.clone()));
         }
-        let is_kept = self.tamper_with_request(now, data, session, message);
-        self.current = is_kept.then_some(id);
-        is_kept
+        self.tamper_with_request(now, data, session, message)
     }
 
     fn after_data_step(&mut self, data: &Data) {
-        let current = self.current.take();
         for (service, id) in &self.owned {
-            if current.as_ref().is_none_or(|current| current == id)
-                && data.is_complete(id)
-                && let Some(datum) = data.datum(id)
-            {
+            let Some(datum) = data.datum(id).filter(|_| data.is_complete(id)) else {
+                continue;
+            };
+            let is_logged = self.logged[*service].as_ref().is_some_and(|(version, publishers)| {
+                *version == datum.version()
+                    && publishers
+                        .iter()
+                        .map(Arc::as_ptr)
+                        .eq(datum.publishers().iter().map(Arc::as_ptr))
+            });
+            if !is_logged {
+                self.logged[*service] =
+                    Some((datum.version(), datum.publishers().iter().cloned().collect()));
                 self.log.push(Observation::State(*service, OwnerState::of(datum)));
             }
         }
@@ -89,15 +97,10 @@ impl Observer for ShardObserver {
     fn on_data_effect(&mut self, _now: Now, effect: &mut data::Effect) -> bool {
         match effect {
             data::Effect::ToSession { session, message } => {
-                if self.is_traced {
-                    self.log.push(Observation::Trace(format!(
-                        "{:?} to {session:?} {message:?}",
-                        self.me
-                    )));
-                }
                 self.tamper_with_response(*session, message)
             }
-            data::Effect::ToNode { node, message: parcel } => match &mut parcel.content {
+            data::Effect::ToNode { node, message: peer_message } => match &mut peer_message.content
+            {
                 PeerPayload::ToSession(message) => {
                     self.tamper_with_response(NodeCore { node: *node, ..self.me }, message)
                 }
@@ -109,18 +112,16 @@ impl Observer for ShardObserver {
 }
 
 impl ShardObserver {
-    pub(crate) fn new(
+    pub(super) fn new(
         me: NodeCore,
         owned: Vec<(usize, DataInfoId)>,
         planted: Option<PlantedBug>,
         random: Random,
-        is_traced: bool,
     ) -> Self {
         Self {
             me,
             owned,
-            current: None,
-            is_traced,
+            logged: Default::default(),
             log: Vec::new(),
             planted,
             random,
@@ -274,4 +275,52 @@ fn has_equal_version(data: &Data, id: &DataInfoId, publisher: &Publisher) -> boo
     held.is_some_and(|held| {
         held.holder != publisher.holder && held.precedence.version == publisher.precedence.version
     })
+}
+
+impl ClusterWorld {
+    /// Gives every core an observer of the services that it owns.
+    pub(super) fn observe_shards(&mut self) {
+        for node in 0..self.scenario.nodes {
+            for core in self.cores_of(node) {
+                let owned = self
+                    .ids
+                    .iter()
+                    .cloned()
+                    .enumerate()
+                    .filter(|(_, id)| self.owner_of(id) == Some((node, core)))
+                    .collect();
+                let me = NodeCore { node: self.node_ids[node], core };
+                let observer =
+                    ShardObserver::new(me, owned, self.planted, Random::new(self.random.next()));
+                self.core_mut(node, core).engine.observer.shard = Some(Box::new(observer));
+            }
+        }
+    }
+
+    /// Reads the log of a core's observer, up to the current state of the core's services.
+    pub(in crate::owners) fn read_observations(&mut self, node: usize, core: CoreId) {
+        let engine = &mut self.core_mut(node, core).engine;
+        let Some(mut observer) = engine.observer.shard.take() else {
+            return;
+        };
+        observer.after_data_step(engine.data());
+        let log = std::mem::take(&mut observer.log);
+        engine.observer.shard = Some(observer);
+        for observation in log {
+            match observation {
+                Observation::State(service, state) => {
+                    if let Err(what) = self.churn.history.record(service, state) {
+                        self.report(what);
+                    }
+                }
+                Observation::Misrouted(id) => {
+                    self.report(format!("{id:?} was sent to a core that does not own it"))
+                }
+                Observation::ForgedDone(to, token) => {
+                    let done = ToSession::Done { token, refused: None };
+                    self.enqueue(node_index(to.node), to.core, session::Event::FromData(done));
+                }
+            }
+        }
+    }
 }

@@ -9,16 +9,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use rollcall_core::data::journal::Durability;
 use rollcall_core::model::names::Scope;
-use rollcall_core::session::{ClosedBy, Event};
+use rollcall_core::session::ClosedBy;
 use rollcall_core::support::tables::Seed;
 
-use crate::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
-use crate::invariants;
-use crate::workload::ZoneName;
-use crate::world::{SimWorld, WorldSize};
-
-const TICK: Duration = Duration::from_millis(10);
+use super::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
+use super::workload::ZoneName;
+use super::{WorldSize, invariants};
+use crate::owners::TICK;
+use crate::owners::nodes::ClusterWorld;
 
 /// Runs the script in this file and compares the trace with the recorded one.
 pub(crate) fn check(path: &Path) {
@@ -36,15 +36,16 @@ pub(crate) fn check(path: &Path) {
 }
 
 struct ScriptRun {
-    world: SimWorld,
+    world: ClusterWorld,
     text: String,
 }
 
 impl ScriptRun {
     fn new() -> Self {
-        let mut world = SimWorld::new(1, WorldSize { nodes: 1, cores: 2 }, None, Seed(1));
-        world.calm = true;
-        world.script_trace = Some(Vec::new());
+        let mut world =
+            ClusterWorld::churning(1, WorldSize { nodes: 1, cores: 2 }, Durability::Off, Seed(1));
+        world.start_nodes();
+        world.churn.script_trace = Some(Vec::new());
         Self { world, text: String::new() }
     }
 
@@ -58,14 +59,12 @@ impl ScriptRun {
         writeln!(self.text, "{line}").expect("memory");
         let words: Vec<&str> = command.split_whitespace().collect();
         self.perform(&words);
-        for entry in self.world.script_trace.iter_mut().flat_map(|script| script.drain(..)) {
+        for entry in self.world.churn.script_trace.iter_mut().flat_map(|script| script.drain(..)) {
             writeln!(self.text, "{entry}").expect("memory");
         }
     }
 
     fn end(&mut self) {
-        let broken = self.world.violation.take();
-        assert_eq!(broken, None);
         assert_eq!(invariants::check_quiet(&self.world), Ok(()), "{}", self.text);
     }
 
@@ -74,7 +73,7 @@ impl ScriptRun {
             ["client", name] => self.client(name),
             ["connect", name, core] => {
                 let core = core.parse().expect("a core");
-                self.world.connect(client(name), 0, core);
+                self.world.connect_client(client(name), 0, core);
             }
             ["publish", name, register_id, zone] => self.publish(name, register_id, zone),
             ["republish", name, register_id, text] => {
@@ -94,21 +93,20 @@ impl ScriptRun {
             }
             ["leave", name, ms, by] => {
                 let noticed = Duration::from_millis(ms.parse().expect("milliseconds"));
-                self.world.leave(client(name), noticed, parse_ended_by(by));
+                self.world.abandon_connection(client(name), noticed, parse_ended_by(by));
             }
             ["kill", name] => {
-                self.world.leave(client(name), Duration::ZERO, ClosedBy::Client);
-                self.world.clients[client(name)].is_alive = false;
+                self.world.abandon_connection(client(name), Duration::ZERO, ClosedBy::Client);
+                self.world.churn.clients[client(name)].is_alive = false;
             }
             ["end", name, by] => {
-                let key = self.world.clients[client(name)].connection;
-                self.world.end(key.expect("it is connected"), parse_ended_by(by));
+                let key = self.world.churn.clients[client(name)].connection;
+                self.world.end_connection(key.expect("it is connected"), parse_ended_by(by));
             }
-            ["drain"] => (0..2).for_each(|core| self.world.enqueue(core, Event::Draining)),
             ["run", ms] => {
                 let ms: u64 = ms.parse().expect("milliseconds");
                 for _ in 0..ms.div_ceil(10) {
-                    self.world.tick(TICK);
+                    assert_eq!(self.world.tick(TICK), Ok(()));
                 }
             }
             _ => panic!("no such command: {words:?}"),
@@ -116,9 +114,9 @@ impl ScriptRun {
     }
 
     fn client(&mut self, name: &str) {
-        assert_eq!(client(name), self.world.clients.len(), "clients are numbered");
+        assert_eq!(client(name), self.world.churn.clients.len(), "clients are numbered");
         let number = u16::try_from(client(name)).expect("few clients");
-        self.world.clients.push(SimClient {
+        self.world.churn.clients.push(SimClient {
             clock_offset_ms: 0,
             renews_timestamps: true,
             peer: SocketAddr::from(([10, 0, 0, 1], 10_000 + number)),
@@ -132,7 +130,7 @@ impl ScriptRun {
     }
 
     fn publish(&mut self, name: &str, register_id: &str, zone: &str) {
-        self.world.clients[client(name)].publishers.push(ClientPublisher {
+        self.world.churn.clients[client(name)].publishers.push(ClientPublisher {
             timestamp: 0,
             service: service(register_id),
             register_id: register_id.to_owned(),
@@ -146,13 +144,13 @@ impl ScriptRun {
     }
 
     fn publishing(&mut self, name: &str, register_id: &str) -> &mut ClientPublisher {
-        let mut publishers = self.world.clients[client(name)].publishers.iter_mut();
+        let mut publishers = self.world.churn.clients[client(name)].publishers.iter_mut();
         let one = publishers.find(|one| one.register_id == register_id);
         one.expect("it is published")
     }
 
     fn subscribe(&mut self, name: &str, register_id: &str, scope: &str, zone: &str) {
-        self.world.clients[client(name)].subscribers.push(ClientSubscriber {
+        self.world.churn.clients[client(name)].subscribers.push(ClientSubscriber {
             service: service(register_id),
             register_id: register_id.to_owned(),
             zone: known_zone(zone),
@@ -171,7 +169,7 @@ fn client(name: &str) -> usize {
 }
 
 /// `p1@2.c0` belongs to service 2.
-pub(crate) fn service(register_id: &str) -> usize {
+pub(super) fn service(register_id: &str) -> usize {
     let (_, rest) = register_id.split_once('@').expect("name@service.client");
     let (service, _) = rest.split_once('.').expect("name@service.client");
     service.parse().expect("a number")

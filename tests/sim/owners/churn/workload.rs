@@ -4,22 +4,27 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_core::data::journal::Durability;
 use rollcall_core::model::names::Scope;
-use rollcall_core::session::{ClosedBy, Event};
+use rollcall_core::session::ClosedBy;
 use rollcall_core::support::tables::Seed;
+use rollcall_core::worker::ToCore;
 
-use crate::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
-use crate::invariants;
-use crate::planted::PlantedBug;
-use crate::world::{SimWorld, WorldSize};
+use super::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
+use super::planted::PlantedBug;
+use super::thieves::HONEST;
+use super::{WorldSize, invariants};
+use crate::owners::TICK;
+use crate::owners::nodes::{ClusterWorld, SERVICES};
 
-pub(crate) const TICK: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u32 = 1500;
 const SETTLING_TICKS: u32 = 200;
 /// Longer than the longest delay between two attempts of a push, plus what may precede it.
 const CALM: Duration = Duration::from_secs(75);
+/// So short that the node closes some connections before they end in other ways.
+const DRAIN: Duration = Duration::from_millis(200);
 /// The name of a zone.
-pub(crate) type ZoneName = &'static str;
+pub(super) type ZoneName = &'static str;
 
 const ZONES: [ZoneName; 2] = ["zone-a", "zone-b"];
 const SCOPES: [Scope; 3] = [Scope::Zone, Scope::DataCenter, Scope::Global];
@@ -46,30 +51,31 @@ pub(crate) fn run_among_thieves(
     planted: Option<PlantedBug>,
 ) -> Result<u64, String> {
     let mut world = populated(seed, size, planted, Seed(seed));
-    world.has_thieves = true;
+    world.churn.has_thieves = true;
+    world.set_key(HONEST, Some("*"));
     run_phases(world)
 }
 
-fn run_phases(mut world: SimWorld) -> Result<u64, String> {
+fn run_phases(mut world: ClusterWorld) -> Result<u64, String> {
     for _ in 0..BUSY_TICKS {
-        world.act();
-        step(&mut world, TICK)?;
+        world.act_with_client_faults();
+        world.tick(TICK)?;
     }
     // Faults go on for a while, so that they also hit the last changes.
     for _ in 0..SETTLING_TICKS {
         world.reconnect();
-        step(&mut world, TICK)?;
+        world.tick(TICK)?;
     }
     world.calm = true;
     let end = world.now.monotonic + CALM;
     while world.now.monotonic < end {
         world.reconnect();
-        step(&mut world, TICK * 4)?;
+        world.tick(TICK * 4)?;
     }
     if let Err(what) = invariants::check_quiet(&world) {
-        world.report_violation(what);
+        world.report(what);
     }
-    world.violation.map_or(Ok(world.trace), Err)
+    world.verdict().map(|()| world.trace)
 }
 
 /// Drains a node that has publishers and subscribers, and checks that no list changes.
@@ -82,54 +88,53 @@ pub(crate) fn run_drain(
     world.calm = true;
     for _ in 0..300 {
         world.reconnect();
-        step(&mut world, TICK)?;
+        world.tick(TICK)?;
     }
-    for core in 0..world.cores.len() {
-        world.enqueue(core, Event::Draining);
+    if !world.is_planted(PlantedBug::DrainRemoves) {
+        world.broadcast(0, || ToCore::Drain(DRAIN));
     }
-    let before = world.versions();
-    let keys: Vec<_> = world.connections.keys().copied().collect();
+    world.tick(TICK)?;
+    let before = world.owner_versions();
+    let keys: Vec<_> = world.churn.connections.keys().copied().collect();
     for key in keys {
         let by = [ClosedBy::Client, ClosedBy::IdleTimeout, ClosedBy::Server][world.random.index(3)];
-        world.end(key, by);
-        step(&mut world, TICK)?;
+        world.end_connection(key, by);
+        world.tick(TICK)?;
     }
     for _ in 0..400 {
-        step(&mut world, TICK * 5)?;
+        world.tick(TICK * 5)?;
     }
-    if world.versions() != before {
-        world.report_violation("a node that drains removed something".to_owned());
+    if world.owner_versions() != before {
+        world.report("a node that drains removed something".to_owned());
     }
-    world.violation.map_or(Ok(world.trace), Err)
+    world.verdict().map(|()| world.trace)
 }
 
-pub(crate) fn step(world: &mut SimWorld, by: Duration) -> Result<(), String> {
-    world.tick(by);
-    world.violation.take().map_or(Ok(()), Err)
-}
-
-fn populated(seed: u64, size: WorldSize, planted: Option<PlantedBug>, tables: Seed) -> SimWorld {
-    let mut world = SimWorld::new(seed, size, planted, tables);
-    world.populate();
+fn populated(
+    seed: u64,
+    size: WorldSize,
+    planted: Option<PlantedBug>,
+    tables: Seed,
+) -> ClusterWorld {
+    let mut world = ClusterWorld::churning(seed, size, Durability::Off, tables);
+    world.planted = planted;
+    world.start_nodes();
+    world.calm = false;
+    world.add_churning_clients();
     world
 }
 
-impl SimWorld {
+impl ClusterWorld {
     /// The latest version of each service at its owner.
-    pub(crate) fn versions(&self) -> Vec<Option<i64>> {
-        let versions = self.services.iter().map(|id| {
-            let owner = self.owner_of(id);
-            let datum = self.cores[owner].data().datum(id);
-            datum.map(|datum| datum.version().wire())
-        });
-        versions.collect()
+    pub(super) fn owner_versions(&self) -> Vec<Option<i64>> {
+        (0..SERVICES).map(|it| Some(self.owned_datum(it)?.version().wire())).collect()
     }
 
-    pub(crate) fn populate(&mut self) {
-        (0..7).for_each(|_| self.add_client());
+    pub(super) fn add_churning_clients(&mut self) {
+        (0..7).for_each(|_| self.add_busy_client());
     }
 
-    fn add_client(&mut self) {
+    fn add_busy_client(&mut self) {
         let one_at_a_time = self.random.chance(500);
         let client = self.add_idle_client(one_at_a_time);
         for _ in 0..=self.random.below(2) {
@@ -139,10 +144,10 @@ impl SimWorld {
     }
 
     /// Adds a client without registrations.
-    pub(crate) fn add_idle_client(&mut self, one_at_a_time: bool) -> usize {
-        let client = self.clients.len();
+    pub(super) fn add_idle_client(&mut self, one_at_a_time: bool) -> usize {
+        let client = self.churn.clients.len();
         let port = 10_000 + u16::try_from(client).expect("few clients");
-        self.clients.push(SimClient {
+        self.churn.clients.push(SimClient {
             peer: SocketAddr::from(([10, 0, 0, 1], port)),
             clock_offset_ms: 0,
             renews_timestamps: self.random.chance(500),
@@ -157,15 +162,15 @@ impl SimWorld {
     }
 
     fn add_publisher(&mut self, client: usize) {
-        let service = self.random.index(self.services.len());
+        let service = self.random.index(self.ids.len());
         let zone = ZONES[self.random.index(2)];
         self.publish(client, service, zone);
     }
 
-    pub(crate) fn publish(&mut self, client: usize, service: usize, zone: ZoneName) {
+    pub(super) fn publish(&mut self, client: usize, service: usize, zone: ZoneName) {
         let register_id = self.register_id("p", client, service);
-        let timestamp = self.clients[client].timestamp(self.now.wall_ms);
-        self.clients[client].publishers.push(ClientPublisher {
+        let timestamp = self.churn.clients[client].timestamp(self.now.wall_ms);
+        self.churn.clients[client].publishers.push(ClientPublisher {
             service,
             timestamp,
             text: format!("{register_id} 1"),
@@ -179,13 +184,13 @@ impl SimWorld {
     }
 
     fn add_subscriber(&mut self, client: usize) {
-        let service = self.random.index(self.services.len());
+        let service = self.random.index(self.ids.len());
         let zone = ZONES[self.random.index(2)];
         let scope = SCOPES[self.random.index(3)];
         self.subscribe(client, service, zone, scope);
     }
 
-    pub(crate) fn subscribe(
+    pub(super) fn subscribe(
         &mut self,
         client: usize,
         service: usize,
@@ -193,7 +198,7 @@ impl SimWorld {
         scope: Scope,
     ) {
         let register_id = self.register_id("s", client, service);
-        self.clients[client].subscribers.push(ClientSubscriber {
+        self.churn.clients[client].subscribers.push(ClientSubscriber {
             service,
             register_id,
             zone,
@@ -205,31 +210,31 @@ impl SimWorld {
     }
 
     fn register_id(&mut self, kind: &str, client: usize, service: usize) -> String {
-        self.registered += 1;
-        format!("{kind}{}@{service}.c{client}", self.registered)
+        self.churn.registered += 1;
+        format!("{kind}{}@{service}.c{client}", self.churn.registered)
     }
 
     /// Connects every live client whose reconnect delay is over.
-    pub(crate) fn reconnect(&mut self) {
-        for client in 0..self.clients.len() {
-            let one = &self.clients[client];
+    pub(super) fn reconnect(&mut self) {
+        for client in 0..self.churn.clients.len() {
+            let one = &self.churn.clients[client];
             if one.is_alive && one.connection.is_none() && one.reconnects_at <= self.now.monotonic {
-                let node = self.random.index(self.size.nodes);
-                let core = self.random.below(u64::from(self.size.cores));
-                self.connect(client, node, u16::try_from(core).expect("few cores"));
+                let node = self.random.index(self.scenario.nodes);
+                let core = self.random.below(u64::from(self.process(node).cores()));
+                self.connect_client(client, node, u16::try_from(core).expect("few cores"));
             }
         }
     }
 
-    fn act(&mut self) {
+    fn act_with_client_faults(&mut self) {
         self.reconnect();
         self.steal();
-        for client in 0..self.clients.len() {
-            if self.clients[client].is_alive && self.random.chance(20) {
-                self.act_as(client);
+        for client in 0..self.churn.clients.len() {
+            if self.churn.clients[client].is_alive && self.random.chance(20) {
+                self.churn_as(client);
             }
         }
-        if self.is_lossless() && self.random.chance(3) {
+        if self.scenario.is_standalone && self.random.chance(3) {
             let hour = self.random.below(3_600_000);
             if self.random.chance(500) {
                 self.now.wall_ms += hour;
@@ -239,37 +244,37 @@ impl SimWorld {
         }
     }
 
-    fn act_as(&mut self, client: usize) {
+    fn churn_as(&mut self, client: usize) {
         match self.random.below(100) {
             work @ 0..60 => self.work_on(client, work),
             60..80 => {
                 let noticed = Duration::from_millis(self.random.below(2500));
-                self.leave(client, noticed, ClosedBy::Client);
+                self.abandon_connection(client, noticed, ClosedBy::Client);
                 self.pause(client, 120);
             }
             80..88 => {
                 let noticed = Duration::from_millis(3000 + self.random.below(5000));
-                self.leave(client, noticed, ClosedBy::IdleTimeout);
+                self.abandon_connection(client, noticed, ClosedBy::IdleTimeout);
                 self.pause(client, 1000);
             }
             88..90 => {
                 let step = self.random.below(10_000).cast_signed() - 8_000;
-                self.clients[client].clock_offset_ms += step;
+                self.churn.clients[client].clock_offset_ms += step;
             }
             90..96 => {
-                if let Some(key) = self.clients[client].connection {
-                    self.end(key, ClosedBy::Server);
+                if let Some(key) = self.churn.clients[client].connection {
+                    self.end_connection(key, ClosedBy::Server);
                 }
             }
-            _ => self.kill(client),
+            _ => self.kill_client(client),
         }
     }
 
     /// Takes one action of a client that has no network faults but may exit.
-    pub(crate) fn work_as(&mut self, client: usize) {
+    pub(super) fn work_as(&mut self, client: usize) {
         match self.random.below(63) {
             work @ 0..60 => self.work_on(client, work),
-            _ => self.kill(client),
+            _ => self.kill_client(client),
         }
     }
 
@@ -285,17 +290,17 @@ impl SimWorld {
 
     fn pause(&mut self, client: usize, up_to_ms: u64) {
         let pause = Duration::from_millis(self.random.below(up_to_ms));
-        self.clients[client].reconnects_at = self.now.monotonic + pause;
+        self.churn.clients[client].reconnects_at = self.now.monotonic + pause;
     }
 
     fn republish(&mut self, client: usize) {
-        let index = self.random.index(self.clients[client].publishers.len());
+        let index = self.random.index(self.churn.clients[client].publishers.len());
         self.republish_one(client, index);
     }
 
-    pub(crate) fn republish_one(&mut self, client: usize, index: usize) {
-        let timestamp = self.clients[client].timestamp(self.now.wall_ms);
-        if let Some(one) = self.clients[client].publishers.get_mut(index)
+    pub(super) fn republish_one(&mut self, client: usize, index: usize) {
+        let timestamp = self.churn.clients[client].timestamp(self.now.wall_ms);
+        if let Some(one) = self.churn.clients[client].publishers.get_mut(index)
             && one.is_registered
         {
             one.version += 1;
@@ -306,12 +311,12 @@ impl SimWorld {
     }
 
     fn unpublish(&mut self, client: usize) {
-        let index = self.random.index(self.clients[client].publishers.len());
+        let index = self.random.index(self.churn.clients[client].publishers.len());
         self.unpublish_one(client, index);
     }
 
-    pub(crate) fn unpublish_one(&mut self, client: usize, index: usize) {
-        if let Some(one) = self.clients[client].publishers.get_mut(index)
+    pub(super) fn unpublish_one(&mut self, client: usize, index: usize) {
+        if let Some(one) = self.churn.clients[client].publishers.get_mut(index)
             && one.is_registered
         {
             one.version += 1;
@@ -321,8 +326,8 @@ impl SimWorld {
     }
 
     fn unsubscribe(&mut self, client: usize) {
-        let index = self.random.index(self.clients[client].subscribers.len());
-        if let Some(one) = self.clients[client].subscribers.get_mut(index)
+        let index = self.random.index(self.churn.clients[client].subscribers.len());
+        if let Some(one) = self.churn.clients[client].subscribers.get_mut(index)
             && one.is_registered
         {
             one.is_registered = false;
@@ -332,16 +337,16 @@ impl SimWorld {
 
     /// Ends the client's process right after it sent one more registration, and starts a new
     /// client. The server sees either a close or, if the host died, silence.
-    fn kill(&mut self, client: usize) {
+    fn kill_client(&mut self, client: usize) {
         self.add_publisher(client);
-        self.send_requests();
+        self.send_churning_requests();
         let (noticed, ended_by) = if self.random.chance(700) {
             (Duration::from_millis(self.random.below(300)), ClosedBy::Client)
         } else {
             (Duration::from_secs(5), ClosedBy::IdleTimeout)
         };
-        self.leave(client, noticed, ended_by);
-        self.clients[client].is_alive = false;
-        self.add_client();
+        self.abandon_connection(client, noticed, ended_by);
+        self.churn.clients[client].is_alive = false;
+        self.add_busy_client();
     }
 }

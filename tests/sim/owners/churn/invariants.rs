@@ -8,50 +8,53 @@ use rollcall_core::limits;
 use rollcall_core::model::names::Scope;
 use rollcall_core::session::ClosedBy;
 
-use crate::client::{ClientPublisher, ClientSubscriber, SimClient, TextsByZone};
-use crate::crashes::{self, CrashKind};
-use crate::sockets::ReceivedPush;
-use crate::thieves::client_register_id;
-use crate::world::{ConnectionKey, SimWorld};
+use super::client::{ClientPublisher, ClientSubscriber, SimClient, TextsByZone};
+use super::connections::ReceivedPush;
+use super::crashes::{self, CrashKind};
+use super::thieves::client_register_id;
+use super::{ConnectionKey, script};
+use crate::owners::nodes::{ClusterWorld, SERVICES};
 
 /// The content of a service at one version: zone, text and client version, by registration id.
-pub(crate) type ServiceContent = BTreeMap<String, (String, String, i64)>;
+pub(super) type ServiceContent = BTreeMap<String, (String, String, i64)>;
 
 /// The version and content of a service at its owner.
-pub(crate) struct OwnerState {
+pub(super) struct OwnerState {
     version: i64,
     content: ServiceContent,
 }
 
 impl OwnerState {
-    pub(crate) fn of(datum: &Datum) -> Self {
+    pub(super) fn of(datum: &Datum) -> Self {
         Self { version: datum.version().wire(), content: content_of(datum) }
     }
 }
 
 /// The content of every service at its owner, by version.
-pub(crate) struct OwnerHistory {
+pub(super) struct OwnerHistory {
     history: Vec<BTreeMap<i64, ServiceContent>>,
     /// Registrations that their client unregistered, and whether the owner has dropped them since.
     unregistered: BTreeMap<String, bool>,
 }
 
-impl OwnerHistory {
-    pub(crate) fn new(services: usize) -> Self {
+impl Default for OwnerHistory {
+    fn default() -> Self {
         let nothing = BTreeMap::from([(1, ServiceContent::new())]);
-        Self { history: vec![nothing; services], unregistered: BTreeMap::new() }
+        Self { history: vec![nothing; SERVICES], unregistered: BTreeMap::new() }
     }
+}
 
+impl OwnerHistory {
     /// Records the state of a service, which may be unchanged.
-    pub(crate) fn record(&mut self, service: usize, state: OwnerState) -> Result<(), String> {
+    pub(super) fn record(&mut self, service: usize, state: OwnerState) -> Result<(), String> {
         let OwnerState { version, content } = state;
         for (register_id, is_away) in &mut self.unregistered {
             let is_there = content.contains_key(register_id);
-            let is_its = register_id.contains(&format!("@{service}."));
+
             if is_there && *is_away {
                 return Err(format!("{register_id} is shown again after it was removed"));
             }
-            *is_away |= is_its && !is_there;
+            *is_away = *is_away || !is_there && script::service(register_id) == service;
         }
         let history = &mut self.history[service];
         match history.get_mut(&version) {
@@ -70,10 +73,9 @@ impl OwnerHistory {
         Ok(())
     }
 
-    /// The owner restarted with this datum. Forgets later versions, which were never pushed or will
+    /// The owner restarted with this version. Forgets later versions, which were never pushed or will
     /// be issued again.
-    pub(crate) fn restart(&mut self, service: usize, datum: Option<&Datum>, loss: CrashKind) {
-        let version = datum.map_or(1, |datum| datum.version().wire());
+    pub(super) fn restart(&mut self, service: usize, version: i64, loss: CrashKind) {
         // A power loss drops records in any order, so the last version may come back with different
         // content.
         let is_kept =
@@ -84,16 +86,17 @@ impl OwnerHistory {
 
     /// Notes a response to a client. If it confirms an unregistration, the publisher must never
     /// reappear.
-    pub(crate) fn on_response(&mut self, client: &SimClient, register_id: &str, version: i64) {
+    pub(super) fn on_response(&mut self, client: &SimClient, register_id: &str, version: i64) {
         let mut publishers = client.publishers.iter();
         let one = publishers.find(|one| one.register_id == register_id);
         if one.is_some_and(|one| !one.is_registered && one.version == version) {
-            self.unregistered.entry(register_id.to_owned()).or_insert(false);
+            let is_away = !self.newest(script::service(register_id)).contains_key(register_id);
+            self.unregistered.entry(register_id.to_owned()).or_insert(is_away);
         }
     }
 
     /// The number of earlier versions of a service. The initial version is number 0.
-    pub(crate) fn ordinal(&self, service: usize, version: i64) -> usize {
+    pub(super) fn ordinal(&self, service: usize, version: i64) -> usize {
         self.history[service].range(..version).count()
     }
 
@@ -103,7 +106,7 @@ impl OwnerHistory {
     }
 }
 
-pub(crate) fn content_of(datum: &Datum) -> ServiceContent {
+pub(super) fn content_of(datum: &Datum) -> ServiceContent {
     let publishers = datum.publishers().iter();
     publishers
         .map(|publisher| {
@@ -134,41 +137,41 @@ fn part(content: &ServiceContent, scope: &str, zone: &str) -> TextsByZone {
 }
 
 /// Checks the invariants of a single push.
-pub(crate) fn check_push(
-    world: &mut SimWorld,
+pub(super) fn check_push(
+    world: &mut ClusterWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
     a_push_reaches_only_its_subscribers(world, key, push)?;
     a_push_never_goes_back(world, key, push)?;
-    if world.restarts > 0 {
+    if world.churn.has_restarted {
         crashes::check_push(world, key, push)?;
     }
     a_push_shows_what_the_owner_had_at_its_version(world, push)
 }
 
 /// Checks the invariants that hold after every tick.
-pub(crate) fn check(world: &mut SimWorld) {
-    if world.is_lossless()
+pub(super) fn check(world: &mut ClusterWorld) {
+    if world.scenario.is_standalone
         && let Err(what) = the_owner_has_what_was_acknowledged(world)
     {
-        world.report_violation(what);
+        world.report(what);
     }
 }
 
 /// Checks the invariants that hold once the world has been quiet for a while.
-pub(crate) fn check_quiet(world: &SimWorld) -> Result<(), String> {
+pub(super) fn check_quiet(world: &ClusterWorld) -> Result<(), String> {
     the_owners_hold_what_living_clients_publish(world)?;
     every_subscriber_holds_the_newest(world)
 }
 
 /// A push reaches only the connection that subscribed.
 fn a_push_reaches_only_its_subscribers(
-    world: &SimWorld,
+    world: &ClusterWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
-    let Some(connection) = world.connections.get(&key) else {
+    let Some(connection) = world.churn.connections.get(&key) else {
         return Err(format!("{key:?} was pushed to and is not there"));
     };
     if push.register_ids.is_empty() {
@@ -185,11 +188,11 @@ fn a_push_reaches_only_its_subscribers(
 
 /// A subscriber never sees a version go back.
 fn a_push_never_goes_back(
-    world: &mut SimWorld,
+    world: &mut ClusterWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
-    let connection = world.connections.get_mut(&key).expect("checked before");
+    let connection = world.churn.connections.get_mut(&key).expect("checked before");
     for register_id in &push.register_ids {
         let last = connection.pushed.insert(register_id.clone(), push.version);
         if last.is_some_and(|last| last > push.version) {
@@ -205,10 +208,10 @@ fn a_push_never_goes_back(
 /// Each push has exactly the owner's content at its version, so none is partial and pushes of one
 /// version are equal.
 fn a_push_shows_what_the_owner_had_at_its_version(
-    world: &SimWorld,
+    world: &ClusterWorld,
     push: &ReceivedPush,
 ) -> Result<(), String> {
-    let Some(content) = world.history.history[push.service].get(&push.version) else {
+    let Some(content) = world.churn.history.history[push.service].get(&push.version) else {
         return Err(format!("version {} was never given", push.version));
     };
     let expected = part(content, &push.scope, &push.zone);
@@ -223,8 +226,8 @@ fn a_push_shows_what_the_owner_had_at_its_version(
 
 /// An acknowledged publisher stays registered while its connection is open, and for the grace
 /// period if the server closed it.
-fn the_owner_has_what_was_acknowledged(world: &SimWorld) -> Result<(), String> {
-    for client in &world.clients {
+fn the_owner_has_what_was_acknowledged(world: &ClusterWorld) -> Result<(), String> {
+    for client in &world.churn.clients {
         for one in client.publishers.iter().filter(|one| one.is_registered) {
             let Some((version, key)) = one.acknowledged else {
                 continue;
@@ -233,7 +236,7 @@ fn the_owner_has_what_was_acknowledged(world: &SimWorld) -> Result<(), String> {
             if is_outdated || !is_protected(world, key) {
                 continue;
             }
-            let held = world.history.newest(one.service).get(&one.register_id);
+            let held = world.churn.history.newest(one.service).get(&one.register_id);
             if held.is_none_or(|&(_, _, held)| held < version) {
                 return Err(format!(
                     "{} was acknowledged at version {version}, the owner has {held:?}",
@@ -247,23 +250,23 @@ fn the_owner_has_what_was_acknowledged(world: &SimWorld) -> Result<(), String> {
 
 /// Whether the client closed a later connection. That removes what it registered again there and
 /// blocks older registrations.
-fn later_closed(world: &SimWorld, key: ConnectionKey) -> bool {
-    let Some(connection) = world.connections.get(&key) else {
+fn later_closed(world: &ClusterWorld, key: ConnectionKey) -> bool {
+    let Some(connection) = world.churn.connections.get(&key) else {
         return false;
     };
-    let mut others = world.connections.values();
+    let mut others = world.churn.connections.values();
     others.any(|other| {
         let is_closed = matches!(other.ended, Some((by, _)) if by != ClosedBy::Server);
         other.client == connection.client && other.number > connection.number && is_closed
     })
 }
 
-fn is_protected(world: &SimWorld, key: ConnectionKey) -> bool {
-    let Some(connection) = world.connections.get(&key) else {
+fn is_protected(world: &ClusterWorld, key: ConnectionKey) -> bool {
+    let Some(connection) = world.churn.connections.get(&key) else {
         return false;
     };
     // A later connection may have taken the publisher over and removed it when it closed.
-    let mut others = world.connections.values();
+    let mut others = world.churn.connections.values();
     let is_last =
         !others.any(|other| other.client == connection.client && other.number > connection.number);
     match connection.ended {
@@ -274,9 +277,10 @@ fn is_protected(world: &SimWorld, key: ConnectionKey) -> bool {
 }
 
 /// The owners hold exactly what the live clients publish.
-fn the_owners_hold_what_living_clients_publish(world: &SimWorld) -> Result<(), String> {
-    for service in 0..world.services.len() {
+fn the_owners_hold_what_living_clients_publish(world: &ClusterWorld) -> Result<(), String> {
+    for service in 0..world.ids.len() {
         let published: BTreeSet<(String, String)> = world
+            .churn
             .clients
             .iter()
             .filter(|client| client.is_alive)
@@ -285,6 +289,7 @@ fn the_owners_hold_what_living_clients_publish(world: &SimWorld) -> Result<(), S
             .map(|one: &ClientPublisher| (one.register_id.clone(), one.text.clone()))
             .collect();
         let held: BTreeSet<(String, String)> = world
+            .churn
             .history
             .newest(service)
             .iter()
@@ -300,11 +305,11 @@ fn the_owners_hold_what_living_clients_publish(world: &SimWorld) -> Result<(), S
 }
 
 /// Every subscriber holds the latest list.
-fn every_subscriber_holds_the_newest(world: &SimWorld) -> Result<(), String> {
-    let living = world.clients.iter().filter(|client| client.is_alive);
+fn every_subscriber_holds_the_newest(world: &ClusterWorld) -> Result<(), String> {
+    let living = world.churn.clients.iter().filter(|client| client.is_alive);
     for one in living.flat_map(|client| &client.subscribers) {
         let ClientSubscriber { service, zone, scope, .. } = *one;
-        let expected = part(world.history.newest(service), Scope::as_str(scope), zone);
+        let expected = part(world.churn.history.newest(service), Scope::as_str(scope), zone);
         let held = one.held.as_ref().map(|(_, zones)| zones);
         if held != Some(&expected) {
             return Err(format!(
