@@ -1,5 +1,6 @@
 //! The admin HTTP server: it admits a request, calls its handler and records the outcome.
 
+pub(super) mod routes;
 mod sign_in;
 
 use std::cell::{Cell, RefCell};
@@ -31,8 +32,8 @@ use super::endpoint::{
 };
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
-use super::routes::{self, RouteMatch};
 use super::{Role, auth, gather, history};
+use routes::RouteMatch;
 
 /// The state shared by all admin ports of a node.
 pub struct AdminServer {

@@ -13,7 +13,7 @@ use super::node;
 const REFERENCE: &str = "docs/reference/nacos-api.md";
 /// The files that have the route tables.
 const ROUTE_FILES: [&str; 4] = [
-    "roles/admin/src/routes/nacos.rs",
+    "roles/admin/src/server/routes/nacos.rs",
     "roles/session/src/nacos/config_store.rs",
     "roles/session/src/nacos/naming.rs",
     "roles/session/src/nacos/tools/routes.rs",

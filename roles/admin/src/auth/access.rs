@@ -20,7 +20,7 @@ use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
-use crate::routes::Route;
+use crate::server::routes::Route;
 
 /// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -347,7 +347,8 @@ mod tests {
     use rollcall_core::meta::MetaCommand;
 
     use super::*;
-    use crate::{Role, routes};
+    use crate::Role;
+    use crate::server::routes;
 
     const FAR: &str = "10.0.0.9:5000";
     const NEAR: &str = "127.0.0.1:5000";

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::access::AdminGrant;
 use crate::Role;
-use crate::routes::Route;
+use crate::server::routes::Route;
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;

@@ -18,7 +18,7 @@ use crate::gather::find_datum;
 use crate::node::AdminNode;
 use crate::peer_query::HistoryQuery;
 use crate::peers::{ask, ask_all, peer_queries};
-use crate::routes::Route;
+use crate::server::routes::Route;
 
 peer_queries! {
     StoreNote(note: String) -> raw(Vec<u8>) = History(HistoryQuery::Note(note));

@@ -8,11 +8,12 @@ use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
 use super::AdminServer;
+use crate::Role;
 use crate::api::ApiCall;
 use crate::auth::access;
 use crate::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
 use crate::console::{self, ConsoleUser, PageContext};
-use crate::{Role, routes};
+use crate::server::routes;
 
 const INVALID_SECRET: &str = "invalid token or access key";
 

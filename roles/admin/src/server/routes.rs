@@ -12,39 +12,39 @@ use rollcall_base::http::reply::{ApiError, Produces};
 use rollcall_core::auth::AdminRole;
 use rollcall_io::http::Urgency;
 
-use super::Role;
-use super::endpoint::{AdminChange, Endpoint};
+use crate::Role;
+use crate::endpoint::{AdminChange, Endpoint};
 
 /// An entry of a route table.
 #[derive(Debug)]
-pub(super) struct Route {
-    pub(super) method: Method,
+pub(crate) struct Route {
+    pub(crate) method: Method,
     /// The path pattern. At most one segment is `{…}`, which matches any non-empty segment.
-    pub(super) path: &'static str,
-    pub(super) produces: Produces,
-    pub(super) urgency: Urgency,
-    pub(super) endpoint: Endpoint,
+    pub(crate) path: &'static str,
+    pub(crate) produces: Produces,
+    pub(crate) urgency: Urgency,
+    pub(crate) endpoint: Endpoint,
 }
 
 impl Route {
     /// Whether the route changes something. Such requests need permission, are audited, and are
     /// never triggered by HEAD.
-    pub(super) fn is_change(&self) -> bool {
+    pub(crate) fn is_change(&self) -> bool {
         matches!(self.endpoint, Endpoint::Change(_))
     }
 
     /// Whether the body may hold the content of configuration entries.
-    pub(super) fn carries_configs(&self) -> bool {
+    pub(crate) fn carries_configs(&self) -> bool {
         matches!(self.endpoint, Endpoint::ConfigReview | Endpoint::Change(AdminChange::Config(_)))
     }
 
     /// Whether its body may hold a password, a hash or a signing key.
-    pub(super) fn carries_secrets(&self) -> bool {
+    pub(crate) fn carries_secrets(&self) -> bool {
         matches!(self.endpoint, Endpoint::Change(AdminChange::Key(_)))
     }
 
     /// The admin role that the route requires.
-    pub(super) fn required_role(&self) -> AdminRole {
+    pub(crate) fn required_role(&self) -> AdminRole {
         match self.endpoint {
             Endpoint::Change(change) => change.required_role(),
             Endpoint::ConfigReview => AdminRole::Administer,
@@ -56,14 +56,14 @@ impl Route {
 
 /// A route and the segment that matched its `{…}`.
 #[derive(Debug)]
-pub(super) struct RouteMatch {
-    pub(super) route: &'static Route,
-    pub(super) capture: String,
+pub(crate) struct RouteMatch {
+    pub(crate) route: &'static Route,
+    pub(crate) capture: String,
 }
 
 /// Finds a request's route. A trailing slash is ignored, and HEAD matches GET routes that change
 /// nothing.
-pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch, ApiError> {
+pub(crate) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch, ApiError> {
     let trimmed = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
     let mut allowed: Vec<&str> = Vec::new();
     for route in table(role).iter().flat_map(|part| part.iter()) {
@@ -107,7 +107,7 @@ fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
 
 /// All routes of a role.
 #[cfg(test)]
-pub(super) fn all(role: Role) -> Vec<&'static Route> {
+pub(crate) fn all(role: Role) -> Vec<&'static Route> {
     table(role).into_iter().flatten().collect()
 }
 
