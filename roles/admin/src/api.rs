@@ -12,6 +12,7 @@ pub(super) mod data;
 pub(super) mod discovery;
 mod format;
 pub(super) mod health;
+pub(super) mod history;
 pub(super) mod instances;
 pub(super) mod json;
 pub(super) mod keys;
@@ -34,6 +35,7 @@ pub(super) mod voters;
 use std::rc::Rc;
 
 use hyper::HeaderMap;
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, AdminRole};
@@ -42,6 +44,7 @@ use rollcall_core::meta::config_store::ConfigAuthor;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_io::http::HttpRequest;
 
+use crate::Role;
 use crate::auth::access::permission_denied;
 use crate::auth::config_store_rights::ConfigRights;
 use crate::config_store::ConfigEditor;
@@ -51,6 +54,9 @@ use discovery::DiscoveryWarnings;
 /// An admitted request, as a handler receives it.
 pub(super) struct ApiCall {
     pub(super) request: HttpRequest,
+    /// The admin port that received the request.
+    pub(super) port: Role,
+    pub(super) access: Rc<AccessPolicy>,
     /// The path segment that matched the route's `{…}`.
     pub(super) capture: String,
     /// The caller's admin role.

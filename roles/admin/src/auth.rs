@@ -3,4 +3,5 @@
 pub(crate) mod access;
 pub(super) mod audit;
 pub(super) mod config_store_rights;
+pub(super) mod route_policy;
 pub(super) mod tickets;

@@ -5,25 +5,26 @@
 //! origins and have no inline scripts or styles, so names that clients chose are always plain text.
 //! The admin server authorizes console requests like any others.
 
-mod actions;
+pub(super) mod actions;
 mod address;
 mod choice;
 mod cluster;
 pub(super) mod config_store;
-mod connections;
+pub(super) mod connections;
 pub mod figures;
 mod history;
-mod instances;
+pub(super) mod instances;
 mod namespaces;
-mod operators;
-mod overview;
+pub(super) mod operators;
+pub(super) mod overview;
 mod paging;
 mod parts;
+pub(super) mod paths;
 mod plot;
 mod service;
-mod services;
+pub(super) mod services;
 mod sign_in;
-mod timeline;
+pub(super) mod timeline;
 
 use std::cell::RefCell;
 
@@ -38,8 +39,8 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, typed};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
+use crate::api::ApiCall;
 use crate::auth::config_store_rights::ConfigRights;
-use crate::endpoint::{ConsoleAsset, ConsolePage, console_path};
 use crate::node::AdminNode;
 
 pub(crate) use actions::result_page;
@@ -55,13 +56,41 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const SIGN_IN: &str = "/console/sign-in";
 /// The pages of the menu.
 const MENU: [(&str, &str); 6] = [
-    (ROOT, "Overview"),
-    ("/console/services", "Services"),
-    (console_path::CONFIGS, "Config"),
-    ("/console/connections", "Connections"),
-    (timeline::PATH, "History"),
-    ("/console/operators", "Admin"),
+    (Frame::OVERVIEW.menu_path, "Overview"),
+    (Frame::SERVICES.menu_path, "Services"),
+    (Frame::CONFIGS.menu_path, "Config"),
+    (Frame::CONNECTIONS.menu_path, "Connections"),
+    (Frame::HISTORY.menu_path, "History"),
+    (Frame::ADMIN.menu_path, "Admin"),
 ];
+
+/// What surrounds the content of a page: its title, and the menu entry that is highlighted.
+#[derive(Clone, Copy)]
+pub(crate) struct Frame<'a> {
+    title: &'a str,
+    menu_path: &'static str,
+}
+
+impl Frame<'_> {
+    pub(crate) const OVERVIEW: Self = Self { title: "Overview", menu_path: ROOT };
+    pub(crate) const SERVICES: Self = Self { title: "Services", menu_path: "/console/services" };
+    pub(crate) const CONFIGS: Self = Self { title: config_store::TITLE, menu_path: paths::CONFIGS };
+    pub(crate) const CONNECTIONS: Self =
+        Self { title: "Connections", menu_path: "/console/connections" };
+    pub(crate) const HISTORY: Self = Self { title: "History", menu_path: timeline::PATH };
+    pub(crate) const ADMIN: Self = Self { title: "Admin", menu_path: "/console/operators" };
+
+    /// The frame of another page under the same menu entry.
+    pub(crate) fn titled(self, title: &str) -> Frame<'_> {
+        Frame { title, menu_path: self.menu_path }
+    }
+
+    /// Renders a whole page with this content.
+    pub(crate) fn render(self, context: &PageContext<'_>, content: &Markup) -> HttpResponse {
+        let page = layout(self.title, self.menu_path, &account_menu(context), content);
+        html_response(StatusCode::OK, page)
+    }
+}
 
 /// The inputs for rendering a page.
 pub(crate) struct PageContext<'a> {
@@ -108,38 +137,26 @@ pub(crate) fn is_console_path(path: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Renders a page.
-pub(super) async fn render(
+/// `/`.
+pub(crate) async fn redirect_to_overview(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    redirect(ROOT)
+}
+
+/// `/console/service`, which has the name of the service as its title.
+pub(crate) async fn service_page(
     context: &PageContext<'_>,
-    page: ConsolePage,
+    _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    let (title, active_path, content) = match page {
-        ConsolePage::Overview => ("Overview", ROOT, overview::page(context).await),
-        ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await?),
-        ConsolePage::Service => {
-            let id = context.value("id").unwrap_or_default();
-            let name = id.rsplitn(3, "#@#").last().unwrap_or(id);
-            (name, MENU[1].0, service::page(context).await?)
-        }
-        ConsolePage::Instance => ("Edit instance", MENU[1].0, instances::edit_page(context).await?),
-        ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
-        ConsolePage::Config(page) => {
-            (config_store::TITLE, MENU[2].0, config_store::page(context, page).await?)
-        }
-        ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
-        ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),
-        ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)?),
-        ConsolePage::Confirm(action) => {
-            ("Confirm", MENU[5].0, actions::confirmation(context, action).await?)
-        }
-        ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
-        ConsolePage::Asset(file) => return Ok(file.response()),
-    };
-    let who = match page {
-        ConsolePage::SignIn => html! {},
-        _ => account_menu(context),
-    };
-    Ok(html_response(StatusCode::OK, layout(title, active_path, &who, &content)))
+    let id = context.value("id").unwrap_or_default();
+    let name = id.rsplitn(3, "#@#").last().unwrap_or(id);
+    let content = service::page(context).await?;
+    Ok(Frame::SERVICES.titled(name).render(context, &content))
+}
+
+/// `GET /console/sign-in`.
+pub(crate) async fn sign_in_page(context: &PageContext<'_>, _: &ApiCall) -> HttpResponse {
+    let content = sign_in::page(context, None);
+    html_response(StatusCode::OK, layout("Sign in", "", &html! {}, &content))
 }
 
 /// Renders the sign-in form after a failed attempt.
@@ -246,19 +263,25 @@ fn html_response(status: StatusCode, page: Markup) -> HttpResponse {
     with_security_headers(response, "no-store")
 }
 
-impl ConsoleAsset {
-    fn response(self) -> HttpResponse {
-        let (content_type, text) = match self {
-            Self::Style => ("text/css; charset=utf-8", include_str!("console/style.css")),
-            Self::Script => (
-                "text/javascript; charset=utf-8",
-                concat!(include_str!("console/live.js"), include_str!("console/editor.js")),
-            ),
-            Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
-        };
-        // The files change with the program's version, so browsers must revalidate them.
-        with_security_headers(typed(content_type, text), "no-cache")
-    }
+/// `/console/style.css`.
+pub(crate) async fn style(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    static_file("text/css; charset=utf-8", include_str!("console/style.css"))
+}
+
+/// `/console/live.js`.
+pub(crate) async fn script(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    let text = concat!(include_str!("console/live.js"), include_str!("console/editor.js"));
+    static_file("text/javascript; charset=utf-8", text)
+}
+
+/// `/console/icon.svg`.
+pub(crate) async fn icon(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    static_file("image/svg+xml", include_str!("console/icon.svg"))
+}
+
+fn static_file(content_type: &'static str, text: &'static str) -> HttpResponse {
+    // The files change with the program's version, so browsers must revalidate them.
+    with_security_headers(typed(content_type, text), "no-cache")
 }
 
 fn with_security_headers(mut response: HttpResponse, cache_control: &'static str) -> HttpResponse {

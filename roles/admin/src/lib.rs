@@ -4,8 +4,8 @@
 //! As in SOFARegistry, each role has its own port and route table. No registry state lives here:
 //! the handlers query the cores through [`AdminNode`] and aggregate the results.
 //!
-//! A request passes `server`, `routes` and `auth`, then reaches a handler in `api`, `metrics` or
-//! `console`. `survey` runs the cluster-wide queries that the API and the console share.
+//! `server` finds a request in its route table, authorizes it with `auth`, and calls a handler in
+//! `api` or `console`. `survey` runs the cluster-wide queries that the API and the console share.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 #![forbid(unsafe_code)]
@@ -16,7 +16,6 @@ pub mod catalog;
 pub mod config_store;
 pub mod console;
 mod copies;
-mod endpoint;
 mod faults;
 mod gather;
 pub mod history;

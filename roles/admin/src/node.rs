@@ -38,7 +38,7 @@ use super::peer_query::{AdminPeerQuery, PeerError};
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// The node as the admin server sees it. Used only on the control executor.
-pub trait AdminNode {
+pub trait AdminNode: 'static {
     /// The node's current status. Cheap to call.
     fn facts(&self) -> NodeFacts;
 

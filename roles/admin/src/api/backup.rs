@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::auth::{AccessKey, AdminRole, public_value};
 use rollcall_core::gateway::Protocol;
@@ -149,7 +148,6 @@ fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
 pub(crate) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
-    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     reply::check_type(call.headers(), reply::JSON)?;
     let backup: Backup =
@@ -166,14 +164,14 @@ pub(crate) async fn restore(
     settings::require_current(node).await?;
     // The entries come last, after the keys that protect them.
     let mut commands = commands(node, backup)?;
-    let effects = side_effects(&node.meta(), &commands, access.requires_keys);
+    let effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
-    keys::close_after_last_key(node, access, &mut commands, has_more_keys);
+    keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
     let writes = puts.into_iter().map(write).collect();
     let response =
-        openness::apply_with_effects(node, access, commands, None, effects, writes).await?;
+        openness::apply_with_effects(node, &call.access, commands, None, effects, writes).await?;
     Ok(match detail {
         Some(detail) => with_detail(response, detail),
         None => response,

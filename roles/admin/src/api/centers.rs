@@ -22,7 +22,7 @@ use crate::settings;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// `/api/centers`.
-pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let centers = Center::all(&node.meta());
     let centers = centers.iter();
     let entries = centers.map(|it| json!({ "name": &*it.name, "servers": it.servers }));

@@ -21,9 +21,27 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, address_lists, session_nodes};
-use crate::endpoint::{ClientAction, PersistentChange};
 use crate::node::split_refusal;
 use crate::node::{AdminNode, ProposalOutcome};
+
+/// Whether to disable or enable clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientAction {
+    Disable,
+    Enable,
+}
+
+/// A change of the stored list of disabled clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PersistentChange {
+    Disable,
+    /// Disables the publishers of each client, its subscribers, or both.
+    DisableBySide,
+    /// Enables clients and closes their connections, so that they register again.
+    Enable,
+    /// Enables clients and leaves their connections open.
+    Reduce,
+}
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
@@ -294,7 +312,7 @@ async fn mark_reduced(
 
 /// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
 /// applications if there are any.
-pub(crate) fn query(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct DisabledClientList {

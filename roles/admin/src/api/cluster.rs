@@ -27,7 +27,7 @@ use crate::{faults, gather, settings};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
-pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let facts = node.facts();
     let is_ready = health::unready_reason(&facts).is_none();
     let troubles = faults::own_reasons(&facts);
@@ -126,7 +126,7 @@ async fn stopped_voters(
 
 /// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
 /// has no slots.
-pub(crate) fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let found = node.slot_of(&id);
     let nodes = node.cluster().map(|cluster| cluster.nodes);

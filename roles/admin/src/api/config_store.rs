@@ -21,7 +21,6 @@ use crate::config_store::import::{self, ImportAction};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
 use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
-use crate::endpoint::ConfigRead;
 use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
@@ -100,24 +99,8 @@ struct ImportRequest {
     configs: Vec<ConfigRecord>,
 }
 
-/// Calls the handler of a read.
-pub(crate) async fn read(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    what: ConfigRead,
-) -> Result<HttpResponse, ApiError> {
-    match what {
-        ConfigRead::Entry => show(node, call).await,
-        ConfigRead::List => list(node, call).await,
-        ConfigRead::Export => export(node, call).await,
-        ConfigRead::History => history::list(node, call).await,
-        ConfigRead::Version => history::show(node, call).await,
-        ConfigRead::Listeners => listeners(node, call).await,
-    }
-}
-
 /// `GET /api/config?namespace=&group=&dataId=`.
-async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     let key = config_store::key_in(&call.params)?;
     call.configs.check_read(&key)?;
@@ -134,7 +117,7 @@ async fn write_entry(out: &mut ChunkedJson, entry: &ConfigEntry) -> Result<(), I
 }
 
 /// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
-async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
     let limit = limit_in(&call.params, most, most)?;
     let search = ConfigSearch::from_params(&call.params)?;
@@ -153,7 +136,7 @@ async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiE
 }
 
 /// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
-async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
     let search = ConfigSearch::from_params(&call.params)?;
     let namespace = Some(search.namespace).filter(|it| !it.is_empty());
@@ -183,7 +166,10 @@ async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, Ap
 }
 
 /// `GET /api/config/listeners?namespace=&group=&dataId=`.
-async fn listeners(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn listeners(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     let key = config_store::key_in(&call.params)?;
     if !call.configs.may_list(&key) {

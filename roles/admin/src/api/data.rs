@@ -317,13 +317,16 @@ pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRe
 }
 
 /// `/datum/api/getDatumSizes`: the number of datums in each data center.
-pub(crate) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn sizes(node: &dyn AdminNode, _: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     Ok(reply::json(&json!({ node.facts().data_center: counts.datums })))
 }
 
 /// `/datum/api/summary/query`: the number of publishers of each datum.
-pub(crate) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn summary(
+    node: &Rc<dyn AdminNode>,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         out.raw("{").await;
         let query = |after| Query::Services { after };
@@ -340,7 +343,10 @@ pub(crate) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, Ap
 
 /// `/digest/datum/getDataInfoIdList`: each datum's data center, id and publisher count, separated
 /// by commas.
-pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids(
+    node: &Rc<dyn AdminNode>,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let data_center = node.facts().data_center;
     JsonStream::respond(node, async move |out| {
         let query = |after| Query::Services { after };

@@ -33,12 +33,18 @@ struct SessionServer {
 }
 
 /// `/api/servers/query`: `host:port;host:port`.
-pub(crate) fn servers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn servers(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     Ok(text(joined(&servers_in_zone(node, call))))
 }
 
 /// `/api/servers/query.json`: the servers as a JSON list.
-pub(crate) fn servers_json(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn servers_json(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let servers = servers_in_zone(node, call);
     Ok(json(&addresses(&servers)))
 }
@@ -67,7 +73,7 @@ pub(crate) async fn servers_with_weight(
 }
 
 /// `/api/servers/dataCenter`: the servers of all zones.
-pub(crate) fn servers_of_data_center(
+pub(crate) async fn servers_of_data_center(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -76,13 +82,16 @@ pub(crate) fn servers_of_data_center(
 }
 
 /// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
-pub(crate) fn alive(call: &ApiCall) -> HttpResponse {
+pub(crate) async fn alive(_: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let wants = |content| check_accept(call.headers(), content).is_ok();
     if !wants(Produces::Text) && wants(Produces::Json) { typed(JSON, "OK") } else { text("OK") }
 }
 
 /// `/api/servers/connectionNum`: the number of client connections to this node.
-pub(crate) async fn connection_number(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn connection_number(
+    node: &dyn AdminNode,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let connections = gather::counts(node).await?.connections;
     Ok(text(connections.to_string()))
 }

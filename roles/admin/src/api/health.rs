@@ -14,12 +14,15 @@ use rollcall_base::http::reply::{CommonResponse, json_with, text};
 use rollcall_base::messages::NodeReadiness;
 use rollcall_io::http::HttpResponse;
 
+use super::ApiCall;
 use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
 use crate::{Role, gather};
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
 /// the reasons if the node is unready or degraded. 404 if the node does not have the role.
-pub(crate) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
+pub(crate) async fn check(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+    let role = call.port;
+    let facts = &node.facts();
     if !role.is_in(facts.roles) {
         let (role, roles) = (role.as_str(), facts.roles);
         let message = format!("this node does not have the {role} role; its roles are {roles}");
@@ -71,8 +74,9 @@ pub(crate) fn alive() -> HttpResponse {
 }
 
 /// `/readyz`: whether the node should receive traffic.
-pub(crate) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
-    if is_ready(role, facts) {
+pub(crate) async fn ready(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+    let facts = &node.facts();
+    if is_ready(call.port, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
     }
     unavailable(unready_reason(facts).unwrap_or("no leader").to_owned())
@@ -81,18 +85,18 @@ pub(crate) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
 /// `/readyz/replicated`: like `/readyz`, but only from the moment at which a rolling update may stop
 /// the next node. `has_passed` remembers that moment, so that a later failover fails no probe.
 pub(crate) async fn replicated(
-    role: Role,
     node: &dyn AdminNode,
+    call: &ApiCall,
     has_passed: &Cell<bool>,
 ) -> HttpResponse {
-    let is_waiting = !has_passed.get() && is_ready(role, &node.facts());
+    let is_waiting = !has_passed.get() && is_ready(call.port, &node.facts());
     if is_waiting && let Some(cluster) = node.cluster() {
         if let Some(awaited) = awaited_replicas(node, cluster).await {
             return unavailable(format!("waiting for replicas: {awaited}"));
         }
         has_passed.set(true);
     }
-    ready(role, &node.facts())
+    ready(node, call).await
 }
 
 /// What the slot table still lacks, or else this node: the table lists an asynchronous replica
@@ -149,7 +153,7 @@ fn degraded(facts: &NodeFacts) -> Option<String> {
 }
 
 /// `/version`.
-pub(crate) fn version() -> HttpResponse {
+pub(crate) async fn version(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
 }
 

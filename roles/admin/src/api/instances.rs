@@ -15,9 +15,18 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::ApiCall;
-use crate::endpoint::OverrideAction;
 use crate::node::AdminNode;
 use crate::overrides;
+
+/// What to do with the override of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OverrideAction {
+    /// Changes the fields in a JSON body.
+    Set,
+    /// Changes the fields in a form of the console.
+    SetFromForm,
+    Lift,
+}
 
 /// The service that the parameters `service`, `namespace` or `instanceId`, and `group` name.
 pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
@@ -48,7 +57,7 @@ pub(crate) fn sorted_overrides(meta: &MetaState) -> Vec<(DataInfoId, InstanceAdd
 }
 
 /// `GET /api/instances/overrides`: the overrides of the services that the parameters select.
-pub(crate) fn list_overrides(
+pub(crate) async fn list_overrides(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

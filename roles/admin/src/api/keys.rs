@@ -18,12 +18,11 @@ use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
 use super::{ApiCall, centers, meta, openness};
-use crate::endpoint::KeyAction;
 use crate::node::AdminNode;
 use crate::{gather, settings};
 
 /// `/api/access`.
-pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
     let entries = keys.iter().map(|(name, key)| describe(name, key, node.wall_ms()));
     reply::json(&entries.collect::<Vec<_>>())
@@ -43,33 +42,15 @@ fn describe(name: &str, key: &AccessKey, now_ms: u64) -> Value {
     entry
 }
 
-/// Calls the handler of a change.
-pub(crate) async fn change(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-    action: KeyAction,
-) -> Result<HttpResponse, ApiError> {
-    match action {
-        KeyAction::Add => add(node, call, access).await,
-        KeyAction::Remove => remove(node, call, access).await,
-        KeyAction::Rotate => rotate(node, call, access).await,
-        KeyAction::Import => nacos::import(node, call, access).await,
-        KeyAction::AcceptNacosTokens => nacos::accept_tokens(node, call, access).await,
-        KeyAction::RefuseNacosTokens => nacos::refuse_tokens(node).await,
-    }
-}
-
 /// Why this key cannot be stored. The node's settings must be current.
 async fn obstacle(
     node: &dyn AdminNode,
     call: &ApiCall,
-    access: &AccessPolicy,
     name: &str,
     key: &AccessKey,
 ) -> Result<Option<String>, ApiError> {
     let refuse = |why: &str| Ok(Some(why.to_owned()));
-    if access.root_secret.is_none() {
+    if call.access.root_secret.is_none() {
         return refuse(
             "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
         );
@@ -87,7 +68,7 @@ async fn obstacle(
     if redact(name) != name {
         return refuse("a key name is public, and must not contain a secret");
     }
-    let locks_out = existing.is_empty() && name != ANONYMOUS && !access.requires_keys;
+    let locks_out = existing.is_empty() && name != ANONYMOUS && !call.access.requires_keys;
     if locks_out && !anyway {
         let clients = gather::counts(node).await?.connections;
         if clients > 0 {
@@ -114,27 +95,27 @@ fn put(node: &dyn AdminNode, name: &str, key: &AccessKey) -> MetaCommand {
 async fn store(
     node: &dyn AdminNode,
     call: &ApiCall,
-    access: &AccessPolicy,
     name: &str,
     mut key: AccessKey,
     warnings: Vec<String>,
 ) -> Result<HttpResponse, ApiError> {
-    if let Some(why) = obstacle(node, call, access, name, &key).await? {
+    if let Some(why) = obstacle(node, call, name, &key).await? {
         return Ok(reply::refused(&why));
     }
     let existing = AccessKey::find(&node.meta(), name);
-    if let Some(root) = &access.root_secret {
+    if let Some(root) = &call.access.root_secret {
         key.identify_password(root, existing.as_ref(), node.wall_ms());
     }
     if existing.is_some_and(|it| it != key) {
         key.imported = key.imported.and(Some(ImportState::Changed));
     }
     let mut data = describe(name, &key, node.wall_ms());
-    if let (Some(root), None) = (&access.root_secret, &key.password_hash) {
+    if let (Some(root), None) = (&call.access.root_secret, &key.password_hash) {
         data["secretKey"] = key.secret(root, name).into();
     }
     let commands = vec![put(node, name, &key)];
-    openness::apply_with_effects(node, access, commands, Some(data), warnings, Vec::new()).await
+    openness::apply_with_effects(node, &call.access, commands, Some(data), warnings, Vec::new())
+        .await
 }
 
 /// What to store for a value of a backup. See [`AccessKey::restored_over`].
@@ -193,18 +174,14 @@ pub(super) fn close_after_last_key(
 
 /// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
 /// changes the permissions of an existing key. That keeps its secret, unless the body has another `password`.
-async fn add(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
     let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
     let may = may.map_err(|why: &str| ApiError::Parameter { name: "may", why: why.to_owned() })?;
     // The checks and the warnings depend on all keys.
     settings::require_current(node).await?;
     let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
-    let hash = input::password_hash(call, access, current.and_then(|it| it.password_hash)).await?;
+    let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let mut warnings = Vec::new();
     let [publish, subscribe, read, write] = [
@@ -231,24 +208,20 @@ async fn add(
     } else if centers::name(call)?.contains(':') {
         return Ok(reply::refused("a key name must not contain a colon"));
     }
-    store(node, call, access, name, key, warnings).await
+    store(node, call, name, key, warnings).await
 }
 
 /// `/api/access/rotate?name=&untilMs=&forMs=`: gives a key another secret, or the `password` in the body.
-async fn rotate(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn rotate(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
-    let hash = input::password_hash(call, access, None).await?;
+    let hash = input::password_hash(call, None).await?;
     settings::require_current(node).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let Some(mut key) = existing else {
         return Ok(unknown_key(node, name));
     };
     match key.rotate(hash, now_ms, input::until_ms(call, now_ms)?) {
-        Ok(()) => store(node, call, access, name, key, Vec::new()).await,
+        Ok(()) => store(node, call, name, key, Vec::new()).await,
         Err(error) => Ok(reply::refused(&error.to_string())),
     }
 }
@@ -259,11 +232,7 @@ fn unknown_key(node: &dyn AdminNode, name: &str) -> HttpResponse {
 }
 
 /// `/api/access/remove?name=`: revokes a key.
-async fn remove(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
     // The warnings depend on all keys.
     settings::require_current(node).await?;
@@ -273,5 +242,5 @@ async fn remove(
     let data_info_id = AccessKey::id(name);
     let remove =
         MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
-    openness::apply(node, access, vec![remove], None).await
+    openness::apply(node, &call.access, vec![remove], None).await
 }

@@ -6,11 +6,13 @@ use rollcall_io::http::HttpResponse;
 use rollcall_io::links::LinkInfo;
 use serde_json::{Value, json};
 
-use crate::node::NodeFacts;
+use super::ApiCall;
+use crate::node::AdminNode;
 
 /// `/api/links`: this node's identity and each established link. Ids are strings, because some JSON
 /// parsers lose precision on 64-bit numbers.
-pub(crate) fn list(facts: &NodeFacts) -> HttpResponse {
+pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
+    let facts = node.facts();
     let Some(local) = &facts.cluster else {
         return reply::json(&json!({ "cluster": null, "node": null, "links": [] }));
     };
@@ -19,7 +21,7 @@ pub(crate) fn list(facts: &NodeFacts) -> HttpResponse {
     links.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
     reply::json(&json!({
         "cluster": identity.cluster,
-        "node": node(&identity),
+        "node": node_json(&identity),
         "links": links.iter().map(link).collect::<Vec<_>>(),
     }))
 }
@@ -29,7 +31,7 @@ fn sort_key(link: &LinkInfo) -> (&str, &str, u16) {
     (name, link.direction.as_str(), link.purpose.0)
 }
 
-fn node(identity: &NodeIdentity) -> Value {
+fn node_json(identity: &NodeIdentity) -> Value {
     json!({
         "id": format!("{:016x}", identity.node.0),
         "name": identity.name,
@@ -42,7 +44,7 @@ fn node(identity: &NodeIdentity) -> Value {
 
 fn link(link: &LinkInfo) -> Value {
     json!({
-        "peer": node(&link.hello.identity),
+        "peer": node_json(&link.hello.identity),
         "direction": link.direction.as_str(),
         "purpose": link.purpose.to_string(),
         "address": link.address.to_string(),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use rollcall_core::auth::public_value;
@@ -22,7 +21,10 @@ use crate::node::{AdminNode, ProposalOutcome};
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
-pub(crate) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn decision_mode(
+    _: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
         _ => Err(ApiError::Body { why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into() }),
@@ -146,15 +148,11 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
 }
 
 /// `/persistentData/put`.
-pub(crate) async fn put(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn put(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
     let value = data.ok_or(ApiError::missing("data"))?;
     call.check_may_set(&id)?;
-    openness::apply(node, access, vec![put_command(id, version, value)?], None).await
+    openness::apply(node, &call.access, vec![put_command(id, version, value)?], None).await
 }
 
 /// The command that stores a value. The id of a built-in setting yields that setting's own command.
@@ -185,15 +183,11 @@ pub(crate) fn put_command(
 }
 
 /// `/persistentData/remove`.
-pub(crate) async fn remove(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
     call.check_may_set(&id)?;
     let remove = MetaCommand::Remove { data_info_id: id, version };
-    openness::apply(node, access, vec![remove], None).await
+    openness::apply(node, &call.access, vec![remove], None).await
 }
 
 pub(crate) async fn apply(
@@ -215,7 +209,10 @@ pub(super) fn response(outcome: Result<(), String>) -> HttpResponse {
 }
 
 /// `/persistentData/query?dataInfoId=`.
-pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn provided(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct StoredValueJson<'a> {
@@ -240,7 +237,7 @@ pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
 }
 
 /// `/datacenter/query`.
-pub(crate) fn data_center(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn data_center(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&CommonResponse { success: true, message: Some(&node.facts().data_center) })
 }
 
@@ -259,7 +256,7 @@ pub(crate) async fn shutdown(
 }
 
 /// `/shutdown/query`.
-pub(crate) fn shutdown_query(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn shutdown_query(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
 }
 

@@ -21,12 +21,32 @@ use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, discovery};
-use crate::endpoint::NacosView;
 use crate::gather::{self, JsonStream};
 use crate::node::{AdminNode, QueryError};
 
 pub(crate) use moves::move_clients;
 use registrations::ClientNames;
+
+/// A read-only endpoint of the Nacos admin API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NacosView {
+    /// The details of this node's connections.
+    Current,
+    /// The number of clients on each node.
+    Cluster,
+    /// The connection ids.
+    Clients,
+    /// One connection.
+    Client,
+    /// The instances that a client registered.
+    PublishedBy,
+    /// The services that a client subscribes to.
+    SubscribedBy,
+    /// The clients that registered instances of a service.
+    PublishersOf,
+    /// The clients that subscribe to a service.
+    SubscribersOf,
+}
 
 /// The default fraction by which a node may deviate from its share of clients.
 const LOADER_FACTOR: f64 = 0.1;

@@ -204,7 +204,10 @@ fn serving_hosts(nodes: &[RoleNode]) -> Vec<&str> {
 /// `/digest/{type}/serverList/query` on the session port: the host of each node that serves a role
 /// in this data center. With `details=true`, all nodes of the role with their states, which is how
 /// another data center lists them.
-pub(crate) fn server_list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn server_list(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let nodes = local(node, call, parse_role(&call.capture)?);
     Ok(match call.params.boolean("details")? {
         Some(true) => reply::json(&nodes),

@@ -16,7 +16,6 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 
 use super::{ApiCall, json as shape};
-use crate::endpoint::Listing;
 use crate::gather::JsonStream;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
@@ -25,21 +24,11 @@ use crate::survey::listing::{ServiceListing, ServiceSearch};
 use crate::survey::registration::RegistrationList;
 use crate::survey::scan::{ClusterScan, ResultBudget, ScanRow};
 
-/// Calls the handler of a listing.
-pub(crate) async fn list(
+/// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
+pub(crate) async fn services(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
-    listing: Listing,
 ) -> Result<HttpResponse, ApiError> {
-    match listing {
-        Listing::Services => services(node, call).await,
-        Listing::Registrations => registrations(&**node, call).await,
-        Listing::Clients => clients(node, call).await,
-    }
-}
-
-/// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
-async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let search = ServiceSearch::from_params(&call.params)?;
     JsonStream::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
@@ -60,7 +49,10 @@ async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpRespon
 
 /// `/api/registrations?address=`: the publishers of an address, and all that its clients have
 /// registered.
-async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn registrations(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let filter =
         RowFilter { named: String::new(), address: call.params.required("address")?.to_owned() };
     let (mut scan, mut budget) = (ClusterScan::new(node, filter), ResultBudget::new(node));
@@ -101,7 +93,10 @@ fn owner_name(node: &dyn AdminNode, service: &DataInfoId) -> Option<String> {
 }
 
 /// `/api/clients?address=`: the connections of all session nodes.
-async fn clients(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn clients(
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let address = call.params.value("address").unwrap_or_default().to_owned();
     JsonStream::respond(node, async move |out| {
         let node = Rc::clone(&out.node);

@@ -331,13 +331,16 @@ pub(crate) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
 }
 
 /// `/digest/pushSwitch`.
-pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let push_switch = if node.meta().is_push_stopped() { "closed" } else { "open" };
     json(&serde_json::json!({ "pushSwitch": push_switch }))
 }
 
 /// `/digest/getDataInfoIdList`.
-pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids(
+    node: &Rc<dyn AdminNode>,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         let query = |after| Query::DataInfoIds { after };
         out.list(query, async |out, row: DataInfoIdRow| {
@@ -349,7 +352,10 @@ pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpRespon
 }
 
 /// `/digest/checkSumDataInfoIdList`: Java's `hashCode` of the set of ids, for comparing servers.
-pub(crate) async fn data_info_ids_checksum(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids_checksum(
+    node: &dyn AdminNode,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let mut sum = 0_i32;
     gather::for_each(
         node,
@@ -515,7 +521,10 @@ pub(crate) async fn publishers_of(
 }
 
 /// `/connections/query`: the addresses of all clients.
-pub(crate) async fn connections(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn connections(
+    node: &Rc<dyn AdminNode>,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         let query = |after| Query::Connections { address: None, after };
         let write = async |out: &mut JsonStream, row: ConnectionRow| {

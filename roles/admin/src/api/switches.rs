@@ -12,7 +12,7 @@ use crate::node::AdminNode;
 use crate::node::split_refusal;
 
 /// `/digest/pushSwitch`: the fields of SOFARegistry 5.4.2 and of 6.x, which do not collide.
-pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn push_switch(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let is_v6 = node.facts().sofa_format == SofaFormat::V6;
     let (settings, mut fields) = (node.meta(), Map::new());
     let mut add = |name: &str, text: &str| fields.insert(name.to_owned(), text.into());
@@ -33,7 +33,7 @@ pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
 }
 
 /// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
-pub(crate) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn renew_switches(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let meta = node.meta();
     let text = |switch| meta.switch(switch).map_or("null".to_owned(), |on| on.to_string());
     reply::json(&json!({

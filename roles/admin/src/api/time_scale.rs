@@ -11,7 +11,7 @@ use crate::node::AdminNode;
 use crate::settings;
 
 /// `GET /api/nacos/last-ref-time`.
-pub(crate) fn show(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     reply::json(&json!({"scale": time_scale::current(&node.meta()).as_str()}))
 }
 
@@ -24,5 +24,5 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
     })?;
     let changed = settings::change(node, |state| Ok(Ok(Some(time_scale::command(state, scale)))));
     changed.await?.map_err(|why| ApiError::Invalid { why })?;
-    Ok(show(node))
+    Ok(show(node, call).await)
 }

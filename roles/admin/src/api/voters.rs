@@ -70,7 +70,7 @@ fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
 
 /// `/api/cluster/meta/recover`: restarts the cluster from this node's state after a majority of
 /// meta nodes was permanently lost.
-pub(crate) async fn recover(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn recover(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     match node.recover().await {
         Ok(resumed) => reply::json(&GenericResponse {
             success: true,

@@ -20,7 +20,7 @@ use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use super::config_store_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
-use crate::server::routes::Route;
+use super::route_policy::RoutePolicy;
 
 /// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ pub(super) struct VerifiedSecret;
 /// Authorizes a request for `route`.
 pub(crate) fn check(
     policy: &AccessPolicy,
-    route: &Route,
+    route: RoutePolicy,
     head: &RequestHead,
     peer: SocketAddr,
     meta_state: &MetaState,
@@ -128,15 +128,15 @@ pub(crate) fn check(
     } else {
         AdminRole::Read
     };
-    let needs = route.required_role();
+    let needs = route.required_role;
     let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
     let granted = grant(policy, credentials, &head.headers, peer);
-    let mut configs = match (route.endpoint.uses_configs(), &granted) {
+    let mut configs = match (route.configs.is_some(), &granted) {
         (true, Ok(grant)) => grant.config_rights(meta_state),
         (true, Err(_)) if is_anonymous => anonymous_rights(policy, head, peer, meta_state),
         _ => ConfigRights::default(),
     };
-    let permission = route.endpoint.config_permission();
+    let permission = route.config_permission();
     let has_permission = permission.is_some_and(|it| configs.has_any(it));
     let grant = match granted {
         Ok(grant) if grant.admin_role >= needs || has_permission => grant,
@@ -348,7 +348,7 @@ mod tests {
 
     use super::*;
     use crate::Role;
-    use crate::server::routes;
+    use crate::server::routes::{self, Route};
 
     const FAR: &str = "10.0.0.9:5000";
     const NEAR: &str = "127.0.0.1:5000";
@@ -369,7 +369,7 @@ mod tests {
         let found = routes::find(Role::Meta, &Method::GET, head.uri.path()).expect("a path");
         let checked = super::check(
             access,
-            found.route,
+            found.route.policy,
             &head,
             peer.parse().expect("an address"),
             &MetaState::default(),
@@ -587,15 +587,15 @@ mod tests {
             let request = request.extension(Arc::new(PeerCertificate { name, role }));
             let head = request.body(()).expect("a request").into_parts().0;
             let peer = FAR.parse().expect("an address");
-            super::check(&access, route, &head, peer, &meta_state).is_ok()
+            super::check(&access, route.policy, &head, peer, &meta_state).is_ok()
         };
         let mut open_to = [0; AdminRole::ALL.len()];
-        let routes = [Role::Session, Role::Meta, Role::Data].map(routes::all);
-        for route in routes.concat() {
-            let (path, needs) = (route.path, route.required_role());
+        let routes = [Role::Session, Role::Meta, Role::Data].map(routes::table);
+        for route in routes.into_iter().flatten() {
+            let (path, needs) = (route.path, route.policy.required_role);
             let is_open = needs == AdminRole::Nothing;
-            assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
-            assert!(!route.is_change() || needs >= AdminRole::Operate, "{path}");
+            assert_eq!(is_open, route.policy.urgency == Urgency::Vital, "{path}");
+            assert!(!route.policy.is_change || needs >= AdminRole::Operate, "{path}");
             let unknown = ["somebody", "client"];
             for (number, (admin_role, name, secret)) in keys.iter().enumerate() {
                 let may = *admin_role >= needs;

@@ -18,8 +18,8 @@ use rollcall_io::log_limit::LogLimiter;
 use serde_json::Value;
 
 use super::access::AdminGrant;
+use super::route_policy::RoutePolicy;
 use crate::Role;
-use crate::server::routes::Route;
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -163,14 +163,14 @@ impl Drop for AuditEntry {
 impl AuditEntry {
     pub(crate) fn new(
         role: Role,
-        route: &Route,
+        route: RoutePolicy,
         grant: AdminGrant,
         request: &HttpRequest,
         params: &Params,
     ) -> Self {
         // Masking would miss a configuration file or a secret that was sent as the whole body.
         let text = if route.carries_configs()
-            || route.carries_secrets()
+            || route.carries_secrets
             || request.body.len() > limits::HTTP_BODY_BYTES_MAX
         {
             format_params(params)

@@ -10,12 +10,36 @@ use rollcall_base::http::reply::{ApiError, ChangeResult, ChangedService};
 use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, RenderedPage, figures, instances, message_page, parts, redirect};
-use crate::endpoint::ConsoleAction;
 use crate::peer_query::ConnectionFilter;
 use crate::survey::connections::local_connections;
 use crate::survey::{ConnectionsQuery, survey_cluster};
 
+/// An admin action that the console offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConsoleAction {
+    /// Ignores the clients' registrations until they are enabled again.
+    DisableClients,
+    EnableClients,
+    StopPushing,
+    ResumePushing,
+    /// Pauses rebalancing.
+    PauseMoves,
+    ResumeMoves,
+}
+
 impl ConsoleAction {
+    /// The path of both the confirmation page (GET) and the action (POST).
+    pub(crate) fn path(self) -> &'static str {
+        match self {
+            Self::DisableClients => "/console/clients/off",
+            Self::EnableClients => "/console/clients/on",
+            Self::StopPushing => "/console/pushing/stop",
+            Self::ResumePushing => "/console/pushing/resume",
+            Self::PauseMoves => "/console/moves/pause",
+            Self::ResumeMoves => "/console/moves/resume",
+        }
+    }
+
     fn title(self) -> &'static str {
         match self {
             Self::DisableClients => "Disable clients?",

@@ -1,10 +1,10 @@
 //! The pages that list, show and delete configuration entries.
 
 mod comparison;
-mod editor;
-mod listeners;
+pub(crate) mod editor;
+pub(crate) mod listeners;
 mod textarea;
-mod versions;
+pub(crate) mod versions;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
@@ -14,44 +14,26 @@ use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 
 use super::namespaces::Namespace;
-use super::{PageContext, figures, link, parts, redirect};
+use super::{PageContext, figures, link, parts, paths, redirect};
 use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::search::ConfigSearch;
-use crate::endpoint::{ConfigPage, console_path};
 use crate::node::AdminNode;
-
-pub(crate) use editor::{review, save};
-pub(crate) use versions::roll_back;
 
 /// The title of all these pages.
 pub(super) const TITLE: &str = "Configuration";
 /// How the history and the audit log name changes that are made here.
 const PROTOCOL: &str = "console";
 
-/// Renders one of the pages.
-pub(super) async fn page(context: &PageContext<'_>, page: ConfigPage) -> Result<Markup, ApiError> {
-    match page {
-        ConfigPage::List => list(context).await,
-        ConfigPage::Show => show(context).await,
-        ConfigPage::History => versions::list_page(context).await,
-        ConfigPage::Version => versions::version_page(context).await,
-        ConfigPage::Rollback => versions::confirm_rollback(context).await,
-        ConfigPage::Listeners => listeners::page(context).await,
-        ConfigPage::Edit => editor::page(context),
-        ConfigPage::Delete => confirm_deletion(context),
-    }
-}
-
 /// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let key = config_store::key_in(&call.params)?;
     call.config_editor(node, PROTOCOL).remove(&key, call.params.raw("ifMd5")).await?;
-    Ok(redirect(&link(console_path::CONFIGS, &[("done", "true")])))
+    Ok(redirect(&link(paths::CONFIGS, &[("done", "true")])))
 }
 
 /// `/console/configs?namespace=&group=&named=&after=`.
-async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let search = ConfigSearch::from_params(context.params)?;
     let rows = limits::CONSOLE_ROWS_MAX;
     let found = search.run(context.node, context.configs, rows).await;
@@ -62,7 +44,7 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             ("named", search.named),
             ("after", after),
         ];
-        link(console_path::CONFIGS, &filters)
+        link(paths::CONFIGS, &filters)
     };
     let meta_state = context.node.meta();
     let store = meta_state.configs();
@@ -71,8 +53,8 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
         @if context.value("done").is_some() { (parts::done_notice(0)) }
         @if context.configs.has_any(Permission::ReadConfig) { p.controls {
-            a href=(console_path::CONFIG_HISTORY) { "Recent changes" }
-            a href=(link(console_path::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
+            a href=(paths::CONFIG_HISTORY) { "Recent changes" }
+            a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
         } }
         form.search role="search" {
             (Namespace::OfConfig.field(context, search.namespace, namespaces))
@@ -80,7 +62,7 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             label { span { "Name contains" } input type="search" name="named" value=(search.named); }
             button { "Search" }
             @if context.configs.has_any(Permission::WriteConfig) {
-                a.button.quiet href=(link(console_path::CONFIG_EDIT, &[("namespace", search.namespace)])) { "New entry…" }
+                a.button.quiet href=(link(paths::CONFIG_EDIT, &[("namespace", search.namespace)])) { "New entry…" }
             }
         }
         @if found.entries.is_empty() {
@@ -100,7 +82,7 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
     let key = entry.key();
     html! { tr {
-        th scope="row" { a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) } }
+        th scope="row" { a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.kind()) }
@@ -110,7 +92,7 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
 }
 
 /// `/console/config?namespace=&group=&dataId=`.
-async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
     let versions = versions::latest(context, &key).await;
     let entry = match (config_store::find(context.node, &key), &versions) {
@@ -140,10 +122,10 @@ async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         (fact_list(&facts))
         @if !entry.description().is_empty() { p.description { (entry.description()) } }
         p.buttons {
-            @if may_write && may_read { a.button href=(entry_link(console_path::CONFIG_EDIT, &key)) { "Edit…" } }
-            @if may_read { a.button.quiet href=(entry_link(console_path::CONFIG_HISTORY, &key)) { "Versions" } }
-            a.button.quiet href=(entry_link(console_path::CONFIG_LISTENERS, &key)) { "Listeners" }
-            @if may_write { a.button.quiet href=(entry_link(console_path::CONFIG_DELETE, &key)) { "Delete…" } }
+            @if may_write && may_read { a.button href=(entry_link(paths::CONFIG_EDIT, &key)) { "Edit…" } }
+            @if may_read { a.button.quiet href=(entry_link(paths::CONFIG_HISTORY, &key)) { "Versions" } }
+            a.button.quiet href=(entry_link(paths::CONFIG_LISTENERS, &key)) { "Listeners" }
+            @if may_write { a.button.quiet href=(entry_link(paths::CONFIG_DELETE, &key)) { "Delete…" } }
         }
         @if may_read {
             (content(&entry, false))
@@ -168,10 +150,10 @@ fn fact_list(facts: &[(&str, &str)]) -> Markup {
     html! { dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } } }
 }
 
-fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
     let entry = config_store::find(context.node, &key)?;
-    let mut target = entry_link(console_path::CONFIG_DELETE, &key);
+    let mut target = entry_link(paths::CONFIG_DELETE, &key);
     if context.configs.may_read(&key) {
         target += &format!("&ifMd5={}", entry.md5());
     }
@@ -185,7 +167,7 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         @if context.configs.may_write(&key) {
             form method="post" action=(target) {
                 button.grave { "Delete entry" }
-                a.button.quiet href=(entry_link(console_path::CONFIG, &key)) { "Cancel" }
+                a.button.quiet href=(entry_link(paths::CONFIG, &key)) { "Cancel" }
             }
         } @else { (permission_notice(context, Permission::WriteConfig)) }
     } })
@@ -193,7 +175,7 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 
 fn heading(title: &str) -> Markup {
     html! {
-        p.path { a href=(console_path::CONFIGS) { (TITLE) } }
+        p.path { a href=(paths::CONFIGS) { (TITLE) } }
         h1.name { (title) }
     }
 }
@@ -202,9 +184,9 @@ fn heading(title: &str) -> Markup {
 fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: &str) -> Markup {
     html! {
         p.path {
-            a href=(console_path::CONFIGS) { (TITLE) }
+            a href=(paths::CONFIGS) { (TITLE) }
             span.soft { " / " (Namespace::OfConfig.show(context, key.namespace())) " / " (key.group()) " / " }
-            a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) }
+            a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
         }
         h1.name { (title) }
     }

@@ -9,8 +9,8 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::RegistrationSide;
 use rollcall_core::query::ConnectionRow;
 
+use super::actions::ConsoleAction;
 use super::{PageContext, figures, link, parts};
-use crate::endpoint::ConsoleAction;
 use crate::peer_query::{ConnectionFilter, TextMatch};
 use crate::survey::connections::local_connections;
 use crate::survey::{ConnectionsQuery, FirstRows, survey_cluster};

@@ -11,9 +11,9 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
 use super::paging::List;
+use super::paths::{INSTANCE, LIFT, OFFLINE};
 use super::{PageContext, link, parts};
 use crate::api::instances as api;
-use crate::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
 use crate::overrides::instances_of;
 
 pub(super) use table::section;
@@ -106,7 +106,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// `/console/instance/offline?service=&instanceId=&group=&address=`.
-pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
     Ok(html! { section.ask {
@@ -125,7 +125,7 @@ pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError
 }
 
 /// `/console/instance?service=&instanceId=&group=&address=`.
-pub(super) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let (service, address) = (&api::service(context.params)?, &api::address(context.params)?);
     let target = Target { context, service, address };
     let instances = instances_of(context.node, service, Some(address)).await?;

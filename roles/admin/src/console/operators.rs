@@ -13,11 +13,11 @@ use rollcall_core::meta::state::{Quota, is_reserved};
 use rollcall_core::meta::{Blacklist, MetaState, Switch};
 use rollcall_core::model::names::DataInfoId;
 
+use super::actions::ConsoleAction;
 use super::paging::List;
 use super::parts::pane;
 use super::{PageContext, figures, instances, link, parts};
 use crate::auth::audit::recent_changes;
-use crate::endpoint::ConsoleAction;
 
 /// The number of characters shown of a stored value.
 const VALUE_CHARS_MAX: usize = 2_000;
@@ -27,7 +27,7 @@ const SUBSCRIBERS: List = List::new("subscribers", "subscribersOffset");
 const VALUES: List = List::new("values", "valuesOffset");
 
 /// `/console/operators`.
-pub(crate) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let meta_state = context.node.meta();
     let affected = context.value("met").and_then(|affected| affected.parse().ok());
     Ok(html! {

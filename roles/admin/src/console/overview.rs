@@ -10,8 +10,7 @@ use rollcall_core::stats::{Histogram, Stats};
 
 use super::cluster;
 use super::history::{LoadSample, sum};
-use super::{PageContext, figures, parts, plot};
-use crate::endpoint::console_path;
+use super::{PageContext, figures, parts, paths, plot};
 use crate::faults::{self, HealthInputs};
 use crate::gather::{member_counts, stats};
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};
@@ -123,7 +122,7 @@ fn tiles(context: &PageContext<'_>, stats: &Stats, nodes: &BTreeMap<NodeId, Core
         ("Publishers", all.publishers, None),
         ("Subscribers", all.subscribers, None),
         ("Services on this node", stats.datums, Some("/console/services")),
-        ("Config entries", context.node.meta().configs().len() as u64, Some(console_path::CONFIGS)),
+        ("Config entries", context.node.meta().configs().len() as u64, Some(paths::CONFIGS)),
     ];
     html! { dl.tiles { @for (name, count, page) in tiles { div {
         dt { @if let Some(page) = page { a href=(page) { (name) } } @else { (name) } }

@@ -30,7 +30,7 @@ const FIELDS: [(&str, &str, &str); 5] = [
 const SCOPE: [&str; 2] = ["group", "instanceId"];
 
 /// `/console/history`, with the parameters of `/api/history`.
-pub(super) async fn page(context: &PageContext<'_>) -> Markup {
+pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
     let filter = parse_filter(context.params, context.now_ms);
     let results = match filter {
         Ok(filter) => {

@@ -13,12 +13,10 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 
-use crate::endpoint::{AdminChange, ClientAction, Endpoint, KeyAction, PersistentChange};
 use crate::gather::find_datum;
 use crate::node::AdminNode;
 use crate::peer_query::HistoryQuery;
 use crate::peers::{ask, ask_all, peer_queries};
-use crate::server::routes::Route;
 
 peer_queries! {
     StoreNote(note: String) -> raw(Vec<u8>) = History(HistoryQuery::Note(note));
@@ -28,32 +26,11 @@ peer_queries! {
 /// How often the owner is asked whether it has renewed a list.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The cause of the removals that an endpoint can lead to.
-fn removal_cause(endpoint: Endpoint) -> Option<Cause> {
-    use {ClientAction::Disable, PersistentChange as Stored};
-
-    let Endpoint::Change(change) = endpoint else {
-        return None;
-    };
-    match change {
-        AdminChange::Connections(Disable)
-        | AdminChange::LocalClients(Disable)
-        | AdminChange::ZoneClients(Disable)
-        | AdminChange::Clients(Stored::Disable | Stored::DisableBySide)
-        | AdminChange::ClientsVersioned(Stored::Disable | Stored::DisableBySide)
-        | AdminChange::Blacklist
-        | AdminChange::Restore => Some(Cause::Operator),
-        AdminChange::Key(KeyAction::Add | KeyAction::Remove | KeyAction::Import) => {
-            Some(Cause::Revoked)
-        }
-        _ => None,
-    }
-}
-
 /// Runs the handler of a route. If it can remove publishers, records who has called it.
 pub(crate) async fn attributed(
     node: &dyn AdminNode,
-    route: &Route,
+    path: &str,
+    removal_cause: Option<Cause>,
     caller: &str,
     handler: impl Future<Output = Result<HttpResponse, ApiError>>,
 ) -> Result<HttpResponse, ApiError> {
@@ -61,13 +38,13 @@ pub(crate) async fn attributed(
     let outcome = handler.await;
     // A command that timed out may still take effect.
     let may_have_run = outcome.as_ref().err().is_none_or(|it| it.status().is_server_error());
-    if let Some(cause) = removal_cause(route.endpoint).filter(|_| may_have_run) {
+    if let Some(cause) = removal_cause.filter(|_| may_have_run) {
         let command = OperatorCommand {
             cause,
             started_ms,
             finished_ms: node.wall_ms(),
             by: caller.to_owned(),
-            path: route.path.to_owned(),
+            path: path.to_owned(),
         };
         record(node, Note::Command(command));
     }

@@ -1,61 +1,150 @@
-//! The route tables of the three ports: method, path pattern, content type, priority and handler.
+//! The route table of each admin port.
+//!
+//! To add a route, write its handler and add one line to a module below. The line starts with
+//! `get`, `post_query`, `vital`, `operate` or `administer`, which decides who may use the route and
+//! whether it is audited. The methods of `Route` state the exceptions.
 
 mod common;
-mod config_store;
 mod console;
-mod inspection;
 mod nacos;
 mod sofa;
+
+use std::sync::LazyLock;
 
 use hyper::Method;
 use rollcall_base::http::reply::{ApiError, Produces};
 use rollcall_core::auth::AdminRole;
-use rollcall_io::http::Urgency;
+use rollcall_core::history::Cause;
+use rollcall_core::meta::Switch;
 
+use super::handler::{BoxedHandler, Handler};
 use crate::Role;
-use crate::endpoint::{AdminChange, Endpoint};
+use crate::api::{ApiCall, switches};
+use crate::auth::route_policy::{ConfigUse, RoutePolicy};
+use crate::node::AdminNode;
 
-/// An entry of a route table.
-#[derive(Debug)]
+/// An entry of the route table.
 pub(crate) struct Route {
     pub(crate) method: Method,
     /// The path pattern. At most one segment is `{…}`, which matches any non-empty segment.
     pub(crate) path: &'static str,
-    pub(crate) produces: Produces,
-    pub(crate) urgency: Urgency,
-    pub(crate) endpoint: Endpoint,
+    pub(crate) policy: RoutePolicy,
+    pub(super) produces: Produces,
+    /// Whether the route is unavailable while the node is starting.
+    pub(super) needs_cores: bool,
+    /// Whether the body may be as large as an import of configuration entries.
+    pub(super) accepts_large_body: bool,
+    /// The cause that the history gives for the publishers that this route removes.
+    pub(super) removal_cause: Option<Cause>,
+    pub(super) handler: BoxedHandler,
+}
+
+/// A GET route that reads.
+fn get<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
+    Route::new(Method::GET, path, RoutePolicy::READ, handler.boxed())
+}
+
+/// A POST route that reads, with its parameters in the body.
+fn post_query<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
+    Route::new(Method::POST, path, RoutePolicy::READ, handler.boxed())
+}
+
+/// A GET route for clients and probes. It needs no credentials, and is served under overload.
+fn vital<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
+    Route::new(Method::GET, path, RoutePolicy::VITAL, handler.boxed())
+}
+
+/// A POST route for a change that requires the role `Operate`.
+fn operate<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
+    Route::new(Method::POST, path, RoutePolicy::change(AdminRole::Operate), handler.boxed())
+}
+
+/// A POST route for a change that requires the role `Administer`.
+fn administer<I: ?Sized>(path: &'static str, handler: impl Handler<I>) -> Route {
+    Route::new(Method::POST, path, RoutePolicy::change(AdminRole::Administer), handler.boxed())
+}
+
+/// The handler that turns these switches on or off.
+fn set_switches(which: &'static [Switch], on: bool) -> impl Handler<dyn AdminNode> {
+    async move |node: &dyn AdminNode, _: &ApiCall| switches::set(node, which, on).await
 }
 
 impl Route {
-    /// Whether the route changes something. Such requests need permission, are audited, and are
-    /// never triggered by HEAD.
-    pub(crate) fn is_change(&self) -> bool {
-        matches!(self.endpoint, Endpoint::Change(_))
-    }
-
-    /// Whether the body may hold the content of configuration entries.
-    pub(crate) fn carries_configs(&self) -> bool {
-        matches!(self.endpoint, Endpoint::ConfigReview | Endpoint::Change(AdminChange::Config(_)))
-    }
-
-    /// Whether its body may hold a password, a hash or a signing key.
-    pub(crate) fn carries_secrets(&self) -> bool {
-        matches!(self.endpoint, Endpoint::Change(AdminChange::Key(_)))
-    }
-
-    /// The admin role that the route requires.
-    pub(crate) fn required_role(&self) -> AdminRole {
-        match self.endpoint {
-            Endpoint::Change(change) => change.required_role(),
-            Endpoint::ConfigReview => AdminRole::Administer,
-            _ if self.urgency == Urgency::Vital => AdminRole::Nothing,
-            _ => AdminRole::Read,
+    fn new(method: Method, path: &'static str, policy: RoutePolicy, handler: BoxedHandler) -> Self {
+        Self {
+            method,
+            path,
+            policy,
+            produces: Produces::Json,
+            needs_cores: true,
+            accepts_large_body: false,
+            removal_cause: None,
+            handler,
         }
+    }
+
+    fn method(self, method: Method) -> Self {
+        Self { method, ..self }
+    }
+
+    /// Sets a content type other than JSON.
+    fn produces(self, produces: Produces) -> Self {
+        Self { produces, ..self }
+    }
+
+    /// Serves the route also while the node is starting.
+    fn while_starting(self) -> Self {
+        Self { needs_cores: false, ..self }
+    }
+
+    fn with_large_body(self) -> Self {
+        Self { accepts_large_body: true, ..self }
+    }
+
+    /// Marks a change that can remove publishers, so that the history names its caller.
+    fn removes(self, cause: Cause) -> Self {
+        Self { removal_cause: Some(cause), ..self }
+    }
+
+    fn requires(mut self, role: AdminRole) -> Self {
+        self.policy.required_role = role;
+        self
+    }
+
+    /// Keeps the request's body out of the audit log.
+    fn with_secrets(mut self) -> Self {
+        self.policy.carries_secrets = true;
+        self
+    }
+
+    /// Marks a route that uses configuration entries.
+    fn configs(mut self, usage: ConfigUse) -> Self {
+        self.policy.configs = Some(usage);
+        self.accepts_large_body |= self.policy.carries_configs();
+        self
     }
 }
 
+/// The routes of a role's port. The first match wins.
+pub(crate) fn table(role: Role) -> &'static [Route] {
+    static SESSION: LazyLock<Vec<Route>> =
+        LazyLock::new(|| with_shared([sofa::session(), sofa::session_clients(), nacos::routes()]));
+    static META: LazyLock<Vec<Route>> = LazyLock::new(|| with_shared([sofa::meta()]));
+    static DATA: LazyLock<Vec<Route>> = LazyLock::new(|| with_shared([sofa::data()]));
+    match role {
+        Role::Session => &SESSION,
+        Role::Meta => &META,
+        Role::Data => &DATA,
+    }
+}
+
+/// Appends the routes that all ports have to a port's own.
+fn with_shared(own: impl IntoIterator<Item = Vec<Route>>) -> Vec<Route> {
+    let shared = [common::cluster(), common::services(), common::settings(), console::routes()];
+    own.into_iter().chain(shared).flatten().collect()
+}
+
 /// A route and the segment that matched its `{…}`.
-#[derive(Debug)]
 pub(crate) struct RouteMatch {
     pub(crate) route: &'static Route,
     pub(crate) capture: String,
@@ -66,11 +155,11 @@ pub(crate) struct RouteMatch {
 pub(crate) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch, ApiError> {
     let trimmed = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
     let mut allowed: Vec<&str> = Vec::new();
-    for route in table(role).iter().flat_map(|part| part.iter()) {
+    for route in table(role) {
         let Some(capture) = capture(route.path, trimmed) else {
             continue;
         };
-        let answers_head = route.method == Method::GET && !route.is_change();
+        let answers_head = route.method == Method::GET && !route.policy.is_change;
         if route.method == *method || (answers_head && *method == Method::HEAD) {
             return Ok(RouteMatch { route, capture: capture.to_owned() });
         }
@@ -105,121 +194,62 @@ fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     segments.next().is_none().then_some(captured)
 }
 
-/// All routes of a role.
-#[cfg(test)]
-pub(crate) fn all(role: Role) -> Vec<&'static Route> {
-    table(role).into_iter().flatten().collect()
-}
-
-fn table(role: Role) -> [&'static [Route]; 7] {
-    let (pages, actions) = (console::PAGES, console::ACTIONS);
-    let searches = inspection::ROUTES;
-    match role {
-        Role::Session => [
-            sofa::SESSION,
-            common::SESSION,
-            searches,
-            config_store::ROUTES,
-            nacos::ROUTES,
-            pages,
-            actions,
-        ],
-        Role::Meta => {
-            [sofa::META, common::META, searches, config_store::ROUTES, &[], pages, actions]
-        }
-        Role::Data => {
-            [sofa::DATA, common::DATA, searches, config_store::ROUTES, &[], pages, actions]
-        }
-    }
-}
-
-const fn get(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
-    Route { method: Method::GET, path, produces, urgency: Urgency::Ordinary, endpoint }
-}
-
-/// A route for clients and probes, which must be served even when the port is overloaded.
-const fn vital(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
-    Route { method: Method::GET, path, produces, urgency: Urgency::Vital, endpoint }
-}
-
-/// A read-only POST route, whose parameters are in the body.
-const fn post_query(path: &'static str, endpoint: Endpoint) -> Route {
-    Route {
-        method: Method::POST,
-        path,
-        produces: Produces::Json,
-        urgency: Urgency::Ordinary,
-        endpoint,
-    }
-}
-
-const fn change(method: Method, path: &'static str, change: AdminChange) -> Route {
-    Route {
-        method,
-        path,
-        produces: Produces::Json,
-        urgency: Urgency::Ordinary,
-        endpoint: Endpoint::Change(change),
-    }
-}
-
 /// Whether a path requested on the Nacos port belongs to the admin API.
 pub fn is_nacos_admin_path(path: &str) -> bool {
-    nacos::ROUTES.iter().any(|route| route.path == path)
+    static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(nacos::routes);
+    ROUTES.iter().any(|route| route.path == path)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::endpoint::SessionEndpoint;
 
-    fn endpoint(role: Role, method: &Method, path: &str) -> Option<Endpoint> {
-        find(role, method, path).ok().map(|found| found.route.endpoint)
+    fn pattern(role: Role, method: &Method, path: &str) -> Option<&'static str> {
+        find(role, method, path).ok().map(|found| found.route.path)
     }
 
     #[test]
     fn a_pattern_captures_its_variable_segment() {
         let found = find(Role::Session, &Method::GET, "/digest/pub/data/query").expect("a route");
 
-        assert_eq!(found.route.endpoint, Endpoint::Session(SessionEndpoint::RegistrationsById));
+        assert_eq!(found.route.path, "/digest/{type}/data/query");
         assert_eq!(found.capture, "pub");
-        assert_eq!(endpoint(Role::Session, &Method::GET, "/digest//data/query"), None);
-        assert_eq!(endpoint(Role::Session, &Method::GET, "/digest/a/b/data/query"), None);
+        assert_eq!(pattern(Role::Session, &Method::GET, "/digest//data/query"), None);
+        assert_eq!(pattern(Role::Session, &Method::GET, "/digest/a/b/data/query"), None);
     }
 
     #[test]
     fn a_trailing_slash_is_ignored() {
-        let health = Some(Endpoint::Health(Role::Data));
+        let health = Some("/health/check");
 
-        assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check/"), health);
-        assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check//"), None);
-        assert_eq!(endpoint(Role::Data, &Method::GET, "/"), Some(Endpoint::Root));
+        assert_eq!(pattern(Role::Data, &Method::GET, "/health/check/"), health);
+        assert_eq!(pattern(Role::Data, &Method::GET, "/health/check//"), None);
+        assert_eq!(pattern(Role::Data, &Method::GET, "/"), Some("/"));
     }
 
     #[test]
     fn head_reads_but_never_changes() {
-        assert!(endpoint(Role::Session, &Method::HEAD, "/api/servers/query").is_some());
+        assert!(pattern(Role::Session, &Method::HEAD, "/api/servers/query").is_some());
 
-        let refused = find(Role::Meta, &Method::HEAD, "/stopPushDataSwitch/open")
-            .expect_err("HEAD changes nothing");
+        let refused = find(Role::Meta, &Method::HEAD, "/stopPushDataSwitch/open").err();
 
-        assert_eq!(refused, ApiError::MethodNotAllowed { allow: "GET".into() });
+        assert_eq!(refused, Some(ApiError::MethodNotAllowed { allow: "GET".into() }));
     }
 
     #[test]
     fn a_port_has_its_own_paths() {
-        assert!(endpoint(Role::Session, &Method::GET, "/api/servers/query").is_some());
-        assert!(endpoint(Role::Meta, &Method::GET, "/api/servers/query").is_none());
-        assert!(endpoint(Role::Data, &Method::GET, "/persistentData/query").is_none());
+        assert!(pattern(Role::Session, &Method::GET, "/api/servers/query").is_some());
+        assert!(pattern(Role::Meta, &Method::GET, "/api/servers/query").is_none());
+        assert!(pattern(Role::Data, &Method::GET, "/persistentData/query").is_none());
     }
 
     #[test]
     fn every_path_is_unique_per_method_and_role() {
         for role in [Role::Session, Role::Meta, Role::Data] {
-            let routes: Vec<&Route> = table(role).into_iter().flatten().collect();
+            let routes = table(role);
             for (index, route) in routes.iter().enumerate() {
                 let found = find(role, &route.method, route.path).expect("its own path");
-                let first = routes.iter().position(|other| std::ptr::eq(*other, found.route));
+                let first = routes.iter().position(|other| std::ptr::eq(other, found.route));
                 assert_eq!(first, Some(index), "{}", route.path);
             }
         }

@@ -1,6 +1,5 @@
 //! The handlers for signing in to the console and signing out.
 
-use hyper::Method;
 use hyper::header::SET_COOKIE;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -8,12 +7,11 @@ use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
 use super::AdminServer;
-use crate::Role;
 use crate::api::ApiCall;
 use crate::auth::access;
+use crate::auth::route_policy::RoutePolicy;
 use crate::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
 use crate::console::{self, ConsoleUser, PageContext};
-use crate::server::routes;
 
 const INVALID_SECRET: &str = "invalid token or access key";
 
@@ -44,16 +42,12 @@ impl AdminServer {
     }
 
     /// `/console/sign-in` with the form fields `secret` and `next`.
-    pub(super) async fn sign_in(
-        &self,
-        role: Role,
-        call: &ApiCall,
-    ) -> Result<HttpResponse, ApiError> {
+    pub(super) async fn sign_in(&self, call: &ApiCall) -> Result<HttpResponse, ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
         check_origin(head)?;
         let form = Params::from_form(&head.headers, &call.request.body)?;
         let retry = |error| {
-            self.on_rejected(role, head, peer, &error);
+            self.on_rejected(call.port, head, peer, &error);
             let context = PageContext { params: &form, ..self.page_context(call) };
             Ok(console::sign_in_again(&context, &error))
         };
@@ -76,7 +70,7 @@ impl AdminServer {
         let Some(cookie) = cookie else {
             return retry(ApiError::Unauthorized { why: INVALID_SECRET });
         };
-        if let Err(error) = self.check_may_view(role, call, secret) {
+        if let Err(error) = self.check_may_view(call, secret) {
             return retry(error);
         }
         let mut response = console::redirect(form.value("next").unwrap_or_default());
@@ -85,18 +79,16 @@ impl AdminServer {
     }
 
     /// Checks that the secret allows viewing the console. An access key may allow only publishing.
-    fn check_may_view(&self, role: Role, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
+    fn check_may_view(&self, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
         let invalid = ApiError::Unauthorized { why: INVALID_SECRET };
         let head = with_bearer(head, secret).ok_or(invalid)?;
-        let overview = routes::find(role, &Method::GET, console::ROOT)?.route;
-        let checked = access::check(&self.access, overview, &head, peer, &self.node.meta());
-        checked.map(drop)
+        access::check(&self.access, RoutePolicy::READ, &head, peer, &self.node.meta()).map(drop)
     }
 }
 
 /// `/console/sign-out`.
-pub(super) fn sign_out(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(super) async fn sign_out(_: &AdminServer, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_origin(&call.request.head)?;
     let mut response = console::redirect("");
     response.headers_mut().insert(SET_COOKIE, Tickets::clear_cookie());

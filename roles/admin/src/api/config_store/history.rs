@@ -17,7 +17,7 @@ use crate::node::AdminNode;
 const DEFAULT_LIMIT: usize = 100;
 
 /// `GET /api/config/history?namespace=&group=&dataId=&named=&deleted=&below=&limit=`.
-pub(super) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["named", "deleted", "below", "limit"])?;
     let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
     let search = VersionSearch::from_params(&call.params)?;
@@ -41,7 +41,7 @@ pub(super) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 }
 
 /// `GET /api/config/version?namespace=&group=&dataId=&version=`.
-pub(super) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["version"])?;
     let key = config_store::key_in(&call.params)?;
     let id = versions::id_in(&call.params, "version")?;

@@ -1,7 +1,6 @@
 //! Reads the names, secrets and times of requests that change keys. No error quotes a secret.
 
 use rollcall_base::auth::passwords::{hash_password, matches_hash};
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{PasswordHash, password_salt};
@@ -61,7 +60,6 @@ pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<Strin
 /// The hash of the request's password. It is `current` if that matches.
 pub(super) async fn password_hash(
     call: &ApiCall,
-    access: &AccessPolicy,
     current: Option<PasswordHash>,
 ) -> Result<Option<PasswordHash>, ApiError> {
     let Some(password) = secret(call, "password")? else {
@@ -72,7 +70,7 @@ pub(super) async fn password_hash(
         return Err(invalid("password", format!("must be one line of 1 to {limit} bytes")));
     }
     // No key can be stored without a root secret.
-    let Some(root) = &access.root_secret else {
+    let Some(root) = &call.access.root_secret else {
         return Ok(None);
     };
     let salt = password_salt(root, name(call)?);

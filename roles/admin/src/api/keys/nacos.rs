@@ -1,6 +1,5 @@
 //! Takes over the users of Nacos, and for a while its tokens.
 
-use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
@@ -35,11 +34,7 @@ struct ImportedUser {
 
 /// `POST /api/access/import?anyway=&dryRun=`: creates or updates the key of a Nacos user. As in
 /// Nacos, tokens outlive a change of the hash.
-pub(super) async fn import(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    access: &AccessPolicy,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let user: ImportedUser = serde_json::from_value(body).map_err(|_| ApiError::Body {
         why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
@@ -68,27 +63,26 @@ pub(super) async fn import(
         Some(it) if it.imported == Some(ImportState::Unchanged) => ("updated", true),
         Some(_) => ("kept", false),
     };
-    if is_change && let Some(why) = obstacle(node, call, access, name, &key).await? {
+    if is_change && let Some(why) = obstacle(node, call, name, &key).await? {
         return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
     }
     let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
     let data = json!({"accessKey": name, "outcome": outcome});
-    let response = openness::apply(node, access, commands, Some(data)).await?;
+    let response = openness::apply(node, &call.access, commands, Some(data)).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }
 
 /// `GET /api/access/nacos-tokens`.
-pub(crate) fn show_tokens(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn show_tokens(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let until_ms = NacosTokens::find(&node.meta()).map(|it| it.until_ms);
     let is_accepted = until_ms.is_some_and(|it| node.wall_ms() < it);
     reply::json(&json!({"accepted": is_accepted, "untilMs": until_ms}))
 }
 
 /// `POST /api/access/nacos-tokens/accept?untilMs=&forMs=` with `secretKey` in the body.
-pub(super) async fn accept_tokens(
+pub(crate) async fn accept_tokens(
     node: &dyn AdminNode,
     call: &ApiCall,
-    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let text = input::secret(call, "secretKey")?.ok_or(ApiError::missing("secretKey"))?;
     let until_ms = input::until_ms(call, node.wall_ms())?;
@@ -111,12 +105,22 @@ pub(super) async fn accept_tokens(
         utc(until_ms)
     );
     let data = json!({"untilMs": until_ms});
-    openness::apply_with_effects(node, access, vec![put], Some(data), vec![effect], Vec::new())
-        .await
+    openness::apply_with_effects(
+        node,
+        &call.access,
+        vec![put],
+        Some(data),
+        vec![effect],
+        Vec::new(),
+    )
+    .await
 }
 
 /// `POST /api/access/nacos-tokens/refuse`: removes the signing key.
-pub(super) async fn refuse_tokens(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn refuse_tokens(
+    node: &dyn AdminNode,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     settings::require_current(node).await?;
     let data_info_id = nacos_tokens_id();
     let version = meta::next_version(node, &data_info_id);

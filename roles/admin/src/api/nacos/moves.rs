@@ -16,11 +16,21 @@ use serde_json::json;
 
 use super::{LOADER_FACTOR, client};
 use crate::api::ApiCall;
-use crate::endpoint::NacosMove;
 use crate::gather;
 use crate::node::{AdminNode, ClusterFacts, label};
 use crate::peer_query::{BalanceQuery, PeerError};
 use crate::peers::{ask, peer_queries};
+
+/// Which clients to move to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NacosMove {
+    /// Those above a given count.
+    DownTo,
+    /// One client.
+    One,
+    /// Those above this node's share.
+    ToShare,
+}
 
 peer_queries! {
     Transfer(transfers: Transfers) -> json(bool) = Balance(BalanceQuery::Transfer(transfers));

@@ -13,7 +13,7 @@ use rollcall_core::query::{ConnectionRow, PublisherRow, Query, RegistrationRow, 
 use rollcall_core::support::transfer_memory::TransferReservation;
 use serde_json::{Value, json};
 
-use crate::endpoint::NacosView;
+use super::NacosView;
 use crate::gather::{self, JsonStream};
 use crate::node::QueryError;
 

@@ -25,9 +25,8 @@ use crate::auth::audit::with_detail;
 use crate::config_store::record::{self, DEFAULT_GROUP, KINDS};
 use crate::config_store::{self, ConfigEdit};
 use crate::console::{
-    PageContext, SIGN_IN, account_menu, figures, html_response, layout, namespaces, redirect,
+    PageContext, SIGN_IN, account_menu, figures, html_response, layout, namespaces, paths, redirect,
 };
-use crate::endpoint::console_path;
 
 /// The fields of the form.
 #[derive(Clone, Copy, Default)]
@@ -109,7 +108,7 @@ impl<'a> Draft<'a> {
 }
 
 /// `GET /console/config/edit?namespace=&group=&dataId=`. Without a dataId, it creates an entry.
-pub(super) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let refusal = |notice: Markup| Ok(html! { (heading("Edit entry")) (notice) });
     if context.params.raw("dataId").is_none() {
         if !context.configs.has_any(Permission::WriteConfig) {
@@ -180,7 +179,7 @@ pub(crate) async fn save(
     let md5 = form.raw("reviewed").unwrap_or(draft.md5);
     let edit = Draft { md5, ..draft }.edit(config_store::find(context.node, &key).ok().as_deref());
     let response = match call.config_editor(context.node, PROTOCOL).put(&key, edit).await {
-        Ok(_) => redirect(&(entry_link(console_path::CONFIG, &key) + "&done=true")),
+        Ok(_) => redirect(&(entry_link(paths::CONFIG, &key) + "&done=true")),
         Err(error) => retry(context, &draft, &error).await,
     };
     Ok(with_detail(response, format!("entry={key}")))
@@ -232,7 +231,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
         div.reviewed {
             h2 { "Changes to publish" }
             (comparison.markup)
-            p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction=(console_path::CONFIG_EDIT) {
+            p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction=(paths::CONFIG_EDIT) {
                 @if is_risky { "Publish anyway" } @else { "Publish" }
             } }
         }
@@ -254,20 +253,20 @@ fn respond(
     review: &Markup,
 ) -> HttpResponse {
     // The address of a POST is no page to return to after signing in.
-    let who = account_menu(&PageContext { page: console_path::CONFIGS, ..*context });
-    html_response(status, layout(TITLE, console_path::CONFIGS, &who, &form(context, draft, review)))
+    let who = account_menu(&PageContext { page: paths::CONFIGS, ..*context });
+    html_response(status, layout(TITLE, paths::CONFIGS, &who, &form(context, draft, review)))
 }
 
 fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {
     let is_new = draft.md5.is_empty();
     let key = draft.key().ok().filter(|_| !is_new);
-    let back = key.as_ref().map(|key| entry_link(console_path::CONFIG, key));
+    let back = key.as_ref().map(|key| entry_link(paths::CONFIG, key));
     let kinds = KINDS.map(|(kind, _)| kind);
     let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
     html! {
         @if let Some(key) = &key { (entry_heading(context, key, "Edit entry")) } @else { (heading("New entry")) }
         p.notice #restored hidden { "Your unpublished draft is restored." button.quiet type="button" { "Discard draft" } }
-        form.editor method="post" action={ (console_path::CONFIG_REVIEW) "#review" } autocomplete="off" {
+        form.editor method="post" action={ (paths::CONFIG_REVIEW) "#review" } autocomplete="off" {
             input type="hidden" name="md5" value=(draft.md5);
             @if is_new { datalist #namespaces { (namespaces::suggestions(context)) } }
             div.fields {
@@ -292,7 +291,7 @@ fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup
             }
             p.buttons {
                 button { "Review changes" }
-                a.button.quiet href=(back.as_deref().unwrap_or(console_path::CONFIGS)) { "Cancel" }
+                a.button.quiet href=(back.as_deref().unwrap_or(paths::CONFIGS)) { "Cancel" }
             }
             section #review { (review) }
             p.notice #failure role="alert" hidden {

@@ -12,7 +12,7 @@ use crate::survey::listeners::{ClusterListeners, cluster_listeners};
 const REFRESH_SECONDS: u32 = 2;
 
 /// `/console/config/listeners?namespace=&group=&dataId=`.
-pub(super) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
     let ClusterListeners { list, unanswered } = cluster_listeners(context.node, &key).await;
     let is_cluster = context.node.cluster().is_some();

@@ -17,8 +17,8 @@ use crate::config_store;
 use crate::config_store::rollback::Rollback;
 use crate::config_store::versions::{self, VersionSearch};
 use crate::console::namespaces::Namespace;
+use crate::console::paths::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
 use crate::console::{PageContext, figures, link, parts, redirect};
-use crate::endpoint::console_path::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
 use crate::node::AdminNode;
 
 /// The number of versions on the page of an entry.
@@ -40,7 +40,7 @@ pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option
 }
 
 /// `/console/config/history?namespace=&group=&dataId=&named=&deleted=&below=`.
-pub(super) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let search = VersionSearch::from_params(context.params)?;
     let title = match &search.key {
         Some(key) => entry_heading(context, key, "Versions"),
@@ -119,7 +119,7 @@ fn row_action(version: &VersionSummary, is_latest: bool) -> Markup {
 }
 
 /// `/console/config/version?namespace=&group=&dataId=&version=`.
-pub(super) async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn version_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
     if !context.configs.may_read(&key) {
         return Ok(
@@ -153,7 +153,7 @@ pub(super) async fn version_page(context: &PageContext<'_>) -> Result<Markup, Ap
 }
 
 /// `GET /console/config/rollback?namespace=&group=&dataId=&version=&before=`.
-pub(super) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let rollback = Rollback::from_params(context.params)?;
     let key = &rollback.key;
     if !context.configs.may_read(key) {

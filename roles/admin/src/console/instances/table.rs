@@ -12,8 +12,8 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::contains_ignoring_case;
 
 use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
+use crate::console::paths::INSTANCE;
 use crate::console::{PageContext, figures, parts};
-use crate::endpoint::console_path::INSTANCE;
 use crate::survey::scan::ResultBudget;
 use crate::{catalog, overrides};
 

@@ -1,65 +1,90 @@
-//! The routes that all three admin ports serve.
+//! The routes of Rollcall's own API, which all three admin ports serve.
 
-use hyper::Method;
-use rollcall_base::http::reply::Produces;
+use rollcall_base::http::reply::Produces::{Anything, Text};
 use rollcall_core::cluster::slots::NodeState;
+use rollcall_core::history::Cause::{Operator, Revoked};
 use rollcall_core::meta::Switch;
 
-use super::{Route, change, get, vital};
-use crate::Role;
-use crate::endpoint::KeyAction::{AcceptNacosTokens, RefuseNacosTokens};
-use crate::endpoint::{AdminChange, Endpoint, KeyAction, OverrideAction};
+use super::{Route, administer, get, operate, set_switches, vital};
+use crate::api::instances::OverrideAction;
+use crate::api::{
+    backup, busiest, centers, cluster, config_store, health, history, instances, keys, links, load,
+    search, time_scale, voters,
+};
+use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
+use crate::server::AdminServer;
+use crate::server::handler::with;
 
-const fn post(path: &'static str, what: AdminChange) -> Route {
-    change(Method::POST, path, what)
-}
-
-const fn key(path: &'static str, action: KeyAction) -> Route {
-    post(path, AdminChange::Key(action))
-}
-
-const fn common(role: Role) -> [Route; 37] {
-    [
-        vital("/health/check", Produces::Json, Endpoint::Health(role)),
-        vital("/livez", Produces::Anything, Endpoint::Alive),
-        vital("/readyz", Produces::Anything, Endpoint::Ready(role)),
-        get("/version", Produces::Text, Endpoint::Version),
-        vital("/metrics", Produces::Anything, Endpoint::Metrics),
-        get("/api/links", Produces::Json, Endpoint::Links),
-        get("/api/cluster", Produces::Json, Endpoint::Cluster),
-        get("/api/servers/slot", Produces::Json, Endpoint::Slot),
-        get("/api/load", Produces::Json, Endpoint::Load),
-        get("/api/services/busiest", Produces::Json, Endpoint::Busiest),
-        post("/api/cluster/drain", AdminChange::Node(NodeState::Leaving)),
-        post("/api/cluster/undrain", AdminChange::Node(NodeState::Working)),
-        post("/api/cluster/meta/add", AdminChange::RunMeta(true)),
-        post("/api/cluster/meta/remove", AdminChange::RunMeta(false)),
-        post("/api/cluster/meta/recover", AdminChange::Recover),
-        post("/api/cluster/copies", AdminChange::ReplicaCount),
-        get("/api/nacos/last-ref-time", Produces::Json, Endpoint::TimeScale),
-        post("/api/nacos/last-ref-time", AdminChange::TimeScale),
-        get("/api/access", Produces::Json, Endpoint::Keys),
-        key("/api/access/add", KeyAction::Add),
-        key("/api/access/remove", KeyAction::Remove),
-        key("/api/access/rotate", KeyAction::Rotate),
-        key("/api/access/import", KeyAction::Import),
-        get("/api/access/nacos-tokens", Produces::Json, Endpoint::NacosTokens),
-        key("/api/access/nacos-tokens/accept", AcceptNacosTokens),
-        key("/api/access/nacos-tokens/refuse", RefuseNacosTokens),
-        get("/api/instances", Produces::Json, Endpoint::Instances),
-        get("/api/instances/overrides", Produces::Json, Endpoint::Overrides),
-        post("/api/instances/override", AdminChange::Override(OverrideAction::Set)),
-        post("/api/instances/lift", AdminChange::Override(OverrideAction::Lift)),
-        get("/api/centers", Produces::Json, Endpoint::Centers),
-        post("/api/centers/add", AdminChange::AddCenter),
-        post("/api/centers/remove", AdminChange::RemoveCenter),
-        get("/api/operators", Produces::Json, Endpoint::Backup),
-        post("/api/operators", AdminChange::Restore),
-        post("/api/cluster/moves/pause", AdminChange::SetSwitches(&[Switch::SlotMoves], false)),
-        post("/api/cluster/moves/resume", AdminChange::SetSwitches(&[Switch::SlotMoves], true)),
+/// The health of the node, and the members of its cluster.
+pub(super) fn cluster() -> Vec<Route> {
+    vec![
+        vital("/health/check", health::check).while_starting(),
+        vital("/livez", AdminServer::alive).produces(Anything).while_starting(),
+        vital("/readyz", health::ready).produces(Anything).while_starting(),
+        vital("/readyz/replicated", AdminServer::replicated).produces(Anything).while_starting(),
+        vital("/metrics", AdminServer::metrics).produces(Anything).while_starting(),
+        get("/version", health::version).produces(Text).while_starting(),
+        get("/api/links", links::list).while_starting(),
+        get("/api/cluster", cluster::show).while_starting(),
+        get("/api/servers/slot", cluster::slot).while_starting(),
+        get("/api/load", load::show),
+        operate("/api/cluster/drain", with(cluster::set_state, NodeState::Leaving)),
+        operate("/api/cluster/undrain", with(cluster::set_state, NodeState::Working)),
+        operate("/api/cluster/forget", cluster::forget),
+        operate("/api/cluster/copies", cluster::set_replica_count),
+        operate("/api/cluster/moves/pause", set_switches(&[Switch::SlotMoves], false)),
+        operate("/api/cluster/moves/resume", set_switches(&[Switch::SlotMoves], true)),
+        // A cluster that lost its meta nodes needs these three to start serving.
+        administer("/api/cluster/meta/add", with(voters::change, true)).while_starting(),
+        administer("/api/cluster/meta/remove", with(voters::change, false)).while_starting(),
+        administer("/api/cluster/meta/recover", voters::recover).while_starting(),
     ]
 }
 
-pub(super) static SESSION: &[Route] = &common(Role::Session);
-pub(super) static META: &[Route] = &common(Role::Meta);
-pub(super) static DATA: &[Route] = &common(Role::Data);
+/// Services, their instances and their clients.
+pub(super) fn services() -> Vec<Route> {
+    vec![
+        get("/api/services", search::services),
+        get("/api/services/busiest", busiest::show),
+        get("/api/registrations", search::registrations),
+        get("/api/clients", search::clients),
+        get("/api/history", history::list),
+        get("/api/subscribers", history::subscribers),
+        get("/api/instances", instances::list),
+        get("/api/instances/overrides", instances::list_overrides),
+        operate("/api/instances/override", with(instances::change, OverrideAction::Set)),
+        operate("/api/instances/lift", with(instances::change, OverrideAction::Lift)),
+    ]
+}
+
+/// Access keys, data centers, backups and configuration entries.
+pub(super) fn settings() -> Vec<Route> {
+    vec![
+        get("/api/nacos/last-ref-time", time_scale::show),
+        operate("/api/nacos/last-ref-time", time_scale::set),
+        get("/api/access", keys::list),
+        administer("/api/access/add", keys::add).with_secrets().removes(Revoked),
+        administer("/api/access/remove", keys::remove).with_secrets().removes(Revoked),
+        administer("/api/access/rotate", keys::rotate).with_secrets(),
+        administer("/api/access/import", keys::nacos::import).with_secrets().removes(Revoked),
+        get("/api/access/nacos-tokens", keys::nacos::show_tokens),
+        administer("/api/access/nacos-tokens/accept", keys::nacos::accept_tokens).with_secrets(),
+        administer("/api/access/nacos-tokens/refuse", keys::nacos::refuse_tokens).with_secrets(),
+        get("/api/centers", centers::list),
+        administer("/api/centers/add", centers::add),
+        administer("/api/centers/remove", centers::remove),
+        get("/api/operators", backup::show).configs(Show),
+        administer("/api/operators", backup::restore).with_large_body().removes(Operator),
+        get("/api/configs", config_store::list).configs(Read),
+        get("/api/configs/export", config_store::export).configs(Read),
+        // A node that restarts without a leader has its saved entries.
+        get("/api/config", config_store::show).configs(Read).while_starting(),
+        get("/api/config/history", config_store::history::list).configs(Read),
+        get("/api/config/version", config_store::history::show).configs(Read),
+        get("/api/config/listeners", config_store::listeners).configs(Read),
+        administer("/api/config/set", config_store::set).configs(Write),
+        administer("/api/config/delete", config_store::delete).configs(Write),
+        administer("/api/config/rollback", config_store::history::roll_back).configs(Write),
+        administer("/api/configs/import", config_store::import).configs(Write),
+    ]
+}

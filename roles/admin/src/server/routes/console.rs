@@ -2,94 +2,104 @@
 //! API.
 
 use hyper::Method;
+use maud::Markup;
 use rollcall_base::http::reply::Produces;
+use rollcall_core::auth::AdminRole::Administer;
+use rollcall_core::history::Cause::Operator;
 use rollcall_core::meta::Switch;
-use rollcall_io::http::Urgency;
 
-use super::{Route, change, get, vital};
-use crate::endpoint::{
-    AdminChange, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint,
-    OverrideAction, PersistentChange, console_path,
+use super::{Route, administer, get, operate, post_query, set_switches, vital};
+use crate::api::clients::PersistentChange::{Disable, Enable};
+use crate::api::instances::OverrideAction;
+use crate::api::{self, ApiCall, clients};
+use crate::auth::route_policy::ConfigUse::{Show, Write};
+use crate::console::actions::ConsoleAction::{
+    self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
+use crate::console::config_store::{editor, listeners, versions};
+use crate::console::{
+    self, Frame, PageContext, actions, config_store, connections, instances, operators, overview,
+    paths, services, timeline,
+};
+use crate::server::handler::{Constant, IntoResult, rendering, with};
+use crate::server::{AdminServer, sign_in};
 
-const fn page(path: &'static str, page: ConsolePage) -> Route {
-    get(path, Produces::Anything, Endpoint::Console(page))
+pub(super) fn routes() -> Vec<Route> {
+    let pages = pages().into_iter().map(Route::while_starting);
+    pages.chain(forms()).map(|route| route.produces(Produces::Anything)).collect()
 }
 
-/// A page that needs no credentials and is served under overload, because signing in depends on it.
-const fn open(path: &'static str, page: ConsolePage) -> Route {
-    vital(path, Produces::Anything, Endpoint::Console(page))
+/// The routes that a starting node serves too.
+fn pages() -> Vec<Route> {
+    vec![
+        page("/console", Frame::OVERVIEW, overview::page),
+        page("/console/services", Frame::SERVICES, services::page),
+        get("/console/service", rendering(console::service_page)),
+        page(paths::INSTANCE, Frame::SERVICES.titled("Edit instance"), instances::edit_page),
+        page(paths::OFFLINE, Frame::SERVICES.titled("Confirm"), instances::offline_page),
+        page(paths::CONFIGS, Frame::CONFIGS, config_store::list).configs(Show),
+        page(paths::CONFIG, Frame::CONFIGS, config_store::show).configs(Show),
+        page(paths::CONFIG_EDIT, Frame::CONFIGS, editor::page).configs(Show),
+        page(paths::CONFIG_DELETE, Frame::CONFIGS, config_store::confirm_deletion).configs(Show),
+        page(paths::CONFIG_HISTORY, Frame::CONFIGS, versions::list_page).configs(Show),
+        page(paths::CONFIG_VERSION, Frame::CONFIGS, versions::version_page).configs(Show),
+        page(paths::CONFIG_LISTENERS, Frame::CONFIGS, listeners::page).configs(Show),
+        page(paths::CONFIG_ROLLBACK, Frame::CONFIGS, versions::confirm_rollback).configs(Show),
+        page("/console/history", Frame::HISTORY, timeline::page),
+        page("/console/connections", Frame::CONNECTIONS, connections::page),
+        page("/console/operators", Frame::ADMIN, operators::page),
+        confirmation(DisableClients),
+        confirmation(EnableClients),
+        confirmation(StopPushing),
+        confirmation(ResumePushing),
+        confirmation(PauseMoves),
+        confirmation(ResumeMoves),
+        // Signing in depends on the following routes, so they need no credentials.
+        vital("/", console::redirect_to_overview),
+        vital("/console/sign-in", rendering(console::sign_in_page)),
+        vital("/console/sign-in", AdminServer::sign_in).method(Method::POST),
+        vital("/console/sign-out", sign_in::sign_out).method(Method::POST),
+        vital("/console/style.css", console::style),
+        vital("/console/live.js", console::script),
+        vital("/console/icon.svg", console::icon),
+    ]
 }
 
-const fn form(path: &'static str, endpoint: Endpoint) -> Route {
-    Route {
-        method: Method::POST,
-        path,
-        produces: Produces::Anything,
-        urgency: Urgency::Vital,
-        endpoint,
-    }
+/// The routes to which the pages submit their changes.
+fn forms() -> Vec<Route> {
+    vec![
+        operate(paths::INSTANCE, with(api::instances::change, OverrideAction::SetFromForm)),
+        operate(paths::LIFT, with(api::instances::change, OverrideAction::Lift)),
+        post_query(paths::CONFIG_REVIEW, rendering(editor::review))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIG_EDIT, rendering(editor::save)).configs(Write),
+        administer(paths::CONFIG_DELETE, config_store::delete).configs(Write),
+        administer(paths::CONFIG_ROLLBACK, versions::roll_back).configs(Write),
+        operate(DisableClients.path(), with(clients::persistent, Disable)).removes(Operator),
+        operate(EnableClients.path(), with(clients::persistent, Enable)),
+        operate(StopPushing.path(), set_switches(&[Switch::StopPush], true)),
+        operate(ResumePushing.path(), set_switches(&[Switch::StopPush], false)),
+        operate(PauseMoves.path(), set_switches(&[Switch::SlotMoves], false)),
+        operate(ResumeMoves.path(), set_switches(&[Switch::SlotMoves], true)),
+    ]
 }
 
-const fn submit(path: &'static str, what: AdminChange) -> Route {
-    let mut route = change(Method::POST, path, what);
-    route.produces = Produces::Anything;
-    route
+/// A GET route that shows the result of `content` in a frame.
+fn page<R: IntoResult<Markup>>(
+    path: &'static str,
+    frame: Frame<'static>,
+    content: impl AsyncFn(&PageContext<'_>) -> R + Constant,
+) -> Route {
+    get(path, async move |server: &AdminServer, call: &ApiCall| {
+        let context = server.page_context(call);
+        content(&context).await.into_result().map(|markup| frame.render(&context, &markup))
+    })
 }
 
-/// The routes of an action: GET shows the confirmation page, and POST performs it.
-const fn action_routes(action: ConsoleAction, what: AdminChange) -> [Route; 2] {
-    [page(action.path(), ConsolePage::Confirm(action)), submit(action.path(), what)]
+/// The page that asks whether to perform an action.
+fn confirmation(action: ConsoleAction) -> Route {
+    page(action.path(), Frame::ADMIN.titled("Confirm"), async move |context| {
+        actions::confirmation(context, action).await
+    })
 }
-
-pub(super) static PAGES: &[Route] = &[
-    vital("/", Produces::Anything, Endpoint::Root),
-    page("/console", ConsolePage::Overview),
-    page("/console/services", ConsolePage::Services),
-    page("/console/service", ConsolePage::Service),
-    page(console_path::INSTANCE, ConsolePage::Instance),
-    page(console_path::OFFLINE, ConsolePage::InstanceOffline),
-    submit(console_path::INSTANCE, AdminChange::Override(OverrideAction::SetFromForm)),
-    submit(console_path::LIFT, AdminChange::Override(OverrideAction::Lift)),
-    page(console_path::CONFIGS, ConsolePage::Config(ConfigPage::List)),
-    page(console_path::CONFIG, ConsolePage::Config(ConfigPage::Show)),
-    page(console_path::CONFIG_EDIT, ConsolePage::Config(ConfigPage::Edit)),
-    page(console_path::CONFIG_DELETE, ConsolePage::Config(ConfigPage::Delete)),
-    submit(console_path::CONFIG_EDIT, AdminChange::Config(ConfigAction::SetFromForm)),
-    submit(console_path::CONFIG_DELETE, AdminChange::Config(ConfigAction::DeleteFromForm)),
-    page(console_path::CONFIG_HISTORY, ConsolePage::Config(ConfigPage::History)),
-    page(console_path::CONFIG_VERSION, ConsolePage::Config(ConfigPage::Version)),
-    page(console_path::CONFIG_LISTENERS, ConsolePage::Config(ConfigPage::Listeners)),
-    page(console_path::CONFIG_ROLLBACK, ConsolePage::Config(ConfigPage::Rollback)),
-    submit(console_path::CONFIG_ROLLBACK, AdminChange::Config(ConfigAction::RollbackFromForm)),
-    Route {
-        method: Method::POST,
-        path: console_path::CONFIG_REVIEW,
-        produces: Produces::Anything,
-        urgency: Urgency::Ordinary,
-        endpoint: Endpoint::ConfigReview,
-    },
-    page("/console/history", ConsolePage::History),
-    page("/console/connections", ConsolePage::Connections),
-    page("/console/operators", ConsolePage::Operators),
-    open("/console/sign-in", ConsolePage::SignIn),
-    form("/console/sign-in", Endpoint::SignIn),
-    form("/console/sign-out", Endpoint::SignOut),
-    open("/console/style.css", ConsolePage::Asset(ConsoleAsset::Style)),
-    open("/console/live.js", ConsolePage::Asset(ConsoleAsset::Script)),
-    open("/console/icon.svg", ConsolePage::Asset(ConsoleAsset::Icon)),
-];
-
-pub(super) static ACTIONS: &[Route] = ACTION_PAIRS.as_flattened();
-
-static ACTION_PAIRS: [[Route; 2]; 6] = [
-    action_routes(ConsoleAction::DisableClients, AdminChange::Clients(PersistentChange::Disable)),
-    action_routes(ConsoleAction::EnableClients, AdminChange::Clients(PersistentChange::Enable)),
-    action_routes(ConsoleAction::StopPushing, AdminChange::SetSwitches(&[Switch::StopPush], true)),
-    action_routes(
-        ConsoleAction::ResumePushing,
-        AdminChange::SetSwitches(&[Switch::StopPush], false),
-    ),
-    action_routes(ConsoleAction::PauseMoves, AdminChange::SetSwitches(&[Switch::SlotMoves], false)),
-    action_routes(ConsoleAction::ResumeMoves, AdminChange::SetSwitches(&[Switch::SlotMoves], true)),
-];

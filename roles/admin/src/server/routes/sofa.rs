@@ -1,188 +1,111 @@
 //! The routes of SOFARegistry's session, data and meta servers.
 
 use hyper::Method;
-use rollcall_base::http::reply::Produces;
-use rollcall_core::meta::Switch;
+use rollcall_base::http::reply::Produces::{Anything, Either, Text};
+use rollcall_core::history::Cause::Operator;
+use rollcall_core::meta::Switch::{DatumExpire, SessionRenew, StopPush};
 
-use super::{Route, change, get, post_query, vital};
-use crate::endpoint::Endpoint::{Data, Discovery, Meta, Session};
-use crate::endpoint::{
-    AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
-    PersistentChange, SessionEndpoint,
-};
+use super::{Route, administer, get, operate, post_query, set_switches, vital};
+use crate::api::clients::ClientAction;
+use crate::api::clients::PersistentChange::{Disable, DisableBySide, Enable, Reduce};
+use crate::api::session_nodes::Reach;
+use crate::api::{clients, data, discovery, meta, nodes, session, session_nodes, switches, voters};
+use crate::server::handler::with;
 
-pub(super) static SESSION: &[Route] = &[
-    vital("/api/servers/query", Produces::Text, Discovery(DiscoveryEndpoint::Servers)),
-    vital("/api/servers/query.json", Produces::Json, Discovery(DiscoveryEndpoint::ServersJson)),
-    vital(
-        "/api/servers/queryWithWeight",
-        Produces::Text,
-        Discovery(DiscoveryEndpoint::ServersWithWeight),
-    ),
-    vital(
-        "/api/servers/dataCenter",
-        Produces::Json,
-        Discovery(DiscoveryEndpoint::ServersOfDataCenter),
-    ),
-    vital("/api/servers/alive", Produces::Anything, Discovery(DiscoveryEndpoint::ServersAlive)),
-    vital(
-        "/api/servers/connectionNum",
-        Produces::Text,
-        Discovery(DiscoveryEndpoint::ConnectionNumber),
-    ),
-    change(Method::POST, "/api/clients/off", AdminChange::Connections(ClientAction::Disable)),
-    change(Method::POST, "/api/clients/on", AdminChange::Connections(ClientAction::Enable)),
-    change(
-        Method::POST,
-        "/api/clientManager/clientOff",
-        AdminChange::LocalClients(ClientAction::Disable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/clientOpen",
-        AdminChange::LocalClients(ClientAction::Enable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/zone/clientOff",
-        AdminChange::ZoneClients(ClientAction::Disable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/zone/clientOpen",
-        AdminChange::ZoneClients(ClientAction::Enable),
-    ),
-    post_query("/api/clientManager/zone/queryClientOff", Endpoint::ClientsOffByZone),
-    change(
-        Method::POST,
-        "/api/clientManager/persistence/clientOff",
-        AdminChange::ClientsVersioned(PersistentChange::Disable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/persistence/clientOpen",
-        AdminChange::ClientsVersioned(PersistentChange::Enable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/persistence/clientOffWithSub",
-        AdminChange::ClientsVersioned(PersistentChange::DisableBySide),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/persistence/reduce",
-        AdminChange::ClientsVersioned(PersistentChange::Reduce),
-    ),
-    get(
-        "/api/clientManager/persistence/checkVersion",
-        Produces::Json,
-        Session(SessionEndpoint::CheckVersion),
-    ),
-    get("/api/clientManager/persistence/query", Produces::Json, Endpoint::ClientsOffQuery),
-    get("/digest/data/count", Produces::Either, Session(SessionEndpoint::Count)),
-    get("/digest/data/queryPublisher", Produces::Json, Session(SessionEndpoint::Publishers)),
-    get(
-        "/digest/data/zone/queryPublisher",
-        Produces::Json,
-        Session(SessionEndpoint::ZonePublishers),
-    ),
-    get("/digest/data/queryDetail", Produces::Json, Session(SessionEndpoint::ClientServices)),
-    get("/digest/pushSwitch", Produces::Json, Session(SessionEndpoint::PushSwitch)),
-    get("/digest/getDataInfoIdList", Produces::Json, Session(SessionEndpoint::Ids)),
-    get("/digest/checkSumDataInfoIdList", Produces::Json, Session(SessionEndpoint::IdsChecksum)),
-    get(
-        "/digest/{type}/getDataInfoIdListGroupByCount",
-        Produces::Json,
-        Session(SessionEndpoint::IdsByCount),
-    ),
-    get("/digest/{type}/data/query", Produces::Json, Session(SessionEndpoint::RegistrationsById)),
-    post_query("/digest/{type}/connect/query", Session(SessionEndpoint::RegistrationsByConnection)),
-    get("/digest/{type}/serverList/query", Produces::Json, Session(SessionEndpoint::ServerList)),
-    get("/connections/query", Produces::Json, Session(SessionEndpoint::Connections)),
-    get("/connections/details", Produces::Json, Session(SessionEndpoint::ConnectionDetails)),
-];
+/// Server discovery and inspection on the session port.
+pub(super) fn session() -> Vec<Route> {
+    vec![
+        vital("/api/servers/query", discovery::servers).produces(Text),
+        vital("/api/servers/query.json", discovery::servers_json),
+        vital("/api/servers/queryWithWeight", discovery::servers_with_weight).produces(Text),
+        vital("/api/servers/dataCenter", discovery::servers_of_data_center),
+        vital("/api/servers/alive", discovery::alive).produces(Anything),
+        vital("/api/servers/connectionNum", discovery::connection_number).produces(Text),
+        get("/digest/data/count", session::count).produces(Either),
+        get("/digest/data/queryPublisher", with(session::publishers_of, Reach::Cluster)),
+        get("/digest/data/zone/queryPublisher", with(session::publishers_of, Reach::Zone)),
+        get("/digest/data/queryDetail", session_nodes::services_of_clients),
+        get("/digest/pushSwitch", session::push_switch),
+        get("/digest/getDataInfoIdList", session::data_info_ids),
+        get("/digest/checkSumDataInfoIdList", session::data_info_ids_checksum),
+        get("/digest/{type}/getDataInfoIdListGroupByCount", session::data_info_ids_by_count),
+        get("/digest/{type}/data/query", session::by_data_info_id),
+        post_query("/digest/{type}/connect/query", session::by_connection),
+        get("/digest/{type}/serverList/query", nodes::server_list),
+        get("/connections/query", session::connections),
+        get("/connections/details", session::connection_details),
+    ]
+}
 
-pub(super) static DATA: &[Route] = &[
-    get("/digest/datum/query", Produces::Json, Data(DataEndpoint::Datum)),
-    post_query("/digest/connect/query", Data(DataEndpoint::StoredByConnection)),
-    get("/digest/datum/count", Produces::Either, Data(DataEndpoint::DatumCount)),
-    get("/digest/datum/getDataInfoIdList", Produces::Json, Data(DataEndpoint::DatumIds)),
-    get("/digest/{type}/serverList/query", Produces::Json, Data(DataEndpoint::ServerList)),
-    get("/datum/api/getDatumSizes", Produces::Json, Data(DataEndpoint::DatumSizes)),
-    get("/datum/api/summary/query", Produces::Json, Data(DataEndpoint::DatumSummary)),
-];
+/// Disabling and enabling clients on the session port.
+pub(super) fn session_clients() -> Vec<Route> {
+    let connections = |path, action| operate(path, with(clients::connections, action));
+    let on_node = |path, action| operate(path, with(clients::on_this_node, action));
+    let in_zone = |path, action| operate(path, with(clients::in_this_zone, action));
+    let stored = |path, change| operate(path, with(clients::versioned, change));
+    vec![
+        connections("/api/clients/off", ClientAction::Disable).removes(Operator),
+        connections("/api/clients/on", ClientAction::Enable),
+        on_node("/api/clientManager/clientOff", ClientAction::Disable).removes(Operator),
+        on_node("/api/clientManager/clientOpen", ClientAction::Enable),
+        in_zone("/api/clientManager/zone/clientOff", ClientAction::Disable).removes(Operator),
+        in_zone("/api/clientManager/zone/clientOpen", ClientAction::Enable),
+        post_query("/api/clientManager/zone/queryClientOff", session_nodes::disabled_by_node),
+        stored("/api/clientManager/persistence/clientOff", Disable).removes(Operator),
+        stored("/api/clientManager/persistence/clientOpen", Enable),
+        stored("/api/clientManager/persistence/clientOffWithSub", DisableBySide).removes(Operator),
+        stored("/api/clientManager/persistence/reduce", Reduce),
+        get("/api/clientManager/persistence/checkVersion", session_nodes::check_version),
+        get("/api/clientManager/persistence/query", clients::query),
+    ]
+}
 
-const RENEW_SWITCHES: &[Switch] = &[Switch::SessionRenew, Switch::DatumExpire];
+pub(super) fn data() -> Vec<Route> {
+    vec![
+        get("/digest/datum/query", data::datum),
+        post_query("/digest/connect/query", data::by_connection),
+        get("/digest/datum/count", data::count).produces(Either),
+        get("/digest/datum/getDataInfoIdList", data::data_info_ids),
+        get("/digest/{type}/serverList/query", nodes::server_list_by_center),
+        get("/datum/api/getDatumSizes", data::sizes),
+        get("/datum/api/summary/query", data::summary),
+    ]
+}
 
-pub(super) static META: &[Route] = &[
-    get("/digest/{type}/node/query", Produces::Json, Meta(MetaEndpoint::Nodes)),
-    get("/manage/queryPeer", Produces::Json, Meta(MetaEndpoint::Peers)),
-    change(Method::POST, "/manage/changePeer", AdminChange::SetPeers),
-    change(Method::POST, "/manage/resetPeer", AdminChange::ResetPeers),
-    change(Method::POST, "/manage/removePeer", AdminChange::RemovePeers),
-    get("/digest/pushSwitch", Produces::Json, Meta(MetaEndpoint::PushSwitch)),
-    // "open" turns on the switch that stops pushes.
-    change(
-        Method::GET,
-        "/stopPushDataSwitch/open",
-        AdminChange::SetSwitches(&[Switch::StopPush], true),
-    ),
-    change(
-        Method::GET,
-        "/stopPushDataSwitch/close",
-        AdminChange::SetSwitches(&[Switch::StopPush], false),
-    ),
-    change(Method::POST, "/stopPushDataSwitch/grayOpen", AdminChange::GrayOpen),
-    get("/renewSwitch/get", Produces::Json, Meta(MetaEndpoint::RenewSwitches)),
-    change(Method::GET, "/renewSwitch/enable", AdminChange::SetSwitches(RENEW_SWITCHES, true)),
-    change(Method::GET, "/renewSwitch/disable", AdminChange::SetSwitches(RENEW_SWITCHES, false)),
-    change(
-        Method::GET,
-        "/renewSwitch/session/enable",
-        AdminChange::SetSwitches(&[Switch::SessionRenew], true),
-    ),
-    change(
-        Method::GET,
-        "/renewSwitch/session/disable",
-        AdminChange::SetSwitches(&[Switch::SessionRenew], false),
-    ),
-    change(
-        Method::GET,
-        "/renewSwitch/data/enable",
-        AdminChange::SetSwitches(&[Switch::DatumExpire], true),
-    ),
-    change(
-        Method::GET,
-        "/renewSwitch/data/disable",
-        AdminChange::SetSwitches(&[Switch::DatumExpire], false),
-    ),
-    post_query("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
-    change(Method::POST, "/blacklist/update", AdminChange::Blacklist),
-    change(Method::POST, "/persistentData/put", AdminChange::Put),
-    change(Method::POST, "/persistentData/remove", AdminChange::Remove),
-    get("/persistentData/query", Produces::Json, Meta(MetaEndpoint::Provided)),
-    change(
-        Method::POST,
-        "/api/clientManager/clientOff",
-        AdminChange::Clients(PersistentChange::Disable),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/clientOffWithSub",
-        AdminChange::Clients(PersistentChange::DisableBySide),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/reduce",
-        AdminChange::Clients(PersistentChange::Reduce),
-    ),
-    change(
-        Method::POST,
-        "/api/clientManager/clientOpen",
-        AdminChange::Clients(PersistentChange::Enable),
-    ),
-    get("/api/clientManager/query", Produces::Json, Endpoint::ClientsOffQuery),
-    get("/datacenter/query", Produces::Json, Meta(MetaEndpoint::DataCenter)),
-    change(Method::POST, "/shutdown/update", AdminChange::Shutdown),
-    get("/shutdown/query", Produces::Json, Meta(MetaEndpoint::ShutdownQuery)),
-];
+pub(super) fn meta() -> Vec<Route> {
+    let switch = |path, which, on| operate(path, set_switches(which, on)).method(Method::GET);
+    let stored = |path, change| operate(path, with(clients::persistent, change));
+    vec![
+        get("/digest/{type}/node/query", nodes::query),
+        get("/manage/queryPeer", voters::peers),
+        administer("/manage/changePeer", voters::change_peers),
+        // A cluster that lost its meta nodes needs this to start serving.
+        administer("/manage/resetPeer", voters::reset_peers).while_starting(),
+        administer("/manage/removePeer", voters::remove_peers),
+        get("/digest/pushSwitch", switches::push_switch),
+        // "open" turns on the switch that stops pushes.
+        switch("/stopPushDataSwitch/open", &[StopPush], true),
+        switch("/stopPushDataSwitch/close", &[StopPush], false),
+        operate("/stopPushDataSwitch/grayOpen", switches::gray_open),
+        get("/renewSwitch/get", switches::renew_switches),
+        switch("/renewSwitch/enable", &[SessionRenew, DatumExpire], true),
+        switch("/renewSwitch/disable", &[SessionRenew, DatumExpire], false),
+        switch("/renewSwitch/session/enable", &[SessionRenew], true),
+        switch("/renewSwitch/session/disable", &[SessionRenew], false),
+        switch("/renewSwitch/data/enable", &[DatumExpire], true),
+        switch("/renewSwitch/data/disable", &[DatumExpire], false),
+        post_query("/decisionMode", meta::decision_mode),
+        operate("/blacklist/update", meta::blacklist).removes(Operator),
+        operate("/persistentData/put", meta::put),
+        operate("/persistentData/remove", meta::remove),
+        get("/persistentData/query", meta::provided),
+        stored("/api/clientManager/clientOff", Disable).removes(Operator),
+        stored("/api/clientManager/clientOffWithSub", DisableBySide).removes(Operator),
+        stored("/api/clientManager/reduce", Reduce),
+        stored("/api/clientManager/clientOpen", Enable),
+        get("/api/clientManager/query", clients::query),
+        get("/datacenter/query", meta::data_center),
+        administer("/shutdown/update", meta::shutdown),
+        get("/shutdown/query", meta::shutdown_query),
+    ]
+}

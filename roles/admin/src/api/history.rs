@@ -1,0 +1,21 @@
+//! The history of changes, and the versions that subscribers have acknowledged.
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_io::http::HttpResponse;
+
+use super::ApiCall;
+use crate::history;
+use crate::node::AdminNode;
+
+/// `/api/history`.
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    history::list(node, &call.params).await
+}
+
+/// `/api/subscribers`.
+pub(crate) async fn subscribers(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    history::subscribers::list(node, &call.params).await
+}

@@ -1,0 +1,21 @@
+//! The console's paths for instances and configuration entries.
+
+/// The page of one instance. A POST changes its override.
+pub(crate) const INSTANCE: &str = "/console/instance";
+/// The page that confirms taking an instance offline.
+pub(crate) const OFFLINE: &str = "/console/instance/offline";
+/// A POST lifts the override.
+pub(crate) const LIFT: &str = "/console/instance/lift";
+pub(crate) const CONFIGS: &str = "/console/configs";
+pub(crate) const CONFIG: &str = "/console/config";
+/// The form for an entry. A POST saves it.
+pub(crate) const CONFIG_EDIT: &str = "/console/config/edit";
+/// The page that confirms a deletion. A POST performs it.
+pub(crate) const CONFIG_DELETE: &str = "/console/config/delete";
+/// A POST of the form shows what saving it would change.
+pub(crate) const CONFIG_REVIEW: &str = "/console/config/review";
+pub(crate) const CONFIG_HISTORY: &str = "/console/config/history";
+pub(crate) const CONFIG_VERSION: &str = "/console/config/version";
+/// The page that confirms a rollback. A POST performs it.
+pub(crate) const CONFIG_ROLLBACK: &str = "/console/config/rollback";
+pub(crate) const CONFIG_LISTENERS: &str = "/console/config/listeners";
