@@ -271,7 +271,7 @@ impl FakeNode {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) => unreachable!("the admin ports list no names by page"),
             Query::LackingSlots => QueryResult::LackingSlots(None),
-            Query::Listeners(_) => QueryResult::Listeners(Default::default()),
+            Query::Listeners(..) => QueryResult::Listeners(Default::default()),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }
             | Query::StoredPublishers { selection: services, after } => {

@@ -159,16 +159,19 @@ impl ConfigListeners {
         self.listeners.get(&id).into_iter().flat_map(|it| it.listens.keys())
     }
 
-    /// The listeners of an entry. `describe` adds what is known about a gRPC connection.
+    /// A slice of the listeners of an entry, after the first `skipped`. `describe` adds what is
+    /// known about a gRPC connection.
     pub fn list(
         &self,
         key: &ConfigKey,
+        skipped: usize,
         describe: impl Fn(ConnectId, &mut ListenerRow),
     ) -> ListenerList {
         let Some(topic) = self.topics.get(key) else {
             return ListenerList::default();
         };
-        let rows = topic.listeners.iter().filter_map(|&(id, spelling)| {
+        let slice = topic.listeners.iter().skip(skipped).take(limits::CONSOLE_REGISTRATIONS_MAX);
+        let rows = slice.filter_map(|&(id, spelling)| {
             let key = ListenKey { key: key.clone(), spelling };
             let listener = self.listeners.get(&id)?;
             let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
@@ -191,10 +194,7 @@ impl ConfigListeners {
             }
             Some(row)
         });
-        ListenerList {
-            count: topic.listeners.len(),
-            listeners: rows.take(limits::CONSOLE_REGISTRATIONS_MAX).collect(),
-        }
+        ListenerList { count: topic.listeners.len(), listeners: rows.collect() }
     }
 
     /// Records whether other nodes may have newer entries.

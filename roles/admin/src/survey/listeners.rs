@@ -43,7 +43,7 @@ pub(super) async fn local_listeners(
     node: &dyn AdminNode,
     key: &ConfigKey,
 ) -> Result<ListenerList, QueryError> {
-    let (mut list, query) = (ListenerList::default(), Query::Listeners(Arc::new(key.clone())));
+    let (mut list, query) = (ListenerList::default(), Query::Listeners(Arc::new(key.clone()), 0));
     for core in cores(node) {
         match node.query_core(core, query.clone()).await? {
             QueryResult::Listeners(of_core) => list.merge(of_core),

@@ -20,8 +20,8 @@ impl CoreIo {
             self.flush_history();
         }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
-        if let Query::Listeners(key) = query {
-            return QueryResult::Listeners(frontends.apis.gateway.config_listeners(key));
+        if let Query::Listeners(key, skipped) = query {
+            return QueryResult::Listeners(frontends.apis.gateway.config_listeners(key, *skipped));
         }
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;

@@ -345,3 +345,17 @@ fn a_node_that_may_be_behind_reports_no_change_until_it_has_caught_up() {
     world.table.set_behind(false);
     assert_eq!(world.deliver_names(), [name("changed", ""), name("created", "")]);
 }
+
+#[test]
+fn the_listeners_of_an_entry_are_listed_in_slices() {
+    let mut world = World::default();
+    for poll in 0..230 {
+        world.listen(ListenerId::Poll(poll), &[absent("a", "")]).expect("there is room");
+    }
+    let key = key_of(&name("a", "")).expect("a valid name");
+
+    for (skipped, rows) in [(0, 200), (200, 30), (usize::MAX, 0)] {
+        let slice = world.table.list(&key, skipped, |_, _| {});
+        assert_eq!((slice.count, slice.listeners.len()), (230, rows));
+    }
+}

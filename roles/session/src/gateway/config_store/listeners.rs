@@ -281,9 +281,9 @@ impl Gateway {
         self.update_listeners(|table| table.set_login(ListenerId::Stream(id), guard, login));
     }
 
-    /// This core's listeners of an entry.
-    pub fn config_listeners(&self, key: &ConfigKey) -> ListenerList {
-        self.configs.listeners.table.borrow().list(key, |id, row| {
+    /// A slice of this core's listeners of an entry, after the first `skipped`.
+    pub fn config_listeners(&self, key: &ConfigKey, skipped: usize) -> ListenerList {
+        self.configs.listeners.table.borrow().list(key, skipped, |id, row| {
             if let Some(connection) = self.grpc_client(id) {
                 row.client =
                     connection.client_info.borrow().client_version.clone().unwrap_or_default();
