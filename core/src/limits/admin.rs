@@ -78,9 +78,6 @@ pub const LISTING_ROW_BYTES: usize = 256;
 pub const LISTING_LARGE_BYTES: usize = 32 << 20;
 /// Maximum size of a listing that a node collects before it responds: about 700,000 services.
 pub const LISTING_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of pages that a listing reads from a node of an earlier release, which scans all
-/// its rows for each.
-pub const LISTING_OLDER_PAGES_MAX: usize = 40;
 /// Maximum number of rows that a core collects for one admin query before it yields.
 pub const QUERY_ROWS_MAX: usize = 256;
 /// A core ends a slice of query rows, after at least one row, when their text reaches this size.

@@ -10,7 +10,6 @@ mod context;
 mod directory;
 mod members;
 mod namespaces;
-mod older;
 mod pages;
 mod scan;
 mod services;

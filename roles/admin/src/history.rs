@@ -34,7 +34,7 @@ peer_queries! {
 #[derive(Debug)]
 pub(super) struct ClusterHistory {
     pub(super) page: HistoryPage,
-    /// The data nodes that did not respond, run an older release or keep no history.
+    /// The data nodes that did not respond, or that keep no history.
     pub(super) unanswered: Vec<Name>,
 }
 

@@ -9,6 +9,7 @@ mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
 use rollcall_core::meta::config_store::ConfigKey;
@@ -30,7 +31,7 @@ pub enum AdminPeerQuery {
     /// A service with all its publishers, if the peer stores it.
     Datum(DataInfoId),
     /// The names of the peer's services that have publishers, in the tenant and group of this id.
-    /// Only earlier releases ask this.
+    /// Only release 0.5.0 asks this, when the directories leave a slot unread.
     Services(DataInfoId),
     /// The peer's part of a survey.
     Console(Survey),
@@ -49,17 +50,12 @@ pub enum AdminPeerQuery {
 }
 
 impl AdminPeerQuery {
-    /// The lowest link protocol that has this query.
+    /// The lowest supported link protocol that has this query.
     pub fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(OverrideQuery::ReplicatedPublishers(..))
             | Self::Console(Survey::Pressure) => 9,
-            Self::Console(Survey::Listeners(_)) => 8,
-            Self::Catalog(CatalogPeerQuery::Names(_)) => 7,
-            Self::Overrides(_) => 3,
-            Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
-            Self::Console(Survey::Scan(_) | Survey::Health(_)) | Self::History(_) => 5,
-            _ => 1,
+            _ => ProtocolRange::SUPPORTED.lowest,
         }
     }
 }
@@ -122,11 +118,12 @@ pub enum OverrideQuery {
     Occupancy(DataInfoId, InstanceAddress, usize),
     /// To the owner of a service: its publishers, or those of one address.
     Publishers(DataInfoId, Option<InstanceAddress>),
-    /// To the leader: the version of a stored value. Only earlier releases ask this.
-    Version(DataInfoId),
+    /// Keeps the indexes of the later variants. No supported release sends it.
+    Retired,
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),
-    /// Like `Publishers`, to a replica. Earlier releases would answer that query from an incomplete copy.
+    /// Like `Publishers`, to a replica. Release 0.5.0 would answer that query from an incomplete
+    /// copy.
     ReplicatedPublishers(DataInfoId, Option<InstanceAddress>),
 }
 
@@ -158,8 +155,9 @@ pub struct RegistrationKinds {
 /// A query that is sent to every node, and whose results are merged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Survey {
-    /// One page of services.
-    Services(ServiceFilter),
+    /// Keeps the indexes of the later variants. Release 0.5.0 sends it after a scan has failed, and
+    /// treats a refusal like that failure.
+    Retired(String, String),
     /// The publishers and subscribers of one service.
     Service(DataInfoId),
     /// One page of client connections.
@@ -178,15 +176,6 @@ pub enum Survey {
     Listeners(ConfigKey),
     /// What limits the node at present.
     Pressure,
-}
-
-/// Selects a page of services.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct ServiceFilter {
-    /// A case-insensitive substring of the name.
-    pub(super) named: String,
-    /// The page starts after this id.
-    pub(super) after: String,
 }
 
 /// Selects a page of connections. An empty field matches everything.

@@ -26,13 +26,11 @@ use rollcall_core::model::names::Name;
 use serde::{Deserialize, Serialize};
 
 use super::node::AdminNode;
-use super::peer_query::{ConnectionFilter, PeerError, ServiceFilter, Survey};
+use super::peer_query::{ConnectionFilter, PeerError, Survey};
 use super::peers::{PeerQuery, ask_all, peer_queries};
 use load::NodeLoad;
 
 peer_queries! {
-    pub(crate) ServicesQuery(filter: ServiceFilter) -> json(services::ServiceRows)
-        = Console(Survey::Services(filter));
     pub(crate) ConnectionsQuery(filter: ConnectionFilter) -> json(connections::ConnectionMatches)
         = Console(Survey::Connections(filter));
 }
@@ -40,9 +38,7 @@ peer_queries! {
 /// This node's result as JSON, or `None` if a core does not respond.
 pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
-        Survey::Services(search) => {
-            serde_json::to_vec(&services::local_services(node, search).await.ok()?)
-        }
+        Survey::Retired(..) => return None,
         Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id).await.ok()?),
         Survey::Connections(filter) => {
             serde_json::to_vec(&connections::local_connections(node, filter).await.ok()?)

@@ -34,7 +34,7 @@ pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Ve
         AdminPeerQuery::Registrations(kinds, id) => session::of_service(&node, kinds, id).await,
         AdminPeerQuery::Datum(id) => data::local_datum(&node, &id).await,
         AdminPeerQuery::Console(survey) => return survey::answer(&*node, &survey).await,
-        AdminPeerQuery::Overrides(query) => return Some(overrides::answer(&*node, query).await),
+        AdminPeerQuery::Overrides(query) => return overrides::answer(&*node, query).await,
         AdminPeerQuery::Operator(query) => {
             let json = answer_operator(&*node, query).await?;
             return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);

@@ -19,7 +19,6 @@ use super::{ApiCall, json as shape};
 use crate::gather::JsonStream;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
-use crate::survey::connections::of_older_node;
 use crate::survey::listing::{ServiceListing, ServiceSearch};
 use crate::survey::registration::RegistrationList;
 use crate::survey::scan::{ClusterScan, ResultBudget, ScanRow};
@@ -100,35 +99,19 @@ pub(crate) async fn clients(
     let address = call.params.value("address").unwrap_or_default().to_owned();
     JsonStream::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
-        let filter = RowFilter { named: String::new(), address: address.clone() };
-        let (mut scan, mut separator) = (ClusterScan::new(&*node, filter), "");
-        let mut answered = Vec::new();
+        let filter = RowFilter { named: String::new(), address };
+        let mut scan = ClusterScan::new(&*node, filter);
+        let mut separator = "";
         out.raw("{\"clients\":[").await;
         let each = async |name: Name, row: ScanRow| {
             let ScanRow::Connection(row) = row else {
                 return Ok(());
             };
-            write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await?;
-            if answered.last() != Some(&name) {
-                answered.push(name);
-            }
-            Ok(())
+            write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await
         };
         scan.read(ScanTable::Connections, each).await?;
-        let mut silent = Vec::new();
-        for peer in scan.into_silent() {
-            let rows = if answered.contains(&peer.name) {
-                None
-            } else {
-                of_older_node(&*node, peer.id, &address).await
-            };
-            for row in rows.iter().flatten() {
-                write_client(out, std::mem::replace(&mut separator, ","), &peer.name, row).await?;
-            }
-            silent.extend(rows.is_none().then_some(peer));
-        }
         out.raw("]").await;
-        end(out, &silent).await;
+        end(out, &scan.into_silent()).await;
         Ok(())
     })
     .await

@@ -173,7 +173,7 @@ async fn ask_sessions<Q: PeerQuery>(
     let results = ask_all(node, |it| it.roles.session, query).await;
     let responses = results.into_iter().map(|(peer, result)| {
         let name = peer.name;
-        let why = || format!("node {name} did not respond, or runs an older release");
+        let why = || format!("node {name} did not respond");
         result.map_err(|_| unavailable(&why()))
     });
     responses.collect()

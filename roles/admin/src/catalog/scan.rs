@@ -26,8 +26,8 @@ use crate::peer_query::{CatalogPeerQuery, PageRequest, PeerError, ScanFilter};
 use crate::peers::{ask, peer_queries};
 
 use super::context::{Context, Pacer, core_failure, unavailable};
+use super::directory;
 use super::pages::{self, ScanPage};
-use super::{directory, older};
 
 peer_queries! {
     Page(request: PageRequest) -> bincode(ScanPage) = Catalog(CatalogPeerQuery::Page(request));
@@ -143,8 +143,10 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
                 Some(peer) => match sources.ask(peer, Page(request.clone())).await {
                     Ok(page) => page,
                     Err(PeerError::TimedOut) => return Ok(None),
-                    // A query for an older release fails at once, but a relay does not report why.
-                    Err(_) => return self.read_older(sources, peer, request).await.map(Some),
+                    Err(_) => {
+                        let lost = request.slots.unwrap_or_default();
+                        return Ok(Some(SourceResult { services: Vec::new(), lost }));
+                    }
                 },
             };
             lost.extend(page.lost);
@@ -170,40 +172,6 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
             services.push(self.reduced(own, id, instances).await?);
         }
         Ok(Some(SourceResult { services, lost }))
-    }
-
-    /// Such a node answers only for the slots that it owns.
-    async fn read_older(
-        &self,
-        sources: &CopySources<'_>,
-        peer: NodeId,
-        request: PageRequest,
-    ) -> Result<SourceResult<T>, Refusal> {
-        let (node, mut slots) = (self.pacer.node, request.slots.unwrap_or_default());
-        let mut services = Vec::new();
-        let Some(stored) = older::services(self.pacer, sources, peer, &self.filter).await else {
-            return Ok(SourceResult { services, lost: slots });
-        };
-        for id in stored {
-            self.pacer.pace().await?;
-            let is_in_slots = node.slot_of(&id).is_some_and(|(slot, _)| slots.contains(&slot));
-            if is_in_slots && (self.is_wanted)(&id) {
-                let instances = match self.instances {
-                    Some(visibility) => {
-                        listed(visibility, overrides::instances_of(node, &id, None).await?)
-                    }
-                    None => Vec::new(),
-                };
-                let reduced = (self.reduce)(&id, instances).await?;
-                services.push((id, reduced));
-            }
-        }
-        if let Some(table) = node.slot_table() {
-            slots.retain(|&slot| {
-                table.find_row(slot).is_none_or(|row| !row.is_complete || row.owner != peer)
-            });
-        }
-        Ok(SourceResult { services, lost: slots })
     }
 
     /// Reduces the instances of a copy together with this node's own.

@@ -1,14 +1,12 @@
 //! Reads the publishers of a service from its owner, or from a replica if the owner is silent.
 
-use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::Registration;
-use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_core::model::publisher::Publisher;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::ServiceSettings;
@@ -21,7 +19,7 @@ use crate::gather::{cores, find_datum};
 use crate::history::ListVersion;
 use crate::node::AdminNode;
 use crate::peer_query::{OverrideQuery, PeerError};
-use crate::peers::{PeerResult, ask, peer_queries};
+use crate::peers::{ask, peer_queries};
 use crate::settings;
 
 peer_queries! {
@@ -32,7 +30,6 @@ peer_queries! {
     ReplicatedAt(of: DataInfoId, at: Option<InstanceAddress>)
         -> bincode(Result<Vec<Arc<Publisher>>, Refusal>) = Overrides(OverrideQuery::ReplicatedPublishers(of, at));
     Room(of: DataInfoId, bytes: usize) -> bincode(bool) = Overrides(OverrideQuery::Room(of, bytes));
-    Digests(of: DataInfoId) -> json(BTreeMap<String, Digest>) = Datum(of);
 }
 
 /// What the owner of a service knows about one address.
@@ -54,14 +51,7 @@ pub(super) async fn occupancy(
         return local_occupancy(node, service, address, metadata_bytes).await;
     };
     let query = OccupancyAt(service.clone(), address.clone(), metadata_bytes);
-    if let Ok(answer) = ask(node, owner, query).await {
-        return answer;
-    }
-    let publishers = from_digest(ask(node, owner, Digests(service.clone())).await)?;
-    Ok(Occupancy {
-        registrations: Registration::all_at(address, publishers.iter().map(Arc::as_ref)),
-        has_room: true,
-    })
+    ask(node, owner, query).await.map_err(|_| unavailable("its node did not respond"))?
 }
 
 /// The publishers of a service. With an address, the result has at least those of that instance.
@@ -99,9 +89,6 @@ async fn from_any_copy(
         let result = match response {
             Ok(result) => result,
             Err(PeerError::TimedOut) => continue,
-            Err(_) if source == row.owner => {
-                from_digest(sources.ask(source, Digests(service.clone())).await)
-            }
             Err(_) => Err(unavailable("its node did not respond")),
         };
         match result {
@@ -138,11 +125,9 @@ fn if_whole(listed: ListedPublishers) -> Result<Vec<Arc<Publisher>>, Refusal> {
 /// Whether a service has had a publisher, as far as its owner remembers, or was created.
 pub(super) async fn is_known(node: &dyn AdminNode, service: &DataInfoId) -> Result<bool, Refusal> {
     let version = match remote_owner(node, service) {
-        Some(owner) => match ask(node, owner, ListVersion(service.clone())).await {
-            Ok(version) => version,
-            Err(PeerError::OlderNode | PeerError::Declined) => None,
-            Err(_) => return Err(unavailable("its node did not respond")),
-        },
+        Some(owner) => ask(node, owner, ListVersion(service.clone()))
+            .await
+            .map_err(|_| unavailable("its node did not respond"))?,
         None => match find_datum(node, service).await {
             Ok(datum) => datum.map(|it| it.version),
             Err(error) => return Err(unavailable(&error.to_string())),
@@ -171,8 +156,8 @@ async fn has_local_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize
 }
 
 /// Answers another node's query.
-pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8> {
-    match query {
+pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Option<Vec<u8>> {
+    Some(match query {
         OverrideQuery::Occupancy(service, address, metadata_bytes) => {
             encode(&local_occupancy(node, &service, &address, metadata_bytes).await)
         }
@@ -182,8 +167,8 @@ pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8
             encode(&listed.and_then(if_whole).and_then(within_peer_limit))
         }
         OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
-        OverrideQuery::Version(id) => encode(&node.meta().provided(&id).map(|it| it.version)),
-    }
+        OverrideQuery::Retired => return None,
+    })
 }
 
 fn within_peer_limit(publishers: Vec<Arc<Publisher>>) -> Result<Vec<Arc<Publisher>>, Refusal> {
@@ -235,43 +220,6 @@ async fn local(
         }
     }
     empty.ok_or_else(|| unavailable("the service is moving to another node"))
-}
-
-/// Reads the publishers from the digest of the admin API, which every release can answer.
-fn from_digest(by_center: PeerResult<Digests>) -> Result<Vec<Arc<Publisher>>, Refusal> {
-    let by_center = by_center.map_err(|_| unavailable("its node did not respond"))?;
-    let entries = by_center.into_values().flat_map(|digest| digest.pub_map);
-    let publishers = entries.map(|(id, entry)| Publisher {
-        register_id: RegisterId::new(&id),
-        holder: Holder::UNKNOWN,
-        precedence: Precedence { version: 1, timestamp: 0, stamp: 0 },
-        address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into(),
-        registered_ms: entry.register_timestamp,
-        boxes: entry.data_list.iter().map(|it| &*it.object).collect(),
-        zone: entry.cell.unwrap_or_default().into(),
-        app: entry.app_name.unwrap_or_default().into(),
-    });
-    Ok(publishers.map(Arc::new).collect())
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Digest {
-    pub_map: BTreeMap<String, DigestPublisher>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct DigestPublisher {
-    cell: Option<String>,
-    app_name: Option<String>,
-    register_timestamp: u64,
-    data_list: Vec<DigestValue>,
-}
-
-#[derive(Deserialize)]
-struct DigestValue {
-    object: String,
 }
 
 fn unavailable(why: &str) -> Refusal {

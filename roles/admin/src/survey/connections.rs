@@ -3,16 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::http::params::canonical;
-use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
 use rollcall_core::query::{ConnectionRow, Query, contains_ignoring_case};
 use serde::{Deserialize, Serialize};
 
-use super::{ConnectionsQuery, FirstRows};
+use super::FirstRows;
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{ConnectionFilter, TextMatch};
-use crate::peers::ask;
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
@@ -51,31 +48,6 @@ impl ConnectionFilter {
         let has_protocol = self.protocol.is_empty() || *row.protocol == *self.protocol;
         has_address && has_app && has_protocol && contains_ignoring_case(zone, &self.zone)
     }
-}
-
-/// The connections of a node that does not know `Survey::Scan`. `None` if they are too many, or if
-/// it does not respond.
-pub(crate) async fn of_older_node(
-    node: &dyn AdminNode,
-    peer: NodeId,
-    address: &str,
-) -> Option<Vec<ConnectionRow>> {
-    let (mut all, mut after) = (Vec::new(), None);
-    for _ in 0..limits::LISTING_OLDER_PAGES_MAX {
-        let survey = ConnectionsQuery(ConnectionFilter {
-            address: address.to_owned(),
-            after,
-            ..ConnectionFilter::default()
-        });
-        let matches = ask(node, peer, survey).await.ok()?;
-        let (rows, next) = matches.first.page();
-        all.extend(rows.into_values());
-        if next.is_none() {
-            return Some(all);
-        }
-        after = next;
-    }
-    None
 }
 
 /// Searches this node's connections.

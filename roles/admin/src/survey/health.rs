@@ -11,7 +11,7 @@ use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
 use super::services::{HealthCounts, ServiceSummary, count_health};
 use crate::gather::{cores, deadline, too_slow};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{PeerError, Survey};
+use crate::peer_query::Survey;
 use crate::peers::{ask_all, peer_queries};
 
 peer_queries! {
@@ -85,8 +85,6 @@ pub(crate) async fn cluster_health(
                     let pairs = merged.iter_mut().zip(summaries);
                     pairs.for_each(|(merged, summary)| merged.add(summary));
                 }
-                // Such a node sends its counts with its services.
-                Err(PeerError::OlderNode) => {}
                 Err(_) => silent.push(peer),
             }
         }

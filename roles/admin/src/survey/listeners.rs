@@ -22,7 +22,7 @@ peer_queries! {
 pub(crate) struct ClusterListeners {
     #[serde(flatten)]
     pub(crate) list: ListenerList,
-    /// The nodes that did not respond, or that run an earlier release.
+    /// The nodes that did not respond.
     pub(crate) unanswered: Vec<Name>,
 }
 

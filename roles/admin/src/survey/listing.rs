@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::address::AddressSearch;
 use super::health::{self, HealthFilter, cluster_health};
 use super::scan::{ClusterScan, ResultBudget, ScanRow};
-use super::services::{ServiceSummary, of_older_node};
+use super::services::ServiceSummary;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
 
@@ -204,29 +204,20 @@ impl<'a> ServiceListing<'a> {
         node: &dyn AdminNode,
         search: &ServiceSearch,
     ) -> Result<Matches, QueryError> {
-        let named = [&search.service, &search.named];
-        let named = named.into_iter().find(|it| !it.is_empty());
+        let named = [&search.service, &search.named].into_iter().find(|it| !it.is_empty());
         let filter = RowFilter {
             named: named.cloned().unwrap_or_default(),
             address: search.address.clone(),
         };
-        let (mut scan, mut found) = (ClusterScan::new(node, filter.clone()), Matches::new());
+        let mut scan = ClusterScan::new(node, filter);
+        let mut found = Matches::new();
         let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
         let by_address = address.as_ref().map(|_| ScanTable::Listed);
         for table in by_address.into_iter().chain([ScanTable::Datums, ScanTable::Subscribed]) {
             let each = async |_: Name, row: ScanRow| self.merge(&mut found, address.as_ref(), row);
             scan.read(table, each).await?;
         }
-        for peer in scan.into_silent() {
-            let rows = match address {
-                None => of_older_node(node, peer.id, &filter.named).await,
-                Some(_) => None,
-            };
-            self.silent.extend(rows.is_none().then_some(peer));
-            for (id, summary) in rows.into_iter().flatten() {
-                self.service(&mut found, id)?.summary.add(summary);
-            }
-        }
+        self.silent = scan.into_silent();
         Ok(found)
     }
 
@@ -253,11 +244,16 @@ impl<'a> ServiceListing<'a> {
             }
             ScanRow::Registration(_, publisher) => {
                 let providers = &mut self.service(found, publisher.id())?.providers;
-                let mut values = publisher.values.iter();
-                let value = values.find(|value| address.is_some_and(|it| it.matches_value(value)));
-                let value = value.or(publisher.values.first());
-                let value = value.and_then(|it| it.split('?').next()).unwrap_or_default();
-                let value = value.chars().take(PROVIDER_CHARS_MAX).collect();
+                let value = publisher
+                    .values
+                    .iter()
+                    .find(|value| address.is_some_and(|it| it.matches_value(value)))
+                    .or(publisher.values.first())
+                    .and_then(|it| it.split('?').next())
+                    .unwrap_or_default()
+                    .chars()
+                    .take(PROVIDER_CHARS_MAX)
+                    .collect();
                 if providers.len() < PROVIDERS_MAX && !providers.contains(&value) {
                     providers.push(value);
                 }
@@ -328,7 +324,7 @@ pub(crate) async fn count_instances(
     let ids: Vec<_> = services.iter().map(|it| it.id.clone()).collect();
     let counts = cluster_health(node, &ids, silent).await?;
     for (service, counts) in services.iter_mut().zip(counts) {
-        service.summary.health = counts.or(service.summary.health);
+        service.summary.health = counts;
     }
     Ok(())
 }

@@ -38,8 +38,7 @@ pub(crate) struct Registrant {
     /// The published strings, or the subscription's scope.
     pub(crate) says: Vec<String>,
     pub(crate) unsaid: usize,
-    /// The version that a subscriber has acknowledged, and when. Older releases omit it.
-    #[serde(default)]
+    /// The version that a subscriber has acknowledged, and when.
     pub(crate) acknowledged: Option<(i64, u64)>,
 }
 

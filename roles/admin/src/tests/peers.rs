@@ -16,16 +16,16 @@ fn with_peer(answers: &[Value]) -> TestPort {
 
 #[test]
 fn console_totals_saturate_when_a_peer_reports_the_largest_count() {
-    let id = fake::id("com.example.golden.Echo").to_string();
+    let id = fake::id("com.example.golden.Echo");
     let connected = json!({ "count": u64::MAX, "first": { "rows": {} } });
     let service = json!({
         "version": 0, "publishers": 0, "listed": [], "subscribers": u64::MAX, "consumers": [],
     });
-    let services =
-        json!({ "rows": { id: { "publishers": 0, "version": 0, "clients": u64::MAX } } });
+    let stored = json!({ "rows": [], "next": null });
+    let row = json!({ "Subscribed": { "data_info_id": id, "clients": u64::MAX } });
+    let subscribed = json!({ "rows": [row], "next": null });
 
-    // A peer that cannot answer the scan is asked as an earlier release.
-    let page = with_peer(&[Value::Null, services, json!([])]).get("/console/services");
+    let page = with_peer(&[stored, subscribed, json!([])]).get("/console/services");
     assert!(page.body.contains(MAX) && !page.body.contains("Incomplete"));
     for (path, answer) in [
         ("/console/connections", connected.clone()),

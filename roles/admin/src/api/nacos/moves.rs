@@ -174,7 +174,7 @@ pub async fn redirects(node: &dyn AdminNode, transfers: &Transfers, clients: u64
         let listener = match answer.await {
             Ok(listener) => listener,
             Err(PeerError::Undecodable) => None,
-            // An older node does not report its listener. Like the server list, assume the port
+            // The node has not reported its listener. Like the server list, assume the port
             // of this node, unless both are on one host.
             Err(_) if host(&cluster, id) == host(&cluster, cluster.node) => None,
             Err(_) => (node.facts().nacos).map(|it| (Ipv4Addr::UNSPECIFIED, it.port()).into()),
