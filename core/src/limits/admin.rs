@@ -70,8 +70,8 @@ pub const CHANGE_RATE_WINDOW: Duration = Duration::from_secs(10);
 pub const BUSIEST_MAX: usize = 100;
 /// A node ends a page of a cluster-wide listing when its rows reach this size.
 pub const LISTING_PAGE_BYTES: usize = 512 << 10;
-/// It also ends the page after this many queries to its cores, long before the requester times out.
-pub const LISTING_PAGE_QUERIES_MAX: usize = 64;
+/// It also ends the page after this time, which is well within the timeout of the requester.
+pub const LISTING_PAGE_TIME: Duration = Duration::from_millis(200);
 /// The size of a row of a listing, apart from its texts.
 pub const LISTING_ROW_BYTES: usize = 256;
 /// A node collects only one listing of more than this size at a time.

@@ -34,10 +34,6 @@ pub const RELAY_LATE_AFTER: Duration = Duration::from_millis(200);
 pub const CATALOG_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a read occupies the control executor before other tasks run.
 pub const CATALOG_WORK_SLICE: Duration = Duration::from_millis(5);
-/// A node ends a page of services for another node at this size.
-pub const CATALOG_PAGE_BYTES: usize = 512 << 10;
-/// It also ends the page after this time, which is well within the timeout of the other node.
-pub const CATALOG_PAGE_TIME: Duration = Duration::from_millis(200);
 /// Up to this many services are looked up one by one instead of scanning all.
 pub const CATALOG_LOOKUPS_MAX: usize = 100;
 /// The instances of a service with at least this many publishers are found by an index of their addresses.

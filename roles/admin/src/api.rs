@@ -24,7 +24,6 @@ pub(super) mod nodes;
 mod openness;
 pub mod peer_queries;
 pub(super) mod search;
-pub(super) mod services;
 pub(super) mod session;
 pub(super) mod session_nodes;
 pub(super) mod switches;

@@ -7,14 +7,10 @@
 mod changes;
 mod clients;
 mod context;
-mod directory;
 mod members;
 mod namespaces;
-mod pages;
-mod scan;
 mod services;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use rollcall_base::messages::GroupNames;
@@ -22,14 +18,12 @@ use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest
 use rollcall_core::meta::nacos_switches;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::switches;
-use rollcall_core::query::names::NameQuery;
 use rollcall_meta::database::encode;
 
 use super::node::AdminNode;
-use super::peer_query::{CatalogPeerQuery, ScanFilter};
-use context::{Context, Pacer};
-
-pub(crate) use scan::{has_all_slots, remote_publishers};
+use super::peer_query::CatalogPeerQuery;
+use super::scan::{NameScan, Pacer, directory, stored};
+use context::Context;
 
 /// Answers a tool's request.
 pub async fn answer(
@@ -84,31 +78,25 @@ pub async fn group_names(
     needed: usize,
 ) -> Option<GroupNames> {
     members::catch_up(&*node).await;
-    let query =
-        NameQuery { names_max: needed, ..NameQuery::new(of.instance_id(), Some(of.group())) };
-    if let Some(found) = directory::first_names(&*node, query, scan::created(&*node)).await {
-        let names = found
-            .names
-            .into_iter()
-            .map(|(name, is_published)| (name.0.data_id().to_owned(), is_published));
-        return Some(GroupNames { count: found.count, names: names.collect() });
-    }
-    let is_in_group =
-        |id: &DataInfoId| (id.instance_id(), id.group()) == (of.instance_id(), of.group());
-    let filter = ScanFilter { instance_id: Some(of.instance_id().to_owned()), data_id: None };
-    let published = scan::published(&Pacer::new(&*node), filter, &is_in_group).await.ok()?;
-    let created = scan::created(&*node).into_iter().filter(is_in_group);
-    let created = created.map(|id| (id.data_id().to_owned(), false));
-    let mut names: BTreeMap<_, _> = created.collect();
-    names.extend(published.keys().map(|name| (name.0.data_id().to_owned(), true)));
-    Some(GroupNames { count: names.len(), names: names.into_iter().collect() })
+    let scan = NameScan {
+        instance_id: Some(of.instance_id()),
+        group: Some(of.group()),
+        needed: Some(needed),
+        ..NameScan::default()
+    };
+    let found = scan.run(&Pacer::new(&*node)).await.ok()?;
+    let names = found
+        .names
+        .into_iter()
+        .map(|(name, is_published)| (name.0.data_id().to_owned(), is_published));
+    Some(GroupNames { count: found.count, names: names.collect() })
 }
 
 /// Answers another node's query, unless a core does not respond.
 pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -> Option<Vec<u8>> {
     Some(match query {
         CatalogPeerQuery::Node => encode(&members::NodeReport::of(node)),
-        CatalogPeerQuery::Page(request) => encode(&pages::read(node, &request).await.ok()?),
+        CatalogPeerQuery::Page(request) => encode(&stored::read(node, &request).await.ok()?),
         CatalogPeerQuery::Subscribers(service) => {
             encode(&clients::local_subscribers(node, &service).await.ok()?)
         }

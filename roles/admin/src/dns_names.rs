@@ -1,4 +1,4 @@
-//! Looks up service names across the cluster.
+//! Finds the services that DNS names stand for, across the cluster.
 //!
 //! A lookup fails unless the nodes that respond have a copy of every slot, because a missing name would
 //! read as a service that does not exist. An isolated node answers from what it knows instead.
@@ -15,10 +15,10 @@ use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 use rollcall_io::executor::rt;
 
-use crate::catalog::has_all_slots;
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peers::{ask, peer_queries};
+use crate::scan::has_all_slots;
 
 peer_queries! {
     Resolve(sought: Vec<NameSearch>) -> json(Vec<NameMatch>) = Named(sought);
@@ -92,7 +92,8 @@ pub(crate) async fn resolve_local(
     Ok(matcher.finish())
 }
 
-/// The names of this node's services with publishers in the tenant and group of `of`.
+/// The names of this node's services with publishers in the tenant and group of `of`, for a node of
+/// release 0.5.0.
 pub(crate) async fn local_names(
     node: &dyn AdminNode,
     of: &DataInfoId,

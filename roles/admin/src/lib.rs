@@ -16,6 +16,7 @@ pub mod catalog;
 pub mod config_store;
 pub mod console;
 mod copies;
+pub mod dns_names;
 mod faults;
 mod gather;
 pub mod history;
@@ -25,6 +26,7 @@ mod node;
 pub mod overrides;
 mod peer_query;
 mod peers;
+mod scan;
 mod server;
 pub mod settings;
 mod survey;
@@ -48,13 +50,13 @@ pub use api::busiest::{BusiestServices, BusyService};
 pub use api::centers::configure as configure_center;
 pub use api::health::readiness;
 pub use api::nacos::moves::redirects;
-pub use api::services::resolve as services_named;
 pub use auth::audit::audit_change;
+pub use dns_names::resolve as services_named;
 pub use gather::counts;
+pub use scan::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
 pub use server::routes::is_nacos_admin_path;
 pub use survey::listing::ServiceEntry;
 pub use survey::load::NodeLoad;
-pub use survey::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
 
 // The old paths of internal items.
 #[doc(hidden)]

@@ -4,7 +4,6 @@
 //! Rows are sorted. A row on the first page overall is also on the first page of every node that
 //! has it, so merging those pages is enough.
 
-mod address;
 pub(super) mod busiest;
 pub(super) mod connections;
 pub(super) mod health;
@@ -12,8 +11,6 @@ pub(super) mod listeners;
 pub(super) mod listing;
 pub(super) mod load;
 pub(super) mod pressure;
-pub(super) mod registration;
-pub(super) mod scan;
 pub(super) mod service;
 pub(super) mod services;
 
@@ -28,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::node::AdminNode;
 use super::peer_query::{ConnectionFilter, PeerError, Survey};
 use super::peers::{PeerQuery, ask_all, peer_queries};
+use super::scan;
 use load::NodeLoad;
 
 peer_queries! {
@@ -49,7 +47,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         Survey::Followed(of) => {
             serde_json::to_vec(&busiest::local_subscriber_counts(node, of).await.ok()?)
         }
-        Survey::Scan(request) => serde_json::to_vec(&scan::local_page(node, request).await.ok()?),
+        Survey::Scan(request) => serde_json::to_vec(&scan::rows::read(node, request).await.ok()?),
         Survey::Health(of) => serde_json::to_vec(&health::local_health(node, of).await.ok()?),
         Survey::Listeners(key) => {
             serde_json::to_vec(&listeners::local_listeners(node, key).await.ok()?)

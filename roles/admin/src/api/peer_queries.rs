@@ -9,10 +9,10 @@ use rollcall_core::limits;
 use serde_json::to_vec;
 
 use super::session_nodes::{self, ClientServices};
-use super::{data, nacos, nodes, services, session, voter_list};
+use super::{data, nacos, nodes, session, voter_list};
 use crate::node::AdminNode;
 use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery, Survey};
-use crate::{catalog, history, overrides, survey};
+use crate::{catalog, dns_names, history, overrides, survey};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,12 +43,12 @@ pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Ve
         AdminPeerQuery::Catalog(query) => return catalog::answer_peer(&*node, query).await,
         AdminPeerQuery::History(query) => return history::answer(&*node, query).await,
         AdminPeerQuery::Services(of) => {
-            let names = services::local_names(&*node, &of).await.ok()?;
+            let names = dns_names::local_names(&*node, &of).await.ok()?;
             let json = to_vec(&names).ok()?;
             return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);
         }
         AdminPeerQuery::Named(sought) => {
-            let found = services::resolve_local(&*node, &sought).await.ok()?;
+            let found = dns_names::resolve_local(&*node, &sought).await.ok()?;
             return to_vec(&found).ok();
         }
     };

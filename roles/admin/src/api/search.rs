@@ -19,9 +19,9 @@ use super::{ApiCall, json as shape};
 use crate::gather::JsonStream;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
+use crate::scan::registration::RegistrationList;
+use crate::scan::{NodeScan, ResultBudget, ScanRow};
 use crate::survey::listing::{ServiceListing, ServiceSearch};
-use crate::survey::registration::RegistrationList;
-use crate::survey::scan::{ClusterScan, ResultBudget, ScanRow};
 
 /// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
 pub(crate) async fn services(
@@ -54,7 +54,7 @@ pub(crate) async fn registrations(
 ) -> Result<HttpResponse, ApiError> {
     let filter =
         RowFilter { named: String::new(), address: call.params.required("address")?.to_owned() };
-    let (mut scan, mut budget) = (ClusterScan::new(node, filter), ResultBudget::new(node));
+    let (mut scan, mut budget) = (NodeScan::new(node, filter), ResultBudget::new(node));
     let mut found = BTreeMap::new();
     // The lists also have the publishers whose clients or nodes are gone.
     for table in
@@ -100,7 +100,7 @@ pub(crate) async fn clients(
     JsonStream::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let filter = RowFilter { named: String::new(), address };
-        let mut scan = ClusterScan::new(&*node, filter);
+        let mut scan = NodeScan::new(&*node, filter);
         let mut separator = "";
         out.raw("{\"clients\":[").await;
         let each = async |name: Name, row: ScanRow| {

@@ -18,9 +18,9 @@ use crate::gather::{self, deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{CatalogPeerQuery, ScanFilter};
 use crate::peers::{PeerQuery, ask_all, peer_queries};
+use crate::scan::{self, SlotScan, core_failure, unavailable};
 
-use super::context::{Context, Pieces, core_failure, unavailable};
-use super::scan::{self, Scan};
+use super::context::{Context, Pieces};
 
 peer_queries! {
     Subscribers(of: DataInfoId) -> bincode(BTreeSet<NacosSubscriber>)
@@ -66,14 +66,16 @@ pub(super) async fn subscribers(
 
 /// The counts of `/ns/operator/metrics`. Only a caller that sees everything gets those of clients.
 pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
-    let scan = Scan {
+    let scan = SlotScan {
         pacer: &context.pacer,
         filter: ScanFilter::default(),
         is_wanted: &|id| context.sees_service(id),
         instances: Some(context.request.visibility),
         reduce: async |_: &DataInfoId, instances: Vec<Instance>| {
-            let persistent = instances.iter().filter(|it| !it.ephemeral);
-            let persistent = persistent.filter_map(|it| InstanceAddress::new(&it.ip, it.port));
+            let persistent = instances
+                .iter()
+                .filter(|it| !it.ephemeral)
+                .filter_map(|it| InstanceAddress::new(&it.ip, it.port));
             Ok::<_, Refusal>((instances.len(), persistent.collect::<Vec<_>>()))
         },
     };

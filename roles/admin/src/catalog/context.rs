@@ -1,19 +1,19 @@
 //! What one request may see, and how much time and memory its answer may take.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use bytes::Bytes;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogRequest};
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::support::listing_memory::{ListingMemoryError, ListingReservation};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::node::{AdminNode, QueryError};
+use crate::node::AdminNode;
+use crate::scan::Pacer;
 
 /// The JSON of a response.
 pub(super) type Pieces = Vec<Bytes>;
@@ -21,35 +21,6 @@ pub(super) type Pieces = Vec<Bytes>;
 /// JSON values that are separated by commas, and whose memory is reserved.
 #[derive(Default)]
 pub(super) struct Rows(Vec<u8>);
-
-/// The timers of one read.
-pub(super) struct Pacer<'a> {
-    pub(super) node: &'a dyn AdminNode,
-    until: Instant,
-    yielded_at: Cell<Instant>,
-}
-
-impl<'a> Pacer<'a> {
-    pub(super) fn new(node: &'a dyn AdminNode) -> Self {
-        let now = node.monotonic();
-        Self { node, until: now + limits::CATALOG_TIMEOUT, yielded_at: Cell::new(now) }
-    }
-
-    /// Lets the node's other tasks run from time to time, among them the renewal of its lease. Fails
-    /// once the request has taken too long.
-    pub(super) async fn pace(&self) -> Result<(), Refusal> {
-        let now = self.node.monotonic();
-        if now >= self.until {
-            let seconds = limits::CATALOG_TIMEOUT.as_secs();
-            return Err(unavailable(&format!("it took more than {seconds} s")));
-        }
-        if now.since(self.yielded_at.get()) >= limits::CATALOG_WORK_SLICE {
-            self.node.yield_now().await;
-            self.yielded_at.set(self.node.monotonic());
-        }
-        Ok(())
-    }
-}
 
 /// The state of one request.
 pub(super) struct Context<'a> {
@@ -178,8 +149,7 @@ impl<'a> Context<'a> {
     }
 
     fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
-        // This time is at most one slice of work old, and saves a clock reading for each row.
-        let reserved = self.memory.borrow_mut().add(self.pacer.yielded_at.get(), bytes);
+        let reserved = self.memory.borrow_mut().add(self.pacer.recent_time(), bytes);
         reserved.map_err(|error| {
             let kind = match error {
                 ListingMemoryError::TooLarge(_) => RefusalKind::TooLarge,
@@ -192,15 +162,4 @@ impl<'a> Context<'a> {
 
 fn write(json: &mut Vec<u8>, value: &impl Serialize) {
     serde_json::to_writer(json, value).expect("strings, numbers and lists always serialize");
-}
-
-/// The refusal of a request that cannot be answered completely.
-pub(super) fn unavailable(why: &str) -> Refusal {
-    let message = format!("no complete answer is available: {why}; retry");
-    Refusal::new(RefusalKind::Unavailable, message)
-}
-
-/// The refusal of a request that a core of this node did not answer.
-pub(super) fn core_failure(error: QueryError) -> Refusal {
-    unavailable(&error.to_string())
 }

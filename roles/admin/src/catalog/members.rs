@@ -15,8 +15,9 @@ use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::CatalogPeerQuery;
 use crate::peers::{ask, peer_queries};
 use crate::readiness;
+use crate::scan::unavailable;
 
-use super::context::{Context, Pieces, unavailable};
+use super::context::{Context, Pieces};
 
 peer_queries! {
     Report -> bincode(NodeReport) = Catalog(CatalogPeerQuery::Node);

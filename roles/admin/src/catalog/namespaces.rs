@@ -6,13 +6,14 @@ use rollcall_base::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode}
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::meta::namespaces;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceView;
 use rollcall_core::protocol::nacos::tools::{ToolApi, instance_id, namespace_name};
 use rollcall_core::query::names::ByName;
 
 use super::context::{Context, Pieces};
-use super::scan;
+use crate::scan::NameScan;
 
 type Views = BTreeMap<String, NamespaceView>;
 
@@ -20,8 +21,8 @@ type Views = BTreeMap<String, NamespaceView>;
 pub(super) async fn list(context: &Context<'_>) -> Result<Pieces, Refusal> {
     let mut views = collect(context, None).await?;
     let public = views.remove_entry(PUBLIC_NAMESPACE);
-    let entries = public.into_iter().chain(views);
-    let entries = entries.map(|(id, view)| view.entry(&id, context.request.api));
+    let entries =
+        public.into_iter().chain(views).map(|(id, view)| view.entry(&id, context.request.api));
     context.list([context.rows(entries).await?]).await
 }
 
@@ -59,8 +60,13 @@ async fn collect(context: &Context<'_>, only: Option<&str>) -> Result<Views, Ref
     }
     // A caller that may see no service must not cause a scan.
     if guard.authorize_listing(caller).is_ok() {
-        let ids = scan::service_ids(context, only, &|id| context.sees_service(id)).await?;
-        for ByName(id) in ids.keys() {
+        let is_wanted = |id: &DataInfoId| context.sees_service(id);
+        let scan = NameScan {
+            instance_id: only.map(instance_id),
+            is_wanted: Some(&is_wanted),
+            ..NameScan::default()
+        };
+        for ByName(id) in scan.run(&context.pacer).await?.names.keys() {
             view_of(&mut views, id.instance_id()).services += 1;
             context.pace().await?;
         }

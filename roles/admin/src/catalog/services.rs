@@ -1,6 +1,6 @@
 //! The answers about services and their instances.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rollcall_base::messages::catalog::{InstanceSearch, ServiceSearch, ToolError, ToolErrorCode};
@@ -13,14 +13,14 @@ use rollcall_core::protocol::nacos::tools::{
     NacosPage, NamePattern, ToolApi, grouped_name, instance_id, namespace_name,
 };
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings, service_info};
-use rollcall_core::query::names::{ByName, NameQuery, ServiceContent};
+use rollcall_core::query::names::ByName;
 use serde_json::{Value, json};
 
+use crate::overrides;
 use crate::peer_query::ScanFilter;
+use crate::scan::{NameScan, ServiceKind, SlotScan, listed};
 
 use super::context::{Context, Pieces};
-use super::directory;
-use super::scan::{self, Scan};
 
 /// One page of the catalog.
 pub(super) async fn page(context: &Context<'_>, search: &ServiceSearch) -> Result<Pieces, Refusal> {
@@ -34,7 +34,7 @@ pub(super) async fn page(context: &Context<'_>, search: &ServiceSearch) -> Resul
         let grouped = grouped_name(id);
         context.rows([view.with_instances(api, &grouped)]).await
     };
-    let rows = scan::reduce_each(context, &ids, row).await?;
+    let rows = reduce_each(context, &ids, row).await?;
     if api == ToolApi::V3 {
         let fields = search.page.v3_fields(total);
         context.object(&fields, "pageItems", rows).await
@@ -57,45 +57,27 @@ async fn select(
             && context.sees_service(id)
             && (!search.has_instances || context.sees_addresses(id))
     };
-    let namespace = Some(search.namespace.as_str());
+    let namespace = instance_id(&search.namespace);
     // As in Nacos, a request for the instances also gets the empty services.
-    let has_empty = !search.skips_empty || search.has_instances;
-    let mut query = NameQuery::new(instance_id(&search.namespace), None);
-    let mut created = Vec::new();
-    match (has_empty, context.request.visibility.is_isolated) {
-        (true, _) => created = scan::created(context.node),
-        (false, false) => query.content = ServiceContent::Instance,
-        (false, true) => query.content = ServiceContent::NacosInstance,
-    }
+    let kind = if search.skips_empty && !search.has_instances {
+        ServiceKind::WithInstance(context.request.visibility)
+    } else {
+        ServiceKind::PublishedOrCreated
+    };
     // Only a permission for every name covers the name `*`.
     let wants_all = search.group.is_blank()
         && search.name.is_blank()
-        && is_wanted(&DataInfoId::new("*", &query.instance_id, "*"));
-    if wants_all {
-        query.names_max = search.page.end();
-    }
-    if let Some(found) = directory::first_names(context.node, query, created).await {
-        let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
-        let page = search.page.of(ids.keys()).map(|id| id.0.clone());
-        return Ok((if wants_all { found.count } else { ids.len() }, page.collect()));
-    }
-    if has_empty {
-        let ids = scan::service_ids(context, namespace, &is_wanted).await?;
-        let page = search.page.of(ids.keys()).map(|id| id.0.clone());
-        return Ok((ids.len(), page.collect()));
-    }
-    // A publisher is no instance if it has no address, or if its protocol is kept apart.
-    let scan = Scan {
-        pacer: &context.pacer,
-        filter: scan::in_namespace(namespace),
-        is_wanted: &is_wanted,
-        instances: Some(context.request.visibility),
-        reduce: async |_: &DataInfoId, instances: Vec<Instance>| Ok::<_, Refusal>(instances.len()),
+        && is_wanted(&DataInfoId::new("*", namespace, "*"));
+    let scan = NameScan {
+        instance_id: Some(namespace),
+        group: None,
+        kind,
+        is_wanted: Some(&is_wanted),
+        needed: wants_all.then(|| search.page.end()),
     };
-    let mut counts = scan.run().await?;
-    counts.retain(|_, count| *count > 0);
-    let page = search.page.of(counts.keys()).map(|id| id.0.clone());
-    Ok((counts.len(), page.collect()))
+    let found = scan.run(&context.pacer).await?;
+    let page = search.page.of(found.names.keys()).map(|id| id.0.clone());
+    Ok((found.count, page.collect()))
 }
 
 /// The grouped names that match, by namespace.
@@ -106,7 +88,12 @@ pub(super) async fn names(
 ) -> Result<Pieces, Refusal> {
     let is_wanted =
         |id: &DataInfoId| context.sees_service(id) && pattern.matches(&grouped_name(id));
-    let ids = scan::service_ids(context, namespace, &is_wanted).await?;
+    let scan = NameScan {
+        instance_id: namespace.map(instance_id),
+        is_wanted: Some(&is_wanted),
+        ..NameScan::default()
+    };
+    let ids = scan.run(&context.pacer).await?.names;
     let requested = namespace.map(|it| (namespace_name(it), Vec::new()));
     let mut by_namespace: BTreeMap<_, _> = requested.into_iter().collect();
     for ByName(id) in ids.keys() {
@@ -193,27 +180,27 @@ pub(super) async fn targets(
     let reduce = async |id: &DataInfoId, instances: Vec<Instance>| {
         context.rows(instances.iter().map(|it| TargetGroup::new(id, it))).await
     };
-    if let Some(namespace) = namespace
-        && let Some(found) = directory::first_names(
-            context.node,
-            NameQuery::new(instance_id(namespace), None),
-            Vec::new(),
-        )
-        .await
+    let is_wanted =
+        |id: &DataInfoId| name.is_none_or(|it| it == id.data_id()) && context.sees_addresses(id);
+    let names = NameScan {
+        instance_id: namespace.map(instance_id),
+        kind: ServiceKind::Published,
+        is_wanted: Some(&is_wanted),
+        ..NameScan::default()
+    };
+    if let Some(found) = names.read_directories(&context.pacer).await?
+        && found.names.len() <= limits::CATALOG_LOOKUPS_MAX
     {
-        let is_wanted = |id: &DataInfoId| {
-            name.is_none_or(|it| it == id.data_id()) && context.sees_addresses(id)
-        };
-        let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
-        if ids.len() <= limits::CATALOG_LOOKUPS_MAX {
-            let ids = Vec::from_iter(ids.into_keys().map(|it| it.0));
-            return context.list(scan::reduce_each(context, &ids, reduce).await?).await;
-        }
+        let ids = Vec::from_iter(found.names.into_keys().map(|it| it.0));
+        return context.list(reduce_each(context, &ids, reduce).await?).await;
     }
-    let scan = Scan {
+    let scan = SlotScan {
         pacer: &context.pacer,
-        filter: ScanFilter { data_id: name.map(str::to_owned), ..scan::in_namespace(namespace) },
-        is_wanted: &|id| context.sees_addresses(id),
+        filter: ScanFilter {
+            instance_id: names.instance_id.map(str::to_owned),
+            data_id: name.map(str::to_owned),
+        },
+        is_wanted: &is_wanted,
         instances: Some(context.request.visibility),
         reduce,
     };
@@ -222,8 +209,59 @@ pub(super) async fn targets(
 
 async fn instances_of(context: &Context<'_>, id: &DataInfoId) -> Result<Vec<Instance>, Refusal> {
     let keep = async |_: &DataInfoId, instances: Vec<Instance>| Ok(instances);
-    let mut lists = scan::reduce_each(context, std::slice::from_ref(id), keep).await?;
+    let mut lists = reduce_each(context, std::slice::from_ref(id), keep).await?;
     Ok(lists.pop().unwrap_or_default())
+}
+
+/// Reduces the instances of each of these services, which are in one namespace.
+async fn reduce_each<T>(
+    context: &Context<'_>,
+    ids: &[DataInfoId],
+    reduce: impl AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>,
+) -> Result<Vec<T>, Refusal> {
+    let (node, mut results) = (context.node, Vec::new());
+    while let Some(id) = ids.get(results.len())
+        && ids.len() <= limits::CATALOG_LOOKUPS_MAX
+    {
+        let started = node.monotonic();
+        match overrides::instances_of(node, id, None).await {
+            Ok(instances) => {
+                results.push(reduce(id, listed(context.request.visibility, instances)).await?)
+            }
+            // A scan reads a large service in pages, and waits for one that is moving.
+            Err(_) if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT => break,
+            Err(refusal) => return Err(refusal),
+        }
+        context.pace().await?;
+    }
+    let rest = &ids[results.len()..];
+    let Some(first) = rest.first() else {
+        return Ok(results);
+    };
+    let mut wanted = BTreeSet::new();
+    for id in rest {
+        wanted.insert(id);
+        context.pace().await?;
+    }
+    let scan = SlotScan {
+        pacer: &context.pacer,
+        filter: ScanFilter {
+            instance_id: Some(first.instance_id().to_owned()),
+            data_id: (rest.len() == 1).then(|| first.data_id().to_owned()),
+        },
+        is_wanted: &|id| wanted.contains(id),
+        instances: Some(context.request.visibility),
+        reduce: &reduce,
+    };
+    let mut found = scan.run().await?;
+    for id in rest {
+        results.push(match found.remove(&ByName(id.clone())) {
+            Some(reduced) => reduced,
+            None => reduce(id, Vec::new()).await?,
+        });
+        context.pace().await?;
+    }
+    Ok(results)
 }
 
 fn is_created(context: &Context<'_>, id: &DataInfoId) -> bool {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::query::PageCursor;
 use rollcall_core::query::names::NameQuery;
 use serde::{Deserialize, Serialize};
+
+use super::ScanPosition;
 
 /// What a node asks another one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,7 +33,7 @@ pub struct PageRequest {
     /// The slots to read; `None` on a standalone node.
     pub(crate) slots: Option<BTreeSet<Slot>>,
     /// The core and the position at which the page starts.
-    pub(crate) start: (u16, PageCursor),
+    pub(crate) start: ScanPosition,
 }
 
 /// Selects services. `None` matches everything.

@@ -1,7 +1,7 @@
 //! Reads sorted service names from the directories of the nodes that have the slots.
 //!
-//! Each node answers for all the slots that it is asked for or for none, and needs link protocol 7. If that
-//! leaves a slot unread, the caller scans, which also follows slots that move.
+//! Each node answers for all the slots that it is asked for or for none. If that leaves a slot
+//! unread, the caller scans, which also follows slots that move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ peer_queries! {
 }
 
 /// The first services of a namespace or group.
-pub(super) struct FirstNames {
-    /// The number of all.
-    pub(super) count: usize,
+pub(crate) struct FirstNames {
+    /// The number of all matching services, including those after the first.
+    pub(crate) count: usize,
     /// Each service, and whether it has publishers.
-    pub(super) names: BTreeMap<ByName, bool>,
+    pub(crate) names: BTreeMap<ByName, bool>,
 }
 
 /// Finds at least the first `query.names_max` services, among those of the query and the `created` ones.
@@ -116,7 +116,7 @@ async fn read_each(
 }
 
 /// Merges the pages of this node's cores. Returns `None` unless it has had the slots all the while.
-pub(super) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option<NamePage> {
+pub(crate) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option<NamePage> {
     let query = Arc::new(query);
     let has_slots =
         async || lacking_slots(node, query.slots.as_ref()).await.is_ok_and(|it| it.is_empty());
@@ -129,7 +129,7 @@ pub(super) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option
                 _ => return None,
             }
         }
-        page.truncate(limits::CATALOG_PAGE_BYTES);
+        page.truncate(limits::LISTING_PAGE_BYTES);
     }
     has_slots().await.then_some(page)
 }

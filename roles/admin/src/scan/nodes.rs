@@ -1,39 +1,34 @@
-//! Reads a table from all nodes, page by page, so that no message grows with the registry.
-
-mod page;
+//! Reads a table from all nodes at once, and notes those that do not respond.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::Name;
-use rollcall_core::support::listing_memory::ListingMemory;
-use rollcall_core::support::transfer_memory::TransferReservation;
 
-use crate::gather::{deadline, large_response_busy, too_slow};
-use crate::node::{AdminNode, LargeResponsePermit, QueryError};
+use super::page::Page;
+use super::rows::{self, ScanRow};
+use crate::gather::{deadline, too_slow};
+use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanPosition, ScanRequest, ScanTable, Survey};
 use crate::peers::{ask, peer_queries};
-pub(crate) use page::{ScanPage, ScanRow, local_page};
 
 peer_queries! {
-    Page(request: ScanRequest) -> json(ScanPage) = Console(Survey::Scan(request));
+    NextPage(request: ScanRequest) -> json(Page<ScanRow>) = Console(Survey::Scan(request));
 }
 
 /// A listing in progress, which may read several tables.
-pub(crate) struct ClusterScan<'a> {
+pub(crate) struct NodeScan<'a> {
     node: &'a dyn AdminNode,
     filter: RowFilter,
     /// This node's name, which is empty on a standalone node.
     own_name: Name,
     /// The other nodes that have answered every request so far.
     peers: Vec<NodeRecord>,
-    /// Those that have not. They are down, overloaded, or run a release without this request.
+    /// The nodes that have failed a request, because they are down or overloaded.
     silent: Vec<NodeRecord>,
 }
 
-impl<'a> ClusterScan<'a> {
+impl<'a> NodeScan<'a> {
     pub(crate) fn new(node: &'a dyn AdminNode, filter: RowFilter) -> Self {
         let cluster = node.cluster();
         let own_name = cluster.as_ref().and_then(|it| it.name_of(it.node).cloned());
@@ -66,20 +61,20 @@ impl<'a> ClusterScan<'a> {
         let mut open = VecDeque::new();
         for peer in self.peers.iter().filter(has_table) {
             let request = self.request(table, ScanPosition::default());
-            let first = ask(self.node, peer.id, Page(request));
+            let first = ask(self.node, peer.id, NextPage(request));
             // Bounded by the peers.
             open.push_back((peer.clone(), first));
         }
         let mut from = Some(ScanPosition::default());
         while let Some(position) = from {
-            let page = local_page(self.node, &self.request(table, position)).await?;
+            let page = rows::read(self.node, &self.request(table, position)).await?;
             for row in page.rows {
                 each(Name::clone(&self.own_name), row).await?;
             }
             from = page.next;
         }
         while let Some((peer, answer)) = open.pop_front() {
-            let Ok(ScanPage { rows, next }) = answer.await else {
+            let Ok(Page { rows, next, .. }) = answer.await else {
                 self.peers.retain(|it| it.id != peer.id);
                 self.silent.push(peer);
                 continue;
@@ -89,7 +84,7 @@ impl<'a> ClusterScan<'a> {
             }
             let name = Name::clone(&peer.name);
             if let Some(next) = next {
-                let answer = ask(self.node, peer.id, Page(self.request(table, next)));
+                let answer = ask(self.node, peer.id, NextPage(self.request(table, next)));
                 // Bounded by the peers: this replaces the entry that was taken.
                 open.push_back((peer, answer));
             }
@@ -107,46 +102,5 @@ impl<'a> ClusterScan<'a> {
 
     fn request(&self, table: ScanTable, from: ScanPosition) -> ScanRequest {
         ScanRequest { table, filter: self.filter.clone(), from }
-    }
-}
-
-/// Bounds the memory of a result that is collected before it is sent.
-pub(crate) struct ResultBudget<'a> {
-    node: &'a dyn AdminNode,
-    bytes: usize,
-    permit: Option<LargeResponsePermit>,
-    listings: Arc<ListingMemory>,
-    reserved: TransferReservation,
-}
-
-impl<'a> ResultBudget<'a> {
-    pub(crate) fn new(node: &'a dyn AdminNode) -> Self {
-        Self {
-            node,
-            bytes: 0,
-            permit: None,
-            listings: node.facts().listings,
-            reserved: TransferReservation::default(),
-        }
-    }
-
-    /// Accounts for one more row with this much text.
-    pub(crate) fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
-        self.bytes += text_bytes + limits::LISTING_ROW_BYTES;
-        if self.bytes > limits::LISTING_LARGE_BYTES && self.permit.is_none() {
-            self.permit = self.node.large_response_permit();
-            if self.permit.is_none() {
-                return Err(large_response_busy());
-            }
-        }
-        if self.bytes <= limits::LISTING_BYTES_MAX {
-            let grown = self.listings.grow(self.node.monotonic(), &mut self.reserved, self.bytes);
-            return grown.map_err(|_| large_response_busy());
-        }
-        let limit = limits::LISTING_BYTES_MAX >> 20;
-        Err(QueryError {
-            core: None,
-            why: format!("the result exceeds {limit} MiB; narrow the search by name or address"),
-        })
     }
 }

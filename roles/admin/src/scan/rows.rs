@@ -1,27 +1,19 @@
-//! Reads one page of matching rows from this node's cores.
+//! The services, registrations and connections of this node that match an operator's search.
 
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::{
     ConnectionRow, DatumRow, PageCursor, Query, QueryResult, RegistrationRow, ResultPage,
     Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::gather::unexpected_answer;
+use super::address::AddressSearch;
+use super::page::{self, Page, Table, convert};
+use super::registration::{Registration, RegistrationKind};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{ScanPosition, ScanRequest, ScanTable};
-use crate::survey::address::AddressSearch;
-use crate::survey::registration::{Registration, RegistrationKind};
-
-/// Some rows of a node.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct ScanPage {
-    pub(super) rows: Vec<ScanRow>,
-    /// `None` after the last page.
-    pub(super) next: Option<ScanPosition>,
-}
+use crate::peer_query::{ScanRequest, ScanTable};
 
 /// A row of any table.
 #[derive(Serialize, Deserialize)]
@@ -41,8 +33,8 @@ impl ScanRow {
             | Self::Subscribed(SubscribedRow { data_info_id, .. }) => id_bytes(data_info_id),
             Self::Registration(_, registration) => registration.bytes(),
             Self::Connection(row) => {
-                let labels = row.client_info.labels.iter();
-                let labels = labels.map(|(name, value)| name.len() + value.len());
+                let labels =
+                    row.client_info.labels.iter().map(|(name, value)| name.len() + value.len());
                 labels.sum::<usize>() + row.app.as_deref().map_or(0, str::len)
             }
         }
@@ -53,49 +45,17 @@ fn id_bytes(id: &DataInfoId) -> usize {
     id.data_id().len() + id.instance_id().len() + id.group().len()
 }
 
-/// The next page. It ends after a fixed number of queries to the cores, so it may be empty.
-pub(crate) async fn local_page(
+/// Reads one page, for this node or for another.
+pub(crate) async fn read(
     node: &dyn AdminNode,
     request: &ScanRequest,
-) -> Result<ScanPage, QueryError> {
-    let (selector, cores) = (RowSelector::new(node, request), node.facts().cores);
-    let (mut rows, mut bytes, mut from) = (Vec::new(), 0, request.from.clone());
-    for _ in 0..limits::LISTING_PAGE_QUERIES_MAX {
-        if from.core >= cores || bytes >= limits::LISTING_PAGE_BYTES {
-            break;
-        }
-        let core = CoreId(from.core);
-        let answer = node.query_core(core, query(request.table, from.after));
-        let slice = selector.select(answer.await?);
-        let slice = slice.map_err(|other| unexpected_answer(core, &other))?;
-        for row in slice.rows {
-            bytes += row.bytes() + limits::LISTING_ROW_BYTES;
-            rows.push(row);
-        }
-        from = ScanPosition {
-            core: core.0 + u16::from(slice.next.is_none()),
-            after: slice.next.unwrap_or_default(),
-        };
-    }
-    let next = (from.core < cores).then_some(from);
-    Ok(ScanPage { rows, next })
-}
-
-fn query(table: ScanTable, after: PageCursor) -> Query {
-    let selection = Selection::All;
-    match table {
-        ScanTable::Datums => Query::Datums { after },
-        ScanTable::Subscribed => Query::Subscribed { after },
-        ScanTable::Listed => Query::StoredPublishers { selection, after },
-        ScanTable::Publishers => Query::Publishers { selection, after },
-        ScanTable::Subscribers => Query::Subscribers { selection, after },
-        ScanTable::Watchers => Query::Configurators { selection, after },
-        ScanTable::Connections => Query::Connections { address: None, after },
-    }
+) -> Result<Page<ScanRow>, QueryError> {
+    page::fill(node, RowSelector::new(node, request), request.from.clone()).await
 }
 
 struct RowSelector<'a> {
     node: &'a dyn AdminNode,
+    table: ScanTable,
     named: &'a str,
     address: Option<AddressSearch>,
     /// This node's id and its slot table, if the rows are stored data. A node may still have old
@@ -110,38 +70,11 @@ impl<'a> RowSelector<'a> {
         let table = node.slot_table().filter(|_| is_stored);
         Self {
             node,
+            table: request.table,
             named: &request.filter.named,
             address: address.map(AddressSearch::new),
             holder: table.and_then(|table| Some((node.cluster()?.node, table))),
         }
-    }
-
-    /// The matching rows of a core's answer. An answer of another kind is returned unchanged.
-    fn select(&self, answer: QueryResult) -> Result<ResultPage<ScanRow>, Box<QueryResult>> {
-        Ok(match answer {
-            QueryResult::Datums(slice) => convert(slice, |row| {
-                let is_match = self.has_service(&row.data_info_id);
-                is_match.then_some(ScanRow::Datum(row))
-            }),
-            QueryResult::Subscribed(slice) => convert(slice, |row| {
-                let is_match = self.has_service(&row.data_info_id);
-                is_match.then_some(ScanRow::Subscribed(row))
-            }),
-            QueryResult::Publishers(slice) => convert(slice, |row| self.publisher(row)),
-            QueryResult::Subscribers(slice) => convert(slice, |row| {
-                let scope = Some(row.scope.as_str());
-                self.consumer(RegistrationKind::Subscriber, &row.registration, scope)
-            }),
-            QueryResult::Configurators(slice) => convert(slice, |row| {
-                self.consumer(RegistrationKind::Watcher, &row.registration, None)
-            }),
-            QueryResult::Connections(slice) => convert(slice, |row| {
-                let mut search = self.address.iter();
-                let is_match = search.all(|it| it.matches_client(row.address));
-                is_match.then(|| ScanRow::Connection(Box::new(row)))
-            }),
-            other => return Err(Box::new(other)),
-        })
     }
 
     fn has_service(&self, id: &DataInfoId) -> bool {
@@ -184,6 +117,50 @@ impl<'a> RowSelector<'a> {
     }
 }
 
-fn convert<T>(slice: ResultPage<T>, select: impl Fn(T) -> Option<ScanRow>) -> ResultPage<ScanRow> {
-    ResultPage { rows: slice.rows.into_iter().filter_map(select).collect(), next: slice.next }
+impl Table for RowSelector<'_> {
+    type Row = ScanRow;
+
+    fn query(&self, after: PageCursor) -> Query {
+        let selection = Selection::All;
+        match self.table {
+            ScanTable::Datums => Query::Datums { after },
+            ScanTable::Subscribed => Query::Subscribed { after },
+            ScanTable::Listed => Query::StoredPublishers { selection, after },
+            ScanTable::Publishers => Query::Publishers { selection, after },
+            ScanTable::Subscribers => Query::Subscribers { selection, after },
+            ScanTable::Watchers => Query::Configurators { selection, after },
+            ScanTable::Connections => Query::Connections { address: None, after },
+        }
+    }
+
+    fn select(&self, answer: QueryResult) -> Result<ResultPage<ScanRow>, Box<QueryResult>> {
+        Ok(match answer {
+            QueryResult::Datums(slice) => convert(slice, |row| {
+                let is_match = self.has_service(&row.data_info_id);
+                is_match.then_some(ScanRow::Datum(row))
+            }),
+            QueryResult::Subscribed(slice) => convert(slice, |row| {
+                let is_match = self.has_service(&row.data_info_id);
+                is_match.then_some(ScanRow::Subscribed(row))
+            }),
+            QueryResult::Publishers(slice) => convert(slice, |row| self.publisher(row)),
+            QueryResult::Subscribers(slice) => convert(slice, |row| {
+                let scope = Some(row.scope.as_str());
+                self.consumer(RegistrationKind::Subscriber, &row.registration, scope)
+            }),
+            QueryResult::Configurators(slice) => convert(slice, |row| {
+                self.consumer(RegistrationKind::Watcher, &row.registration, None)
+            }),
+            QueryResult::Connections(slice) => convert(slice, |row| {
+                let mut search = self.address.iter();
+                let is_match = search.all(|it| it.matches_client(row.address));
+                is_match.then(|| ScanRow::Connection(Box::new(row)))
+            }),
+            other => return Err(Box::new(other)),
+        })
+    }
+
+    fn bytes(row: &ScanRow) -> usize {
+        row.bytes() + limits::LISTING_ROW_BYTES
+    }
 }

@@ -13,35 +13,33 @@ use rollcall_core::limits;
 use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, listed_instances};
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::publisher::Publisher;
-use rollcall_core::protocol::nacos::tools::instance_id;
-use rollcall_core::protocol::nacos::{Instance, ServiceSettings, Visibility};
-use rollcall_core::query::names::{ByName, NameQuery};
+use rollcall_core::protocol::nacos::{Instance, Visibility};
+use rollcall_core::query::names::ByName;
 use rollcall_core::query::{PageCursor, Selection};
 use rollcall_io::executor::rt;
 
+use super::budget::{Pacer, core_failure, unavailable};
+use super::page::Page;
+use super::stored::{self, StoredRow};
 use crate::copies::{CopySources, OwnPublishers, lacking_slots};
 use crate::node::AdminNode;
-use crate::overrides;
-use crate::peer_query::{CatalogPeerQuery, PageRequest, PeerError, ScanFilter};
+use crate::peer_query::{CatalogPeerQuery, PageRequest, PeerError, ScanFilter, ScanPosition};
 use crate::peers::{ask, peer_queries};
 
-use super::context::{Context, Pacer, core_failure, unavailable};
-use super::directory;
-use super::pages::{self, ScanPage};
-
 peer_queries! {
-    Page(request: PageRequest) -> bincode(ScanPage) = Catalog(CatalogPeerQuery::Page(request));
+    NextPage(request: PageRequest) -> bincode(Page<StoredRow>)
+        = Catalog(CatalogPeerQuery::Page(request));
 }
 
 /// A pass over the services that have publishers.
-pub(super) struct Scan<'a, F> {
-    pub(super) pacer: &'a Pacer<'a>,
-    pub(super) filter: ScanFilter,
-    pub(super) is_wanted: &'a dyn Fn(&DataInfoId) -> bool,
+pub(crate) struct SlotScan<'a, F> {
+    pub(crate) pacer: &'a Pacer<'a>,
+    pub(crate) filter: ScanFilter,
+    pub(crate) is_wanted: &'a dyn Fn(&DataInfoId) -> bool,
     /// Which instances `reduce` gets. With `None`, only names are read.
-    pub(super) instances: Option<Visibility>,
+    pub(crate) instances: Option<Visibility>,
     /// Turns the instances of a service into what is kept of them. It may run twice for a service.
-    pub(super) reduce: F,
+    pub(crate) reduce: F,
 }
 
 /// What one node returned.
@@ -51,8 +49,8 @@ struct SourceResult<T> {
     lost: BTreeSet<Slot>,
 }
 
-impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F> {
-    pub(super) async fn run(self) -> Result<BTreeMap<ByName, T>, Refusal> {
+impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> SlotScan<'_, F> {
+    pub(crate) async fn run(self) -> Result<BTreeMap<ByName, T>, Refusal> {
         let node = self.pacer.node;
         let own = OwnPublishers::read(node, Selection::All).await.map_err(core_failure)?;
         let mut found = BTreeMap::new();
@@ -133,14 +131,14 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
             filter: self.filter.clone(),
             has_publishers: self.instances.is_some(),
             slots,
-            start: (0, PageCursor::Start),
+            start: ScanPosition::default(),
         };
         let (mut services, mut lost) = (Vec::new(), BTreeSet::new());
         let mut current: Option<(DataInfoId, Vec<EffectiveInstance>)> = None;
         loop {
-            let page: ScanPage = match peer {
-                None => pages::read(node, &request).await.map_err(core_failure)?,
-                Some(peer) => match sources.ask(peer, Page(request.clone())).await {
+            let page = match peer {
+                None => stored::read(node, &request).await.map_err(core_failure)?,
+                Some(peer) => match sources.ask(peer, NextPage(request.clone())).await {
                     Ok(page) => page,
                     Err(PeerError::TimedOut) => return Ok(None),
                     Err(_) => {
@@ -199,7 +197,8 @@ pub(crate) async fn remote_publishers(
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
     let moving = || unavailable("the service is moving to another node");
     let (slot, row) = node.slot_of(service).ok_or_else(moving)?;
-    let (mut publishers, mut next) = (Vec::new(), Some((0, PageCursor::Start)));
+    let mut publishers = Vec::new();
+    let mut next = Some(ScanPosition::default());
     while let Some(start) = next {
         let request = PageRequest {
             filter: ScanFilter {
@@ -210,8 +209,8 @@ pub(crate) async fn remote_publishers(
             slots: Some(BTreeSet::from([slot])),
             start,
         };
-        let page = ask(node, row.owner, Page(request)).await;
-        let page = page.map_err(|_| silent(node, row.owner))?;
+        let page =
+            ask(node, row.owner, NextPage(request)).await.map_err(|_| silent(node, row.owner))?;
         if !page.lost.is_empty() {
             return Err(moving());
         }
@@ -241,9 +240,9 @@ pub(crate) async fn has_all_slots(node: &dyn AdminNode, peers: &[NodeId]) -> boo
             filter: ScanFilter::default(),
             has_publishers: false,
             slots: Some(lacking.clone()),
-            start: (u16::MAX, PageCursor::Start),
+            start: ScanPosition { core: u16::MAX, after: PageCursor::Start },
         };
-        if let Ok(page) = sources.ask(peer, Page(request)).await {
+        if let Ok(page) = sources.ask(peer, NextPage(request)).await {
             lacking = page.lost;
         }
     }
@@ -257,132 +256,8 @@ fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {
 }
 
 /// The instances that a Nacos client would get if all were enabled.
-fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
-    let seen = instances.into_iter();
-    let seen = seen.filter_map(|it| it.seen_by(visibility, true));
+pub(crate) fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
+    let seen = instances.into_iter().filter_map(|it| it.seen_by(visibility, true));
     let listed = listed_instances(seen.collect());
     listed.into_iter().map(|it| it.instance).collect()
-}
-
-/// Selects the services of one namespace, or of all.
-pub(super) fn in_namespace(namespace: Option<&str>) -> ScanFilter {
-    ScanFilter { instance_id: namespace.map(|it| instance_id(it).to_owned()), data_id: None }
-}
-
-/// The services that have stored settings.
-pub(super) fn created(node: &dyn AdminNode) -> Vec<DataInfoId> {
-    let settings = node.meta();
-    let stored = settings.values_in(ServiceSettings::STORAGE_GROUP);
-    let services = stored.filter_map(|(id, _)| ServiceSettings::service(id));
-    services.collect()
-}
-
-/// The wanted services that have publishers or were created.
-pub(super) async fn service_ids(
-    context: &Context<'_>,
-    namespace: Option<&str>,
-    is_wanted: &dyn Fn(&DataInfoId) -> bool,
-) -> Result<BTreeMap<ByName, ()>, Refusal> {
-    if let Some(namespace) = namespace
-        && let Some(found) = directory::first_names(
-            context.node,
-            NameQuery::new(instance_id(namespace), None),
-            created(context.node),
-        )
-        .await
-    {
-        return wanted(context, found.names.into_keys(), is_wanted).await;
-    }
-    let filter = in_namespace(namespace);
-    let mut ids = published(&context.pacer, filter.clone(), is_wanted).await?;
-    for id in created(context.node) {
-        if filter.matches(&id) && is_wanted(&id) {
-            ids.insert(ByName(id), ());
-        }
-        context.pace().await?;
-    }
-    Ok(ids)
-}
-
-/// The wanted services that have publishers.
-pub(super) async fn published(
-    pacer: &Pacer<'_>,
-    filter: ScanFilter,
-    is_wanted: &dyn Fn(&DataInfoId) -> bool,
-) -> Result<BTreeMap<ByName, ()>, Refusal> {
-    let scan = Scan {
-        pacer,
-        filter,
-        is_wanted,
-        instances: None,
-        reduce: async |_: &DataInfoId, _: Vec<Instance>| Ok::<_, Refusal>(()),
-    };
-    scan.run().await
-}
-
-/// Filters names in slices.
-pub(super) async fn wanted(
-    context: &Context<'_>,
-    names: impl Iterator<Item = ByName>,
-    is_wanted: &dyn Fn(&DataInfoId) -> bool,
-) -> Result<BTreeMap<ByName, ()>, Refusal> {
-    let mut ids = BTreeMap::new();
-    for name in names {
-        if is_wanted(&name.0) {
-            ids.insert(name, ());
-        }
-        context.pace().await?;
-    }
-    Ok(ids)
-}
-
-/// Reduces the instances of each of these services, which are in one namespace.
-pub(super) async fn reduce_each<T>(
-    context: &Context<'_>,
-    ids: &[DataInfoId],
-    reduce: impl AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>,
-) -> Result<Vec<T>, Refusal> {
-    let (node, mut results) = (context.node, Vec::new());
-    while let Some(id) = ids.get(results.len())
-        && ids.len() <= limits::CATALOG_LOOKUPS_MAX
-    {
-        let started = node.monotonic();
-        match overrides::instances_of(node, id, None).await {
-            Ok(instances) => {
-                results.push(reduce(id, listed(context.request.visibility, instances)).await?)
-            }
-            // A scan reads a large service in pages, and waits for one that is moving.
-            Err(_) if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT => break,
-            Err(refusal) => return Err(refusal),
-        }
-        context.pace().await?;
-    }
-    let rest = &ids[results.len()..];
-    let Some(first) = rest.first() else {
-        return Ok(results);
-    };
-    let mut wanted = BTreeSet::new();
-    for id in rest {
-        wanted.insert(id);
-        context.pace().await?;
-    }
-    let scan = Scan {
-        pacer: &context.pacer,
-        filter: ScanFilter {
-            instance_id: Some(first.instance_id().to_owned()),
-            data_id: (rest.len() == 1).then(|| first.data_id().to_owned()),
-        },
-        is_wanted: &|id| wanted.contains(id),
-        instances: Some(context.request.visibility),
-        reduce: &reduce,
-    };
-    let mut found = scan.run().await?;
-    for id in rest {
-        results.push(match found.remove(&ByName(id.clone())) {
-            Some(reduced) => reduced,
-            None => reduce(id, Vec::new()).await?,
-        });
-        context.pace().await?;
-    }
-    Ok(results)
 }

@@ -1,89 +1,72 @@
-//! Reads one page of the services that this node stores, for itself or for another node.
+//! The services that this node stores in some slots, with or without their publishers.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::Slot;
-use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::publisher::Publisher;
-use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
-use serde::{Deserialize, Serialize};
+use rollcall_core::query::{PageCursor, Query, QueryResult, ResultPage, Selection};
 
+use super::page::{self, Page, Table, convert};
 use crate::copies::lacking_slots;
-use crate::gather::unexpected_answer;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::PageRequest;
 
-/// A service and one of its publishers, or `None` if only names were requested.
-pub(super) type PageRow = (DataInfoId, Option<Arc<Publisher>>);
+/// A service and one of its publishers, or `None` if only names were requested. The rows of one
+/// service follow each other, also across pages.
+pub(super) type StoredRow = (DataInfoId, Option<Arc<Publisher>>);
 
-/// The answer to a [`PageRequest`].
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct ScanPage {
-    /// The rows of one service follow each other, also across pages.
-    pub(super) rows: Vec<PageRow>,
-    /// The start of the next page.
-    pub(super) next: Option<(u16, PageCursor)>,
-    /// The requested slots that this node did not have all the while. Their rows may be incomplete.
-    pub(super) lost: BTreeSet<Slot>,
-}
-
-/// Collects slices from the cores until the page is full.
-pub(super) async fn read(
+/// Reads one page, for this node or for another.
+pub(crate) async fn read(
     node: &dyn AdminNode,
     request: &PageRequest,
-) -> Result<ScanPage, QueryError> {
-    let (cores, table) = (node.facts().cores, node.slot_table());
-    let is_selected = |id: &DataInfoId| {
-        let slot = table.as_ref().map(|table| table.slot_of(id));
-        let slots = request.slots.as_ref().zip(slot);
-        request.filter.matches(id) && slots.is_none_or(|(slots, slot)| slots.contains(&slot))
-    };
-    let mut page = ScanPage {
-        rows: Vec::new(),
-        next: Some(request.start.clone()),
-        lost: lacking_slots(node, request.slots.as_ref()).await?,
-    };
-    let (until, mut bytes) = (node.monotonic() + limits::CATALOG_PAGE_TIME, 0);
-    while let Some((core, after)) = page.next.take().filter(|(core, _)| *core < cores) {
-        let (rows, next) = read_slice(node, CoreId(core), after, request.has_publishers).await?;
-        for (id, publisher) in rows.into_iter().filter(|(id, _)| is_selected(id)) {
-            bytes += id.len() + publisher.as_ref().map_or(0, |it| it.weight());
-            page.rows.push((id, publisher));
-        }
-        page.next = Some(next.map_or((core + 1, PageCursor::Start), |next| (core, next)));
-        if bytes >= limits::CATALOG_PAGE_BYTES || node.monotonic() >= until {
-            break;
-        }
-    }
-    page.lost.extend(lacking_slots(node, request.slots.as_ref()).await?);
-    Ok(page)
+) -> Result<Page<StoredRow>, QueryError> {
+    let table = StoredServices { request, slot_table: node.slot_table() };
+    let mut lost = lacking_slots(node, request.slots.as_ref()).await?;
+    let page = page::fill(node, table, request.start.clone()).await?;
+    lost.extend(lacking_slots(node, request.slots.as_ref()).await?);
+    Ok(Page { lost, ..page })
 }
 
-async fn read_slice(
-    node: &dyn AdminNode,
-    core: CoreId,
-    after: PageCursor,
-    has_publishers: bool,
-) -> Result<(Vec<PageRow>, Option<PageCursor>), QueryError> {
-    let query = if has_publishers {
-        let selection = Selection::All;
-        Query::StoredPublishers { selection, after }
-    } else {
-        Query::Datums { after }
-    };
-    match node.query_core(core, query).await? {
-        QueryResult::Publishers(slice) => {
-            let rows = slice.rows.into_iter();
-            let rows = rows.map(|row| (row.data_info_id, Some(row.publisher)));
-            Ok((rows.collect(), slice.next))
+struct StoredServices<'a> {
+    request: &'a PageRequest,
+    slot_table: Option<SlotTable>,
+}
+
+impl StoredServices<'_> {
+    fn is_selected(&self, id: &DataInfoId) -> bool {
+        let slots = self.request.slots.as_ref().zip(self.slot_table.as_ref());
+        self.request.filter.matches(id)
+            && slots.is_none_or(|(slots, table)| slots.contains(&table.slot_of(id)))
+    }
+}
+
+impl Table for StoredServices<'_> {
+    type Row = StoredRow;
+
+    fn query(&self, after: PageCursor) -> Query {
+        if self.request.has_publishers {
+            Query::StoredPublishers { selection: Selection::All, after }
+        } else {
+            Query::Datums { after }
         }
-        QueryResult::Datums(slice) => {
-            let rows = slice.rows.into_iter().filter(|row| row.publishers > 0);
-            let rows = rows.map(|row| (row.data_info_id, None));
-            Ok((rows.collect(), slice.next))
+    }
+
+    fn select(&self, answer: QueryResult) -> Result<ResultPage<StoredRow>, Box<QueryResult>> {
+        match answer {
+            QueryResult::Publishers(slice) => Ok(convert(slice, |row| {
+                let is_match = self.is_selected(&row.data_info_id);
+                is_match.then_some((row.data_info_id, Some(row.publisher)))
+            })),
+            QueryResult::Datums(slice) => Ok(convert(slice, |row| {
+                let is_match = row.publishers > 0 && self.is_selected(&row.data_info_id);
+                is_match.then_some((row.data_info_id, None))
+            })),
+            other => Err(Box::new(other)),
         }
-        other => Err(unexpected_answer(core, &other)),
+    }
+
+    fn bytes((id, publisher): &StoredRow) -> usize {
+        id.len() + publisher.as_ref().map_or(0, |it| it.weight())
     }
 }

@@ -11,12 +11,11 @@ use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::nacos::tools;
 use serde::{Deserialize, Serialize};
 
-use super::address::AddressSearch;
 use super::health::{self, HealthFilter, cluster_health};
-use super::scan::{ClusterScan, ResultBudget, ScanRow};
 use super::services::ServiceSummary;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
+use crate::scan::{AddressSearch, NodeScan, ResultBudget, ScanRow};
 
 /// The number of matching providers that are kept for each service.
 const PROVIDERS_MAX: usize = 3;
@@ -209,7 +208,7 @@ impl<'a> ServiceListing<'a> {
             named: named.cloned().unwrap_or_default(),
             address: search.address.clone(),
         };
-        let mut scan = ClusterScan::new(node, filter);
+        let mut scan = NodeScan::new(node, filter);
         let mut found = Matches::new();
         let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
         let by_address = address.as_ref().map(|_| ScanTable::Listed);

@@ -22,7 +22,7 @@ impl Control {
                 ControlResponse::Catalog(admin::catalog::answer(&*self, &request).await)
             }
             ControlRequest::Resolve(names) => {
-                ControlResponse::Resolve(admin::services_named(self as _, names).await?)
+                ControlResponse::Resolve(admin::dns_names::resolve(self as _, names).await?)
             }
             ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
             ControlRequest::Config(request) => {

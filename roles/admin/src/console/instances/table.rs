@@ -14,8 +14,8 @@ use rollcall_core::query::contains_ignoring_case;
 use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
 use crate::console::paths::INSTANCE;
 use crate::console::{PageContext, figures, parts};
-use crate::survey::scan::ResultBudget;
-use crate::{catalog, overrides};
+use crate::overrides;
+use crate::scan::{ResultBudget, remote_publishers};
 
 /// The number of metadata entries in a row.
 const METADATA_ENTRIES_MAX: usize = 8;
@@ -105,7 +105,7 @@ async fn find(
     let node = context.node;
     let publishers = match overrides::publishers(node, service, None).await {
         Err(refusal) if refusal.kind == RefusalKind::TooLarge => {
-            catalog::remote_publishers(node, service).await?
+            remote_publishers(node, service).await?
         }
         publishers => publishers?,
     };

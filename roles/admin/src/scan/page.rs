@@ -1,0 +1,90 @@
+//! Fills one page of any table from this node's cores.
+
+use std::collections::BTreeSet;
+
+use rollcall_core::cluster::slots::Slot;
+use rollcall_core::limits;
+use rollcall_core::model::names::CoreId;
+use rollcall_core::query::{PageCursor, Query, QueryResult, ResultPage};
+use serde::{Deserialize, Serialize};
+
+use crate::gather::unexpected_answer;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::ScanPosition;
+
+/// The selected rows of a table of which every core has a part.
+pub(super) trait Table {
+    type Row;
+
+    /// The query for a core's next slice.
+    fn query(&self, after: PageCursor) -> Query;
+
+    /// The matching rows of a core's answer. An answer of another kind is returned unchanged.
+    fn select(&self, answer: QueryResult) -> Result<ResultPage<Self::Row>, Box<QueryResult>>;
+
+    /// About the size of a row in a message.
+    fn bytes(row: &Self::Row) -> usize;
+}
+
+/// Some rows of a node. The names and the order of the fields are part of the link protocol.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Page<R> {
+    pub(super) rows: Vec<R>,
+    /// The start of the next page, or `None` after the last.
+    pub(super) next: Option<ScanPosition>,
+    /// The requested slots that the node did not have all the while. Their rows may be incomplete.
+    #[serde(default)]
+    pub(super) lost: BTreeSet<Slot>,
+}
+
+/// Collects slices until the page is full. A page also ends after a fixed time, so it may be empty
+/// although more rows follow.
+pub(super) async fn fill<T: Table>(
+    node: &dyn AdminNode,
+    table: T,
+    mut from: ScanPosition,
+) -> Result<Page<T::Row>, QueryError> {
+    let cores = node.facts().cores;
+    let until = node.monotonic() + limits::LISTING_PAGE_TIME;
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    while from.core < cores {
+        let core = CoreId(from.core);
+        let answer = node.query_core(core, table.query(from.after)).await?;
+        let slice = table.select(answer).map_err(|other| unexpected_answer(core, &other))?;
+        bytes += slice.rows.iter().map(T::bytes).sum::<usize>();
+        rows.extend(slice.rows);
+        from = match slice.next {
+            Some(after) => ScanPosition { core: core.0, after },
+            None => ScanPosition { core: core.0 + 1, after: PageCursor::Start },
+        };
+        if bytes >= limits::LISTING_PAGE_BYTES || node.monotonic() >= until {
+            break;
+        }
+    }
+    Ok(Page { rows, next: (from.core < cores).then_some(from), lost: BTreeSet::new() })
+}
+
+/// Converts the rows of a slice, and drops those for which `select` returns `None`.
+pub(super) fn convert<T, R>(
+    slice: ResultPage<T>,
+    select: impl Fn(T) -> Option<R>,
+) -> ResultPage<R> {
+    ResultPage { rows: slice.rows.into_iter().filter_map(select).collect(), next: slice.next }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_meta::database::encode;
+
+    use super::*;
+
+    #[test]
+    fn a_page_has_the_binary_layout_of_link_protocol_8() {
+        let next = Some(ScanPosition { core: 3, after: PageCursor::at(9) });
+        let page = Page { rows: vec!["row"], next, lost: BTreeSet::new() };
+
+        let expected = (vec!["row"], Some((3_u16, PageCursor::at(9))), BTreeSet::<Slot>::new());
+        assert_eq!(encode(&page), encode(&expected));
+    }
+}
