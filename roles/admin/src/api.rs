@@ -23,6 +23,7 @@ pub(super) mod nacos;
 pub(super) mod nodes;
 mod openness;
 pub mod peer_queries;
+mod rows;
 pub(super) mod search;
 pub(super) mod session;
 pub(super) mod session_nodes;

@@ -1,22 +1,16 @@
-//! Queries all cores of this node and aggregates or streams the results in bounded memory.
+//! Queries all cores of this node and aggregates the results in bounded memory.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use bytes::Bytes;
-use rollcall_base::config::SofaFormat;
-use rollcall_base::http::reply::{ApiError, JSON, typed_body};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, PageCursor, PublisherRow,
-    Query, QueryResult, RegistrationRow, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
+    Query, QueryResult, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::stats::Stats;
 use rollcall_core::support::transfer_memory::TransferReservation;
-use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
-use serde::Serialize;
 use serde_json::Value;
 
 use super::node::{AdminNode, ClusterFacts, QueryError};
@@ -207,144 +201,4 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::LackingSlots(_) => "slots",
     };
     QueryError { core: Some(core), why: format!("unexpected reply with {variant}") }
-}
-
-/// Writes a JSON response while it is being sent.
-pub(super) struct JsonStream {
-    pub(super) node: Rc<dyn AdminNode>,
-    pub(super) until: Instant,
-    sink: Sink,
-    buffer: Vec<u8>,
-    /// The error that aborts the response.
-    error: Option<QueryError>,
-    /// Whether the caller may see registration ids.
-    pub(super) shows_ids: bool,
-    /// The format of registrations.
-    pub(super) format: SofaFormat,
-}
-
-impl JsonStream {
-    /// Starts a JSON response whose body `write` produces incrementally.
-    pub(super) async fn respond<W>(
-        node: &Rc<dyn AdminNode>,
-        write: W,
-    ) -> Result<HttpResponse, ApiError>
-    where
-        W: AsyncFnOnce(&mut Self) -> Result<(), QueryError> + 'static,
-    {
-        let node = Rc::clone(node);
-        let body = HttpBody::produced(async move |sink| {
-            let mut out = Self {
-                until: deadline(&*node),
-                node,
-                sink,
-                buffer: Vec::new(),
-                error: None,
-                shows_ids: true,
-                format: SofaFormat::V5,
-            };
-            let written = write(&mut out).await;
-            let written = out.error.take().map_or(written, Err);
-            written.map_err(|error| {
-                tracing::warn!(target: "rollcall::admin::gather", unanswered = %error, "HTTP response aborted");
-                Interrupted(error.to_string())
-            })?;
-            out.sink.send(out.buffer.into()).await;
-            Ok(())
-        });
-        Ok(typed_body(JSON, body.await?))
-    }
-
-    /// Writes `text` without escaping it.
-    pub(super) async fn raw(&mut self, text: &str) {
-        self.buffer.extend_from_slice(text.as_bytes());
-        self.flush_if_full().await;
-    }
-
-    /// Serializes a value.
-    pub(super) async fn value(&mut self, value: &impl Serialize) {
-        serde_json::to_writer(&mut self.buffer, value)
-            .expect("strings, numbers and lists always serialize");
-        self.flush_if_full().await;
-    }
-
-    /// Fails if the response cannot be completed, so that no more rows are produced for it.
-    pub(super) fn check(&mut self) -> Result<(), QueryError> {
-        self.error.take().map_or(Ok(()), Err)
-    }
-
-    /// Replaces the registration's id with an alias, unless the caller may see ids.
-    pub(super) fn redact_id(&self, registration: &mut RegistrationRow) {
-        if !self.shows_ids {
-            registration.regist_id = registration.regist_id.alias();
-        }
-    }
-
-    /// Writes all rows, separated by commas and preceded by `before` if there are any. Returns
-    /// their number.
-    pub(super) async fn rows<T: PagedRow>(
-        &mut self,
-        before: &str,
-        query: impl Fn(PageCursor) -> Query,
-        write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<u64, QueryError> {
-        self.filtered_rows(before, query, |_| true, write).await
-    }
-
-    /// Like `rows`, for the rows that match a filter.
-    pub(super) async fn filtered_rows<T: PagedRow>(
-        &mut self,
-        before: &str,
-        query: impl Fn(PageCursor) -> Query,
-        filter: impl Fn(&T) -> bool,
-        mut write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<u64, QueryError> {
-        let node = Rc::clone(&self.node);
-        let (until, mut rows) = (self.until, 0);
-        for_each(&*node, until, query, async |row| {
-            if !filter(&row) {
-                return Ok(());
-            }
-            self.raw(if rows == 0 { before } else { "," }).await;
-            rows += 1;
-            write(self, row).await;
-            self.check()
-        })
-        .await?;
-        Ok(rows)
-    }
-
-    /// Writes all rows as a JSON array.
-    pub(super) async fn list<T: PagedRow>(
-        &mut self,
-        query: impl Fn(PageCursor) -> Query,
-        write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<(), QueryError> {
-        self.raw("[").await;
-        self.rows("", query, write).await?;
-        self.raw("]").await;
-        Ok(())
-    }
-
-    async fn flush_if_full(&mut self) {
-        if self.buffer.len() < limits::HTTP_CHUNK_BYTES {
-            return;
-        }
-        let mut chunk = Bytes::from(std::mem::take(&mut self.buffer));
-        // One publisher can expand to 50 MB of JSON, which a slow reader could pin for hours.
-        let is_long = chunk.len() > limits::HTTP_ROW_BYTES;
-        let permit = is_long.then(|| self.node.large_response_permit());
-        if matches!(permit, Some(None)) {
-            self.error = Some(large_response_busy());
-            return;
-        }
-        while !chunk.is_empty() && self.error.is_none() {
-            let next = chunk.split_to(chunk.len().min(limits::HTTP_ROW_BYTES));
-            self.sink.send(next).await;
-            self.node.yield_now().await;
-            if self.node.monotonic() >= self.until {
-                self.error = Some(too_slow());
-            }
-        }
-    }
 }

@@ -5,6 +5,7 @@ pub mod access;
 pub mod browser;
 pub mod history;
 pub mod instances;
+pub mod json_stream;
 pub mod params;
 pub mod reply;
 pub mod time;

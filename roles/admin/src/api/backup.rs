@@ -84,19 +84,18 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         .into_iter()
         .map(|off| DisabledClient { client: off.client, app: off.app.map(|app| app.to_string()) });
     chunked::respond(async move |out| {
-        out.write_list("{\"values\":[", values).await?;
-        out.write_list("],\"clientsOff\":[", clients).await?;
+        out.values("{\"values\":[", values).await;
+        out.values("],\"clientsOff\":[", clients).await;
         match &configs {
             // A release without configuration entries refuses even an empty section.
             Some(configs) if configs.is_empty() => {}
             Some(configs) => {
-                out.push("],\"configs\":[");
-                out.write_records(configs, |_| true).await?;
+                out.raw("],\"configs\":[").await;
+                chunked::write_records(out, configs, |_| true).await;
             }
-            None => out.write_list("],\"omitted\":[", ["configs"].iter()).await?,
+            None => out.values("],\"omitted\":[", ["configs"].iter()).await,
         }
-        out.push("]}");
-        Ok(())
+        out.raw("]}").await;
     })
     .await
 }

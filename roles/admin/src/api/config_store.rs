@@ -4,18 +4,19 @@ pub(crate) mod history;
 
 use std::sync::Arc;
 
+use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
-use rollcall_io::http::{HttpResponse, Interrupted};
+use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::ApiCall;
-use super::chunked::{self, ChunkedJson};
+use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
 use crate::config_store::import::{self, ImportAction};
 use crate::config_store::record::{self, ConfigRecord};
@@ -108,12 +109,12 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     chunked::respond(async move |out| write_entry(out, &entry).await).await
 }
 
-async fn write_entry(out: &mut ChunkedJson, entry: &ConfigEntry) -> Result<(), Interrupted> {
+async fn write_entry(out: &mut JsonStream<TimerPacing>, entry: &ConfigEntry) {
     let fields = EntryJson {
         encrypted_data_key: entry.data_key(),
         ..EntryJson::without_content(entry, true)
     };
-    out.write_with_content(&fields, entry.content()).await
+    out.object(&fields, &[("content", entry.content())]).await;
 }
 
 /// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
@@ -124,13 +125,14 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let found = search.run(node, &call.configs, limit).await;
     let rights = call.configs.clone();
     chunked::respond(async move |out| {
-        let entries = found.entries.iter();
-        let entries = entries.map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
-        out.write_list("{\"configs\":[", entries).await?;
-        out.push("],\"next\":");
-        out.push_value(&found.next);
-        out.push("}");
-        Ok(())
+        let entries = found
+            .entries
+            .iter()
+            .map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
+        out.values("{\"configs\":[", entries).await;
+        out.raw("],\"next\":").await;
+        out.value(&found.next).await;
+        out.raw("}").await;
     })
     .await
 }
@@ -146,8 +148,8 @@ pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
     chunked::respond(async move |out| {
         let (mut unreadable, mut elsewhere) = (0, 0);
-        out.push("{\"configs\":[");
-        let records = out.write_records(&store, |key| {
+        out.raw("{\"configs\":[").await;
+        let records = chunked::write_records(out, &store, |key| {
             if !(group.is_empty() || key.group() == group) || !rights.may_list(key) {
                 return false;
             }
@@ -156,11 +158,11 @@ pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
             unreadable += usize::from(is_here && !may_read);
             is_here && may_read
         });
-        records.await?;
-        out.push(&format!(
+        records.await;
+        out.raw(&format!(
             "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"stale\":{is_stale}}}"
-        ));
-        Ok(())
+        ))
+        .await;
     })
     .await
 }

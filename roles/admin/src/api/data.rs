@@ -17,9 +17,10 @@ use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection,
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
+use super::rows::RowResponse;
 use super::session::text_line;
 use super::{ApiCall, format, json as shape};
-use crate::gather::{self, JsonStream};
+use crate::gather;
 use crate::node::{AdminNode, QueryError, label};
 use crate::peers::{ask, peer_queries};
 
@@ -112,7 +113,7 @@ async fn write_datum(
     format: SofaFormat,
 ) -> Result<HttpResponse, ApiError> {
     let (id, data_center) = (datum.data_info_id, node.facts().data_center);
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         (out.shows_ids, out.format) = (shows_ids, format);
         out.raw("{").await;
         out.value(&data_center).await;
@@ -144,7 +145,7 @@ fn stored(of: Selection) -> impl Fn(PageCursor) -> Query {
 }
 
 /// Writes a publisher, keyed by its registration id.
-async fn write_entry(out: &mut JsonStream, mut row: PublisherRow) {
+async fn write_entry(out: &mut RowResponse, mut row: PublisherRow) {
     out.redact_id(&mut row.registration);
     out.value(&row.registration.regist_id.to_string()).await;
     out.raw(":").await;
@@ -172,7 +173,7 @@ pub(crate) async fn by_connection(
     let connections =
         params::bounded("connectId", connections.collect::<Result<Vec<_>, ApiError>>()?)?;
     let (shows_ids, format) = (call.may_see_ids(), node.facts().sofa_format);
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         (out.shows_ids, out.format) = (shows_ids, format);
         let mut rest = &connections[..];
         let mut before = "{";
@@ -190,7 +191,7 @@ pub(crate) async fn by_connection(
 /// Writes the publishers of as many leading connections as fit in memory, and returns their number
 /// and the remaining connections. One scan of the datums usually covers all of them.
 async fn write_first<'a>(
-    out: &mut JsonStream,
+    out: &mut RowResponse,
     connections: &'a [(String, SocketAddr)],
     before: &mut &'static str,
 ) -> Result<(usize, &'a [(String, SocketAddr)]), QueryError> {
@@ -243,7 +244,7 @@ struct GroupedPublishers {
 
 impl GroupedPublishers {
     async fn gather(
-        out: &JsonStream,
+        out: &RowResponse,
         connections: &[(String, SocketAddr)],
     ) -> Result<Self, QueryError> {
         let addresses = connections.iter().map(|(_, address)| *address);
@@ -327,10 +328,10 @@ pub(crate) async fn summary(
     node: &Rc<dyn AdminNode>,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    JsonStream::respond(node, async |out| {
+    RowResponse::respond(node, async |out| {
         out.raw("{").await;
         let query = |after| Query::Services { after };
-        let write = async |out: &mut JsonStream, row: DatumRow| {
+        let write = async |out: &mut RowResponse, row: DatumRow| {
             out.value(&row.data_info_id.to_string()).await;
             out.raw(&format!(":{}", row.publishers)).await;
         };
@@ -348,9 +349,9 @@ pub(crate) async fn data_info_ids(
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let data_center = node.facts().data_center;
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let query = |after| Query::Services { after };
-        let write = async |out: &mut JsonStream, row: DatumRow| {
+        let write = async |out: &mut RowResponse, row: DatumRow| {
             out.value(&format!("{data_center},{},{}", row.data_info_id, row.publishers)).await;
         };
         out.list(query, write).await

@@ -10,7 +10,7 @@ use rollcall_core::meta::{MetaState, RegistrationSide};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::gather::JsonStream;
+use super::rows::RowResponse;
 
 /// Whether the digests omit the subscribers at this address. SOFARegistry 5.4.2 does not store a
 /// blacklisted subscriber, and 6.x does.
@@ -25,7 +25,7 @@ pub(super) fn v6_url(host: &str, port: u16) -> Value {
 
 /// Writes a registration in the stream's format. `session` is the [`v6_url`] of its session node,
 /// or null if that is unknown.
-pub(super) async fn write(out: &mut JsonStream, registration: &impl Serialize, session: &Value) {
+pub(super) async fn write(out: &mut RowResponse, registration: &impl Serialize, session: &Value) {
     if out.format == SofaFormat::V5 {
         return out.value(registration).await;
     }

@@ -20,8 +20,9 @@ use rollcall_core::query::{
 use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
 
+use super::rows::RowResponse;
 use super::{ApiCall, discovery};
-use crate::gather::{self, JsonStream};
+use crate::gather;
 use crate::node::{AdminNode, QueryError};
 
 pub(crate) use moves::move_clients;
@@ -66,7 +67,7 @@ pub(crate) async fn show(
         NacosView::Cluster => Some(members(&**node, call).await?),
         _ => None,
     };
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         out.raw(prefix).await;
         match (view, scope) {
             (NacosView::Cluster, _) => out.value(&members).await,
@@ -77,7 +78,7 @@ pub(crate) async fn show(
             (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
                 let names = ClientNames::of(out, &of).await?;
                 let query = |after| Query::Subscribers { selection: of.clone(), after };
-                let write = async |out: &mut JsonStream, row: SubscriberRow| {
+                let write = async |out: &mut RowResponse, row: SubscriberRow| {
                     out.value(&names.subscriber(view, &row.registration)).await;
                 };
                 out.list(query, write).await?;
@@ -93,12 +94,12 @@ pub(crate) async fn show(
 
 /// Writes the publishers of this node's clients, and the persistent instances of a service that it owns.
 async fn publishers(
-    out: &mut JsonStream,
+    out: &mut RowResponse,
     view: NacosView,
     of: &Selection,
 ) -> Result<(), QueryError> {
     let names = ClientNames::of(out, of).await?;
-    let write = async |out: &mut JsonStream, row: PublisherRow| {
+    let write = async |out: &mut RowResponse, row: PublisherRow| {
         out.value(&names.publisher(view, &row)).await;
     };
     let registered = |after| Query::Publishers { selection: of.clone(), after };
@@ -172,9 +173,9 @@ fn all_connections(after: PageCursor) -> Query {
     Query::Connections { address, after }
 }
 
-async fn current(out: &mut JsonStream) -> Result<(), QueryError> {
+async fn current(out: &mut RowResponse) -> Result<(), QueryError> {
     out.raw("{").await;
-    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+    let write = async |out: &mut RowResponse, row: ConnectionRow| {
         out.value(&row.client_info.connection).await;
         out.raw(":").await;
         out.value(&connection(&row)).await;
@@ -184,9 +185,9 @@ async fn current(out: &mut JsonStream) -> Result<(), QueryError> {
     Ok(())
 }
 
-async fn clients(out: &mut JsonStream) -> Result<(), QueryError> {
+async fn clients(out: &mut RowResponse) -> Result<(), QueryError> {
     out.raw("[").await;
-    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+    let write = async |out: &mut RowResponse, row: ConnectionRow| {
         out.value(&row.client_info.connection).await;
     };
     out.filtered_rows("", all_connections, is_nacos, write).await?;
@@ -195,9 +196,9 @@ async fn clients(out: &mut JsonStream) -> Result<(), QueryError> {
 }
 
 /// Writes one connection, or null.
-async fn one(out: &mut JsonStream, address: SocketAddr) -> Result<(), QueryError> {
+async fn one(out: &mut RowResponse, address: SocketAddr) -> Result<(), QueryError> {
     let query = |after| Query::Connections { address: Some(address), after };
-    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+    let write = async |out: &mut RowResponse, row: ConnectionRow| {
         let address = canonical(row.address);
         let client = json!({
             "clientId": row.client_info.connection,

@@ -15,8 +15,8 @@ use rollcall_core::query::ConnectionRow;
 use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 
+use super::rows::RowResponse;
 use super::{ApiCall, json as shape};
-use crate::gather::JsonStream;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
 use crate::scan::registration::RegistrationList;
@@ -29,7 +29,7 @@ pub(crate) async fn services(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let search = ServiceSearch::from_params(&call.params)?;
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let listing = ServiceListing::find(&*node, &search).await?;
         out.raw("{\"services\":[").await;
@@ -97,7 +97,7 @@ pub(crate) async fn clients(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let address = call.params.value("address").unwrap_or_default().to_owned();
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let filter = RowFilter { named: String::new(), address };
         let mut scan = NodeScan::new(&*node, filter);
@@ -118,7 +118,7 @@ pub(crate) async fn clients(
 }
 
 async fn write_client(
-    out: &mut JsonStream,
+    out: &mut RowResponse,
     separator: &str,
     node: &str,
     row: &ConnectionRow,
@@ -138,7 +138,7 @@ async fn write_client(
     out.check()
 }
 
-async fn end(out: &mut JsonStream, silent: &[NodeRecord]) {
+async fn end(out: &mut RowResponse, silent: &[NodeRecord]) {
     out.raw(",\"silent\":").await;
     out.value(&labels(silent)).await;
     out.raw("}").await;

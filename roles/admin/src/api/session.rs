@@ -21,9 +21,10 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::rows::RowResponse;
 use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
-use crate::gather::{self, JsonStream};
+use crate::gather;
 use crate::node::{AdminNode, QueryError, label};
 use crate::overrides;
 use crate::peer_query::RegistrationKinds;
@@ -210,7 +211,7 @@ async fn registrations(
     remote: Vec<Value>,
     style: DigestStyle,
 ) -> Result<HttpResponse, ApiError> {
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let _reserved =
             gather::reserve_rows(&*out.node, remote.iter().map(gather::json_memory_bytes).sum())?;
         (out.shows_ids, out.format) = (style.shows_ids, style.format);
@@ -226,7 +227,7 @@ async fn registrations(
             let is_shown = |row: &SubscriberRow| {
                 style.shows_subscribers(&*node, row.registration.address.ip())
             };
-            let write = async |out: &mut JsonStream, mut row: SubscriberRow| {
+            let write = async |out: &mut RowResponse, mut row: SubscriberRow| {
                 out.redact_id(&mut row.registration);
                 format::write(out, &shape::subscriber(&row), session).await;
             };
@@ -245,7 +246,7 @@ async fn registrations(
         if kinds.publishers {
             let query = |after| Query::Publishers { selection: of.clone(), after };
             let before = format!("{separator}\"PUB\":[");
-            let write = async |out: &mut JsonStream, row| write_publisher(out, row, session).await;
+            let write = async |out: &mut RowResponse, row| write_publisher(out, row, session).await;
             let is_shown = |row: &SharedPublisher| {
                 !style.persistent_ids.contains(&row.publisher.register_id.to_string())
             };
@@ -266,7 +267,7 @@ fn marked_instances(node: &dyn AdminNode, shared: &SharedPublisher) -> Vec<Effec
 }
 
 /// Writes a publisher with its marked instances.
-async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher, session: &Value) {
+async fn write_publisher(out: &mut RowResponse, shared: SharedPublisher, session: &Value) {
     let marked = marked_instances(&*out.node, &shared);
     let mut row = PublisherRow::from(shared);
     out.redact_id(&mut row.registration);
@@ -279,7 +280,7 @@ async fn close_list(
     rows: u64,
     others: Vec<&Value>,
     begin: &str,
-    out: &mut JsonStream,
+    out: &mut RowResponse,
     separator: &'static str,
 ) -> &'static str {
     if rows == 0 && others.is_empty() {
@@ -341,7 +342,7 @@ pub(crate) async fn data_info_ids(
     node: &Rc<dyn AdminNode>,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    JsonStream::respond(node, async |out| {
+    RowResponse::respond(node, async |out| {
         let query = |after| Query::DataInfoIds { after };
         out.list(query, async |out, row: DataInfoIdRow| {
             out.value(&row.data_info_id.to_string()).await
@@ -386,7 +387,7 @@ pub(crate) async fn data_info_ids_by_count(
     let mut tally = RegistrationCounts::default();
     tally.count(&**node, kinds).await?;
     let counts = tally.into_sorted()?;
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let _permit = permit;
         let mut before = "[";
         for (id, count) in counts {
@@ -486,12 +487,12 @@ pub(crate) async fn publishers_of(
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let remote =
         remote_registrations(&**node, reach, RegistrationKinds::parse("pub")?, &id).await?;
-    JsonStream::respond(node, async move |out| {
+    RowResponse::respond(node, async move |out| {
         let sizes = remote.iter().map(|(_, it)| gather::json_memory_bytes(it));
         let _reserved = gather::reserve_rows(&*out.node, sizes.sum())?;
         let query =
             |after| Query::Publishers { selection: Selection::DataInfoId(id.clone()), after };
-        let write = async |out: &mut JsonStream, row: PublisherRow| {
+        let write = async |out: &mut RowResponse, row: PublisherRow| {
             out.value(&PublisherSummary {
                 client_id: None,
                 source_address: params::canonical(row.registration.address).to_string(),
@@ -525,9 +526,9 @@ pub(crate) async fn connections(
     node: &Rc<dyn AdminNode>,
     _: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    JsonStream::respond(node, async |out| {
+    RowResponse::respond(node, async |out| {
         let query = |after| Query::Connections { address: None, after };
-        let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        let write = async |out: &mut RowResponse, row: ConnectionRow| {
             out.value(&params::canonical(row.address)).await;
         };
         out.list(query, write).await
@@ -542,9 +543,9 @@ pub(crate) async fn connection_details(
 ) -> Result<HttpResponse, ApiError> {
     let address = call.params.value("address");
     let address = address.map(|text| params::connection("address", text)).transpose()?;
-    JsonStream::respond(node, async move |out| -> Result<(), QueryError> {
+    RowResponse::respond(node, async move |out| -> Result<(), QueryError> {
         let query = |after| Query::Connections { address, after };
-        let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        let write = async |out: &mut RowResponse, row: ConnectionRow| {
             out.value(&shape::connection(&row)).await;
         };
         out.list(query, write).await

@@ -33,9 +33,8 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
             }
             row
         });
-        out.write_list("{\"versions\":[", rows).await?;
-        out.push(&format!("],\"next\":{},\"stale\":{is_stale}}}", json!(found.next)));
-        Ok(())
+        out.values("{\"versions\":[", rows).await;
+        out.raw(&format!("],\"next\":{},\"stale\":{is_stale}}}", json!(found.next))).await;
     })
     .await
 }
@@ -51,18 +50,17 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let loaded = versions::load(node, &call.configs, &key, id).await?;
     chunked::respond(async move |out| {
         let version = &loaded.version;
-        out.push_open(&describe(&version.summary()));
+        out.open_object(&describe(&version.summary()));
         for (name, side) in [("before", &version.before), ("after", &version.after)] {
-            out.push(&format!(",\"{name}\":"));
+            out.raw(&format!(",\"{name}\":")).await;
             match side {
-                Some(entry) => write_entry(out, entry).await?,
-                None => out.push("null"),
+                Some(entry) => write_entry(out, entry).await,
+                None => out.raw("null").await,
             }
         }
-        out.push(&format!(",\"stale\":{is_stale}}}"));
+        out.raw(&format!(",\"stale\":{is_stale}}}")).await;
         // The response holds the permit until here.
         drop(loaded);
-        Ok(())
     })
     .await
 }

@@ -14,7 +14,8 @@ use rollcall_core::support::transfer_memory::TransferReservation;
 use serde_json::{Value, json};
 
 use super::NacosView;
-use crate::gather::{self, JsonStream};
+use crate::api::rows::RowResponse;
+use crate::gather;
 use crate::node::QueryError;
 
 /// What a registration does not record about its connection.
@@ -31,7 +32,7 @@ pub(super) struct ClientNames {
 
 impl ClientNames {
     /// Looks up the clients that may hold the selected registrations.
-    pub(super) async fn of(out: &JsonStream, selection: &Selection) -> Result<Self, QueryError> {
+    pub(super) async fn of(out: &RowResponse, selection: &Selection) -> Result<Self, QueryError> {
         let address = match selection {
             Selection::Connections(all) if all.len() == 1 => all.first().copied(),
             _ => None,

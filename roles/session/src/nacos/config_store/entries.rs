@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::{ApiVersion, NacosHttpResult};
 
-use super::json_body::JsonBody;
+use super::json_body;
 use super::responses::{
     RESOURCE_NOT_FOUND, coded_response, success_response, summary, text_response, uncached,
     unless_empty,
@@ -54,7 +54,7 @@ impl ConfigStoreHandler {
                 Bytes::from_owner(Arc::<[u8]>::from(content)),
             )),
             ApiVersion::V2 => {
-                JsonBody::respond(true, async move |out| out.string(&content).await).await?
+                json_body::respond(true, async move |out| out.string(&content).await).await?
             }
             ApiVersion::V3 => {
                 let fields = json!({
@@ -152,7 +152,7 @@ async fn with_content(
     fields: Value,
     content: Arc<str>,
 ) -> Result<HttpResponse, Refusal> {
-    JsonBody::respond(api != ApiVersion::V1, async move |out| {
+    json_body::respond(api != ApiVersion::V1, async move |out| {
         out.object(&fields, &[("content", &content)]).await
     })
     .await

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
-use super::json_body::JsonBody;
+use super::json_body;
 use super::lists::page_start;
 use super::responses::{RESOURCE_NOT_FOUND, coded_response, text_response, uncached, unless_empty};
 use super::{ConfigOperation, ConfigStoreHandler, parameters};
@@ -43,7 +43,7 @@ impl ConfigStoreHandler {
         };
         let found =
             self.gateway.config_versions(request.caller, &parameters::name(request), query).await?;
-        JsonBody::respond(api != ApiVersion::V1, async move |out| {
+        json_body::respond(api != ApiVersion::V1, async move |out| {
             out.raw(&(page_start(page, found.total) + "[")).await;
             for (index, version) in found.versions.iter().enumerate() {
                 let mut fields = record(api, version);
@@ -84,7 +84,7 @@ impl ConfigStoreHandler {
                 ),
             }));
         };
-        JsonBody::respond(api != ApiVersion::V1, async move |out| {
+        json_body::respond(api != ApiVersion::V1, async move |out| {
             let _memory = memory;
             let mut fields = record(api, &version.summary());
             let contents = add_sides(&mut fields, &version, operation);

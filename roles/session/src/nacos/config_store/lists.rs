@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use rollcall_base::http::json_stream::JsonStream;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::{ConfigFilter, ConfigSearch};
 use rollcall_core::limits;
@@ -17,7 +18,7 @@ use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::ApiVersion;
 
 use super::ConfigStoreHandler;
-use super::json_body::JsonBody;
+use super::json_body::{self, ReaderPacing};
 use super::parameters::{self, group_parameter, text};
 use super::responses::summary;
 
@@ -57,7 +58,7 @@ impl ConfigStoreHandler {
         let page = parameters::page(request)?;
         let list = self.find_entries(request, filter, page).await?;
         // The page of v2 has no envelope.
-        JsonBody::respond(is_v3, async move |out| {
+        json_body::respond(is_v3, async move |out| {
             out.raw(&page_start(page, list.count)).await;
             list.write(out, !is_v3).await;
             out.raw("}").await;
@@ -72,8 +73,10 @@ impl ConfigStoreHandler {
         let filter =
             ConfigFilter { namespace: self.namespace_of(request), ..ConfigFilter::default() };
         let list = self.find_entries(request, filter, ALL).await?;
-        JsonBody::respond(list.api != ApiVersion::V1, async move |out| list.write(out, false).await)
-            .await
+        json_body::respond(list.api != ApiVersion::V1, async move |out| {
+            list.write(out, false).await
+        })
+        .await
     }
 
     async fn find_entries(
@@ -109,7 +112,7 @@ pub(super) fn page_start(page: ServicePage, count: usize) -> String {
 
 impl EntryList {
     /// Writes each entry as it is when its turn comes, unless it has been removed.
-    async fn write(&self, out: &mut JsonBody, has_content: bool) {
+    async fn write(&self, out: &mut JsonStream<ReaderPacing>, has_content: bool) {
         out.raw("[").await;
         let entries = self.keys.iter().filter_map(|key| self.gateway.configs().get(key).cloned());
         for (index, entry) in entries.enumerate() {
