@@ -57,8 +57,8 @@ pub const CONSOLE_SAMPLES_MAX: usize = 121;
 pub const CONSOLE_EVENTS_MAX: usize = 100;
 /// Maximum number of rows on a console page.
 pub const CONSOLE_ROWS_MAX: usize = 50;
-/// Maximum number of publishers, and separately of subscribers, that the console shows for one
-/// service.
+/// Maximum number of a service's publishers, of its subscribers, or of an entry's listeners in one
+/// response of a node. The console asks again for later ones.
 pub const CONSOLE_REGISTRATIONS_MAX: usize = 200;
 /// Number of recent changes that a core records to find the most frequently changing services: 64
 /// KiB.

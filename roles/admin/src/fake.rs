@@ -9,8 +9,10 @@ use std::time::Duration;
 use rollcall_base::process::release::Release;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_core::model::listeners::{ListenerList, ListenerRow};
 use rollcall_core::worker::client_move::ClientMove;
 
 use rollcall_core::meta::cluster::NodeRecord as Listed;
@@ -30,6 +32,7 @@ use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
 
+use super::api::peer_queries;
 use super::late_peers::LatePeers;
 use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
@@ -45,6 +48,8 @@ pub(super) struct FakeCore {
     pub(super) configurators: Vec<ConfiguratorRow>,
     pub(super) datums: Vec<DatumRow>,
     pub(super) connections: Vec<ConnectionRow>,
+    /// The listeners of every configuration entry.
+    pub(super) listeners: Vec<ListenerRow>,
     pub(super) stats: Stats,
 }
 
@@ -75,6 +80,8 @@ pub(super) struct FakeNode {
     pub(super) unapplied: RefCell<Vec<MetaCommand>>,
     /// What its peers answer, in the order of the queries; after that they do not respond.
     pub(super) peer_answers: RefCell<Vec<String>>,
+    /// A node that answers the queries to peers instead.
+    pub(super) peer: RefCell<Option<Rc<dyn AdminNode>>>,
     /// The config history, oldest first.
     pub(super) versions: RefCell<Vec<ConfigVersion>>,
 }
@@ -183,6 +190,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         unapplied: RefCell::default(),
         versions: RefCell::default(),
         peer_answers: RefCell::default(),
+        peer: RefCell::default(),
     }
 }
 
@@ -271,7 +279,7 @@ impl FakeNode {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) => unreachable!("the admin ports list no names by page"),
             Query::LackingSlots => QueryResult::LackingSlots(None),
-            Query::Listeners(..) => QueryResult::Listeners(Default::default()),
+            Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }
             | Query::StoredPublishers { selection: services, after } => {
@@ -363,6 +371,11 @@ impl FakeCore {
             stored_publishers: self.datums.iter().map(|datum| datum.publishers).sum(),
             awaiting_publishers: 0,
         }
+    }
+
+    fn listeners_from(&self, skipped: usize) -> ListenerList {
+        let slice = self.listeners.iter().skip(skipped).take(limits::CONSOLE_REGISTRATIONS_MAX);
+        ListenerList { count: self.listeners.len(), listeners: slice.cloned().collect() }
     }
 
     /// Each datum changes once a second.
@@ -497,7 +510,12 @@ impl AdminNode for Rc<FakeNode> {
         Box::pin(std::future::ready(None))
     }
 
-    fn query_peer(&self, _: NodeId, _: AdminPeerQuery) -> Pending<Result<Vec<u8>, PeerError>> {
+    fn query_peer(&self, _: NodeId, query: AdminPeerQuery) -> Pending<Result<Vec<u8>, PeerError>> {
+        if let Some(peer) = self.peer.borrow().clone() {
+            return Box::pin(async move {
+                peer_queries::answer(peer, query).await.ok_or(PeerError::Declined)
+            });
+        }
         let mut answers = self.peer_answers.borrow_mut();
         let answer = (!answers.is_empty()).then(|| answers.remove(0).into_bytes());
         Box::pin(std::future::ready(answer.ok_or(PeerError::TimedOut)))

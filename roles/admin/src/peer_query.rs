@@ -13,6 +13,7 @@ use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
 use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::model::listeners::ListenerState;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -54,7 +55,9 @@ impl AdminPeerQuery {
     pub fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(OverrideQuery::ReplicatedPublishers(..))
-            | Self::Console(Survey::Pressure) => 9,
+            | Self::Console(
+                Survey::Pressure | Survey::ServiceFrom(..) | Survey::ListenersAfter(..),
+            ) => 9,
             _ => ProtocolRange::SUPPORTED.lowest,
         }
     }
@@ -176,6 +179,10 @@ pub enum Survey {
     Listeners(ConfigKey),
     /// What limits the node at present.
     Pressure,
+    /// Like `Service`, without this many of the first publishers and subscribers.
+    ServiceFrom(DataInfoId, usize),
+    /// The first listeners of an entry in sorted order, or those that follow a position.
+    ListenersAfter(ConfigKey, Option<(ListenerState, SocketAddr)>),
 }
 
 /// Selects a page of connections. An empty field matches everything.

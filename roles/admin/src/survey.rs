@@ -19,12 +19,12 @@ use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::Name;
+use rollcall_core::model::names::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::node::AdminNode;
 use super::peer_query::{ConnectionFilter, PeerError, Survey};
-use super::peers::{PeerQuery, ask_all, peer_queries};
+use super::peers::{PeerQuery, ask, ask_all, peer_queries};
 use super::scan;
 use load::NodeLoad;
 
@@ -37,7 +37,10 @@ peer_queries! {
 pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
         Survey::Retired(..) => return None,
-        Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id).await.ok()?),
+        Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id, 0).await.ok()?),
+        Survey::ServiceFrom(id, skipped) => {
+            serde_json::to_vec(&service::local_service(node, id, *skipped).await.ok()?)
+        }
         Survey::Connections(filter) => {
             serde_json::to_vec(&connections::local_connections(node, filter).await.ok()?)
         }
@@ -52,6 +55,9 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         Survey::Listeners(key) => {
             serde_json::to_vec(&listeners::local_listeners(node, key).await.ok()?)
         }
+        Survey::ListenersAfter(key, after) => {
+            serde_json::to_vec(&listeners::local_page(node, key, *after).await.ok()?)
+        }
         Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
         Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
     };
@@ -64,6 +70,8 @@ pub(crate) struct SurveyResults<T> {
     pub(crate) by_node: Vec<(Name, T)>,
     /// The nodes that did not respond.
     pub(crate) unresponsive: Vec<Name>,
+    /// The peer of each result, or `None` for this node.
+    peers: Vec<Option<NodeId>>,
 }
 
 /// Asks all other session and data nodes at once. `local` computes this node's own result.
@@ -83,15 +91,39 @@ impl<T> SurveyResults<T> {
         others: Vec<(NodeRecord, Result<T, PeerError>)>,
     ) -> Self {
         let own_name = node.cluster().and_then(|it| it.name_of(it.node).cloned());
-        let others = others.into_iter().map(|(peer, it)| (peer.name, it.ok()));
-        let (mut by_node, mut unresponsive) = (Vec::new(), Vec::new());
-        for (name, result) in std::iter::once((own_name.unwrap_or_default(), own)).chain(others) {
+        let own = (None, own_name.unwrap_or_default(), own);
+        let others = others.into_iter().map(|(peer, it)| (Some(peer.id), peer.name, it.ok()));
+        let mut results = Self { by_node: Vec::new(), unresponsive: Vec::new(), peers: Vec::new() };
+        for (peer, name, result) in std::iter::once(own).chain(others) {
             match result {
-                Some(result) => by_node.push((name, result)),
-                None => unresponsive.push(name),
+                Some(result) => {
+                    results.by_node.push((name, result));
+                    results.peers.push(peer);
+                }
+                None => results.unresponsive.push(name),
             }
         }
-        Self { by_node, unresponsive }
+        results
+    }
+
+    /// Asks the node of the result at `index` for rows that its result lacks. If that fails, the
+    /// node is listed as unresponsive.
+    async fn ask_again<Q: PeerQuery, E>(
+        &mut self,
+        node: &dyn AdminNode,
+        index: usize,
+        query: Q,
+        local: impl Future<Output = Result<Q::Response, E>>,
+    ) -> Option<Q::Response> {
+        let response = match self.peers[index] {
+            Some(peer) => ask(node, peer, query).await.ok(),
+            None => local.await.ok(),
+        };
+        let (name, _) = &self.by_node[index];
+        if response.is_none() && !self.unresponsive.contains(name) {
+            self.unresponsive.push(name.clone());
+        }
+        response
     }
 }
 

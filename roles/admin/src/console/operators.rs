@@ -24,6 +24,7 @@ const VALUE_CHARS_MAX: usize = 2_000;
 const DISABLED: List = List::new("disabled", "disabledOffset");
 const PUBLISHERS: List = List::new("publishers", "publishersOffset");
 const SUBSCRIBERS: List = List::new("subscribers", "subscribersOffset");
+const KEYS: List = List::new("keys", "keysOffset");
 const VALUES: List = List::new("values", "valuesOffset");
 
 /// `/console/operators`.
@@ -37,7 +38,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         (instances::overrides_pane(context, &meta_state)?)
         (disabled_clients(context, &meta_state)?)
         (blacklist(context, meta_state.blacklist())?)
-        (keys(context, &meta_state))
+        (keys(context, &meta_state)?)
         (centers(context, &meta_state))
         (provided(context, &meta_state)?)
         (pane("Recent changes", None, &changes(context)))
@@ -122,21 +123,23 @@ fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup,
     } } })
 }
 
-fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
     let keys = AccessKey::all(meta_state);
     let is_open = keys.is_empty() && !context.requires_keys;
     let anonymous = keys.get(ANONYMOUS);
+    let rows = Vec::from_iter(&keys);
+    let (shown, links) = KEYS.page(context, &rows)?;
     let content = html! {
         @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service, and read and write every configuration entry." } }
         @if anonymous.is_some_and(|key| [&key.publish, &key.subscribe, &key.read_config, &key.write_config].iter().any(|it| !it.is_empty())) {
             p.notice { "Anyone, even without a key, has the permissions of " code { (ANONYMOUS) } "." }
         }
-        @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
+        @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide id=[(shown.len() < rows.len()).then_some(KEYS.name)] { table {
             thead { tr {
                 th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" }
                 th scope="col" { "May read config" } th scope="col" { "May write config" } th scope="col" { "Admin role" }
             } }
-            tbody { @for (name, key) in &keys { tr {
+            tbody { @for (name, key) in shown { tr {
                 th scope="row" { (name) }
                 td data-before="publishes" { @for pattern in &key.publish { code { (pattern) } " " } }
                 td data-before="subscribes to" { @for pattern in &key.subscribe { code { (pattern) } " " } }
@@ -145,8 +148,9 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
                 td { @if key.power() > AdminRole::Nothing { span.badge { (key.power().as_str()) } } }
             } } }
         } } }
+        (links)
     };
-    pane("Access keys", Some(keys.len()), &content)
+    Ok(pane("Access keys", Some(keys.len()), &content))
 }
 
 fn centers(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {

@@ -1,5 +1,7 @@
 //! Pages and filters a list. Each list has its own parameters, so a page can hold several.
 
+use std::ops::Range;
+
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits::CONSOLE_ROWS_MAX;
@@ -28,6 +30,7 @@ const SELECTORS: &[&str] = &[
     "overrides",
     "disabled",
     "values",
+    "keys",
 ];
 
 /// The parameters of one list. Its name must be among [`SELECTORS`].
@@ -45,32 +48,44 @@ impl List {
         Self { name, offset }
     }
 
-    /// The rows of the requested page, and links to the others. Beyond the end is the last page,
-    /// because a list can shrink while it is shown.
+    /// The rows of the requested page, and links to the others.
     pub(super) fn page<'r, T>(
         self,
         context: &PageContext<'_>,
         rows: &'r [T],
     ) -> Result<(&'r [T], Markup), ApiError> {
-        let offset = context.value(self.offset).map_or(Ok(0), str::parse::<usize>);
-        let offset = offset.map_err(|_| ApiError::Parameter {
-            name: self.offset,
-            why: "must be a number of rows".to_owned(),
-        })?;
-        let last = rows.len().saturating_sub(1) / CONSOLE_ROWS_MAX * CONSOLE_ROWS_MAX;
-        let start = if offset < rows.len() { offset } else { last };
-        let end = rows.len().min(start + CONSOLE_ROWS_MAX);
+        let (range, links) = self.range(context, rows.len())?;
+        Ok((&rows[range], links))
+    }
+
+    /// Like [`Self::page`], for `count` rows that have yet to be read. An offset beyond the end
+    /// selects the last page, because a list can shrink while it is shown.
+    pub(super) fn range(
+        self,
+        context: &PageContext<'_>,
+        count: usize,
+    ) -> Result<(Range<usize>, Markup), ApiError> {
+        let offset =
+            context.value(self.offset).map_or(Ok(0), str::parse::<usize>).map_err(|_| {
+                ApiError::Parameter {
+                    name: self.offset,
+                    why: "must be a number of rows".to_owned(),
+                }
+            })?;
+        let last = count.saturating_sub(1) / CONSOLE_ROWS_MAX * CONSOLE_ROWS_MAX;
+        let start = if offset < count { offset } else { last };
+        let end = count.min(start.saturating_add(CONSOLE_ROWS_MAX));
         let at = |offset: usize| self.link(context, &[(self.offset, &offset.to_string())]);
-        let [from, to, all] = [start + 1, end, rows.len()].map(|it| figures::count(it as u64));
-        let links = html! { @if end - start < rows.len() { nav.pages aria-label="Pagination" {
+        let [from, to, all] = [start + 1, end, count].map(|it| figures::count(it as u64));
+        let links = html! { @if end - start < count { nav.pages aria-label="Pagination" {
             span.soft { (from) "–" (to) " of " (all) }
             @if start > 0 {
                 a href=(at(0)) { "First page" }
                 a rel="prev" href=(at(start.saturating_sub(CONSOLE_ROWS_MAX))) { "Previous page" }
             }
-            @if end < rows.len() { a rel="next" href=(at(end)) { "Next page" } a href=(at(last)) { "Last page" } }
+            @if end < count { a rel="next" href=(at(end)) { "Next page" } a href=(at(last)) { "Last page" } }
         } } };
-        Ok((&rows[start..end], links))
+        Ok((start..end, links))
     }
 
     /// A whole list: a filter on the `text` of its rows if it is long, one page, and the links.

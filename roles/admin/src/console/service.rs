@@ -4,36 +4,20 @@ use maud::{Markup, html};
 use rollcall_base::http::params::data_info_id;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::time::utc;
-use rollcall_core::limits;
+use rollcall_core::meta::RegistrationSide;
 use rollcall_core::model::names::DataInfoId;
 
 use super::namespaces::Namespace;
 use super::paging::List;
 use super::{PageContext, figures, instances, link, parts, services, timeline};
-use crate::peer_query::Survey;
-use crate::peers::peer_queries;
-use crate::survey::service::{Registrant, ServiceDetail, local_service};
-use crate::survey::survey_cluster;
-
-peer_queries! {
-    Detail(of: DataInfoId) -> json(ServiceDetail) = Console(Survey::Service(of));
-}
+use crate::survey::service::{ClusterService, Registrant};
 
 /// `/console/service?id=&instances=&state=&offset=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
-    let survey = Detail(id.clone());
-    let results = survey_cluster(context.node, survey, local_service(context.node, &id)).await;
-    let mut whole = ServiceDetail::default();
-    for (_, detail) in results.by_node {
-        if detail.version > whole.version {
-            (whole.version, whole.publishers) = (detail.version, detail.publishers);
-            whole.listed = detail.listed;
-        }
-        whole.subscribers = whole.subscribers.saturating_add(detail.subscribers);
-        whole.consumers.extend(detail.consumers);
-    }
-    whole.consumers.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
+    let mut whole = ClusterService::find(context.node, &id).await;
+    let publishers = registrants(context, &PUBLISHERS, &mut whole).await?;
+    let subscribers = registrants(context, &SUBSCRIBERS, &mut whole).await?;
     let history = timeline::recent(context, &id).await;
     let instances = instances::section(context, &id).await?;
     Ok(html! {
@@ -41,7 +25,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         h1.name { (parts::name(id.data_id())) }
         @if context.value("done").is_some() { (parts::done_notice(0)) }
         (parts::live(2, html! {
-            (parts::unresponsive_notice(&results.unresponsive))
+            (parts::unresponsive_notice(whole.unresponsive()))
             p.facts {
                 span { b { (figures::count(whole.publishers)) } " " (if whole.publishers == 1 { "publisher" } else { "publishers" }) }
                 span { b { (figures::count(whole.subscribers)) } " " (if whole.subscribers == 1 { "subscriber" } else { "subscribers" }) }
@@ -50,8 +34,8 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             }
             (instances)
             (history)
-            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, None)?)
-            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, Some(whole.version))?)
+            (publishers)
+            (subscribers)
         }))
     })
 }
@@ -70,6 +54,7 @@ fn holder_names(context: &PageContext<'_>, id: &DataInfoId) -> Option<String> {
 /// The layout of the publisher or subscriber table: its title and first two columns.
 struct RegistrantTable {
     title: &'static str,
+    side: RegistrationSide,
     list: List,
     columns: [&'static str; 2],
     cells: fn(&Registrant) -> [Markup; 2],
@@ -77,6 +62,7 @@ struct RegistrantTable {
 
 const PUBLISHERS: RegistrantTable = RegistrantTable {
     title: "Publishers",
+    side: RegistrationSide::Publisher,
     list: List::new("publishers", "publishersOffset"),
     columns: ["Published data", "Application"],
     cells: |registrant| {
@@ -90,6 +76,7 @@ const PUBLISHERS: RegistrantTable = RegistrantTable {
 
 const SUBSCRIBERS: RegistrantTable = RegistrantTable {
     title: "Subscribers",
+    side: RegistrationSide::Subscriber,
     list: List::new("subscribers", "subscribersOffset"),
     columns: ["Application", "Scope"],
     cells: |registrant| {
@@ -109,26 +96,28 @@ impl Registrant {
     }
 }
 
-/// With the `version` of the list, the table also shows what each row has acknowledged.
-fn registrants(
+/// One page of a table. That of the subscribers also shows what each has acknowledged.
+async fn registrants(
     context: &PageContext<'_>,
-    side: &RegistrantTable,
-    visible: &[Registrant],
-    count: u64,
-    version: Option<i64>,
+    layout: &RegistrantTable,
+    service: &mut ClusterService<'_>,
 ) -> Result<Markup, ApiError> {
-    let (shown, links) = side.list.page(context, visible)?;
-    Ok(html! { section id=(side.list.name) {
-        h2 { (side.title) " " span.soft { (figures::count(count)) } }
-        @if count > visible.len() as u64 { p.soft { "Showing the first " (visible.len()) ". " code { "rollcall show" } " lists all." } }
-        @if visible.is_empty() { p.none { "None." } } @else {
+    let (count, version) = match layout.side {
+        RegistrationSide::Publisher => (service.publishers, None),
+        RegistrationSide::Subscriber => (service.subscribers, Some(service.version)),
+    };
+    let (range, links) = layout.list.range(context, service.row_count(layout.side))?;
+    let shown = service.rows(layout.side, range.clone()).await;
+    Ok(html! { section id=(layout.list.name) {
+        h2 { (layout.title) " " span.soft { (figures::count(count)) } }
+        @if range.is_empty() { p.none { "None." } } @else {
             div.wide { table {
                 thead { tr {
-                    @for column in side.columns { th scope="col" { (column) } }
+                    @for column in layout.columns { th scope="col" { (column) } }
                     th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
                     @if version.is_some() { th scope="col" { "Acknowledged" } }
                 } }
-                tbody { @for registrant in shown { (row(context, side, registrant, version)) } }
+                tbody { @for registrant in &shown { (row(context, layout, registrant, version)) } }
             } }
         }
         (links)
@@ -137,13 +126,13 @@ fn registrants(
 
 fn row(
     context: &PageContext<'_>,
-    side: &RegistrantTable,
+    layout: &RegistrantTable,
     registrant: &Registrant,
     version: Option<i64>,
 ) -> Markup {
     let address = registrant.address.to_string();
     let since_ms = u64::try_from(registrant.since_ms).unwrap_or_default();
-    let [first, second] = (side.cells)(registrant);
+    let [first, second] = (layout.cells)(registrant);
     html! { tr {
         th scope="row" { (first) }
         td { (second) }

@@ -1,6 +1,8 @@
 //! Every row of a long list in the console can be reached.
 
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::meta::{MetaCommand, namespaces};
+use rollcall_core::model::listeners::{ListenerRow, ListenerState};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::DatumRow;
 
@@ -55,6 +57,90 @@ fn instances_are_paged_in_address_order_and_filtered() {
     assert_eq!(port.get(&path("state=ill")).status, StatusCode::BAD_REQUEST);
 }
 
+/// Two nodes of a cluster. The second answers the queries of the first.
+fn cluster() -> [Rc<FakeNode>; 2] {
+    let [own, peer] = [golden(), golden()];
+    own.cluster.replace(Some(fake::two_nodes()));
+    own.peer.replace(Some(Rc::new(Rc::clone(&peer))));
+    [own, peer]
+}
+
+#[test]
+fn all_publishers_of_the_newest_list_are_paged() {
+    let [own, peer] = cluster();
+    {
+        let core = &mut peer.cores.borrow_mut()[0];
+        core.publishers = vec![core.publishers[0].clone(); 430];
+        for (n, publisher) in core.publishers.iter_mut().enumerate() {
+            publisher.boxes = vec![format!("value{n}")];
+        }
+        core.datums[0].publishers = 430;
+        core.datums[0].version += 1;
+    }
+
+    let path = format!("/console/service?id={ECHO}");
+    let found = numbers(&TestPort::of(&own, SESSION), &path, "<code>value");
+
+    assert_eq!(found, Vec::from_iter(0..430));
+}
+
+#[test]
+fn all_subscribers_of_all_nodes_are_paged() {
+    let [own, peer] = cluster();
+    for (node, apps) in [(&own, 0..230), (&peer, 230..510)] {
+        let subscribers = &mut node.cores.borrow_mut()[1].subscribers;
+        let mut subscriber = subscribers.remove(0);
+        for n in apps {
+            subscriber.registration.app = Some(format!("app{n}").as_str().into());
+            subscribers.push(subscriber.clone());
+        }
+    }
+
+    let path = format!("/console/service?id={ECHO}");
+    let found = numbers(&TestPort::of(&own, SESSION), &path, "\"row\">app");
+
+    assert_eq!(found, Vec::from_iter(0..510));
+}
+
+#[test]
+fn a_node_that_gives_only_its_first_rows_is_named_on_later_pages() {
+    let row = json!({ "address": CLIENT, "since_ms": 0, "says": [], "unsaid": 0 });
+    let first = json!({
+        "version": 0, "publishers": 0, "listed": [], "subscribers": u64::MAX, "consumers": vec![row; 200],
+    });
+    for (offset, is_named) in [(150, false), (200, true), (usize::MAX, true)] {
+        let node = golden();
+        node.cluster.replace(Some(fake::two_nodes()));
+        node.peer_answers.replace(vec![first.to_string()]);
+
+        let path = format!("/console/service?id={ECHO}&subscribersOffset={offset}");
+        let page = TestPort::of(&node, SESSION).get(&path).body;
+
+        let (notices, _) = page.split_once("class=\"facts\"").expect("the counts");
+        assert_eq!(notices.contains("n2 did not respond"), is_named, "{offset}");
+    }
+}
+
+#[test]
+fn all_listeners_are_paged_with_the_pending_ones_first() {
+    let nodes = cluster();
+    for n in 1..=900 {
+        nodes[n % 2].cores.borrow_mut()[n / 2 % 2].listeners.push(ListenerRow {
+            address: at(&format!("10.1.0.1:{n}")),
+            is_long_poll: false,
+            state: if n > 650 { ListenerState::Pending } else { ListenerState::Notified },
+            app: "".into(),
+            client: "".into(),
+            node: "".into(),
+        });
+    }
+    let port = TestPort::of(&nodes[0], SESSION);
+
+    let found = numbers(&port, "/console/config/listeners?dataId=a", "<code>10.1.0.1:");
+
+    assert_eq!(found, Vec::from_iter((651..=900).chain(1..=650)));
+}
+
 #[test]
 fn health_orders_and_selects_among_all_services() {
     let node = golden();
@@ -71,6 +157,19 @@ fn health_orders_and_selects_among_all_services() {
     assert_eq!(found("health=unhealthy"), [170, 219]);
     assert_eq!(found("health=down"), [219]);
     assert_eq!(found("health=healthy").len(), 118);
+}
+
+#[test]
+fn access_keys_are_paged() {
+    let node = golden();
+    let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
+    for n in 100..330 {
+        put(&node, AccessKey::id(&format!("key{n}")), &key.value());
+    }
+    let port = TestPort::of(&node, SESSION);
+
+    assert_eq!(numbers(&port, "/console/operators", ">key"), Vec::from_iter(100..330));
+    assert!(!port.get("/console/operators").body.contains(">key150"));
 }
 
 #[test]

@@ -1,20 +1,30 @@
 //! The page that lists the listeners of an entry on all nodes.
 
 use maud::{Markup, html};
+use rollcall_base::http::params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::model::listeners::ListenerState;
 
 use super::entry_heading;
 use crate::config_store;
-use crate::console::{PageContext, figures, parts};
-use crate::survey::listeners::{ClusterListeners, cluster_listeners};
+use crate::console::{PageContext, figures, link, parts};
+use crate::survey::listeners::{ClusterListeners, ListenerPosition, cluster_page};
 
 const REFRESH_SECONDS: u32 = 2;
+/// The values of the parameter `state`.
+const STATES: [(&str, ListenerState); 3] = [
+    ("denied", ListenerState::Denied),
+    ("pending", ListenerState::Pending),
+    ("notified", ListenerState::Notified),
+];
 
-/// `/console/config/listeners?namespace=&group=&dataId=`.
+/// `/console/config/listeners?namespace=&group=&dataId=&state=&after=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
-    let ClusterListeners { list, unanswered } = cluster_listeners(context.node, &key).await;
+    let after = position(context)?;
+    let (ClusterListeners { list, unanswered }, next) =
+        cluster_page(context.node, &key, after).await;
     let is_cluster = context.node.cluster().is_some();
     let content = html! {
         (parts::unresponsive_notice(&unanswered))
@@ -42,8 +52,39 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
                 } } }
             } }
         }
+        (parts::pagination(after.is_some(), page_link(context, &key, None), next.map(|it| page_link(context, &key, Some(it)))))
     };
     Ok(
         html! { (entry_heading(context, &key, "Listeners")) (parts::live(REFRESH_SECONDS, content)) },
     )
+}
+
+/// The position after which the requested page starts.
+fn position(context: &PageContext<'_>) -> Result<Option<ListenerPosition>, ApiError> {
+    let Some(address) = context.value("after") else {
+        return Ok(None);
+    };
+    let named = STATES.into_iter().find(|(name, _)| context.value("state") == Some(*name));
+    let (_, state) = named.ok_or_else(|| ApiError::Parameter {
+        name: "state",
+        why: "must be denied, pending or notified".to_owned(),
+    })?;
+    Ok(Some((state, params::connection("after", address)?)))
+}
+
+fn page_link(
+    context: &PageContext<'_>,
+    key: &ConfigKey,
+    after: Option<ListenerPosition>,
+) -> String {
+    let (state, address) = after.unzip();
+    let state_name = STATES.into_iter().find(|it| Some(it.1) == state).map_or("", |it| it.0);
+    let given = [
+        ("namespace", key.namespace()),
+        ("group", key.group()),
+        ("dataId", key.data_id()),
+        ("state", state_name),
+        ("after", &address.map(|it| it.to_string()).unwrap_or_default()),
+    ];
+    link(context.path(), &given)
 }
