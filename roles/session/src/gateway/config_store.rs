@@ -11,7 +11,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
-use rollcall_base::messages::{ClientConfigWrite, ControlRequest, ControlResponse};
+use rollcall_base::messages::ClientConfigWrite;
+use rollcall_base::messages::control::WriteConfig;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config_store::{self, ConfigOutcome, ConfigSearch};
 use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
@@ -25,7 +26,6 @@ use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation}
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::control::no_response;
 use super::permit::RequestQueue;
 use super::{Gateway, off_core_if_large};
 use listeners::ListenerDriver;
@@ -221,15 +221,12 @@ impl Gateway {
         kept: KeptAttributes,
         memory: TransferReservation,
     ) -> Result<ConfigOutcome, Refusal> {
-        let request = ControlRequest::Config(Box::new(ClientConfigWrite {
+        let request = WriteConfig(Box::new(ClientConfigWrite {
             caller: caller.clone(),
             command,
             kept,
             memory,
         }));
-        match self.control.write_config(request).await? {
-            ControlResponse::Config(outcome) => outcome,
-            _ => Err(no_response()),
-        }
+        self.control.write_config(request).await?
     }
 }

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_base::messages::control::{CatchUp, ControlQuery};
 use rollcall_base::messages::{ControlRequest, ControlResponse, ToControl};
 use rollcall_core::admission::WorkProgress;
 use rollcall_core::gateway::{Refusal, RefusalKind};
@@ -96,29 +97,29 @@ impl ControlClient {
     }
 
     /// Sends a client's change of the meta state when it is that client's turn.
-    pub(crate) async fn write(
+    pub(crate) async fn write<Q: ControlQuery>(
         &self,
         client: IpAddr,
-        request: ControlRequest,
-    ) -> Result<ControlResponse, Refusal> {
+        request: Q,
+    ) -> Result<Q::Response, Refusal> {
         let write = WriteInProgress::begin(self);
         let permit = self.writes.acquire(client).await?;
         self.exchange_counted(permit, Some(write), request).await
     }
 
     /// Sends a client's query when it is that client's turn.
-    pub(crate) async fn read(
+    pub(crate) async fn read<Q: ControlQuery>(
         &self,
         client: IpAddr,
-        request: ControlRequest,
-    ) -> Result<ControlResponse, Refusal> {
+        request: Q,
+    ) -> Result<Q::Response, Refusal> {
         let permit = self.read_permit(client).await?;
         self.exchange(permit, request).await
     }
 
     /// Sends a request that is cheap, or that its sender limits. Returns `None` if there is no
     /// response or too many requests are waiting.
-    pub(crate) async fn request(&self, request: ControlRequest) -> Option<ControlResponse> {
+    pub(crate) async fn request<Q: ControlQuery>(&self, request: Q) -> Option<Q::Response> {
         let permit = self.others.acquire(NO_CLIENT).await.ok()?;
         self.exchange(permit, request).await.ok()
     }
@@ -131,7 +132,7 @@ impl ControlClient {
             let _turn = self.barriers.acquire(client).await.ok()?;
             if self.caught_up_at.get() < asked_at {
                 let began_at = Clock::monotonic();
-                self.request(ControlRequest::CatchUp).await?;
+                self.request(CatchUp).await?;
                 self.caught_up_at.set(began_at);
             }
             Some(())
@@ -145,10 +146,10 @@ impl ControlClient {
     }
 
     /// Sends a client's change of configuration entries. Admission control limits those.
-    pub(super) async fn write_config(
+    pub(super) async fn write_config<Q: ControlQuery>(
         &self,
-        request: ControlRequest,
-    ) -> Result<ControlResponse, Refusal> {
+        request: Q,
+    ) -> Result<Q::Response, Refusal> {
         let write = WriteInProgress::begin(self);
         self.exchange_counted(RequestPermit::UNLIMITED, Some(write), request).await
     }
@@ -159,33 +160,37 @@ impl ControlClient {
     }
 
     /// Sends a request and awaits the response.
-    pub(super) async fn exchange(
+    pub(super) async fn exchange<Q: ControlQuery>(
         &self,
         permit: RequestPermit,
-        request: ControlRequest,
-    ) -> Result<ControlResponse, Refusal> {
+        request: Q,
+    ) -> Result<Q::Response, Refusal> {
         self.exchange_counted(permit, None, request).await
     }
 
-    async fn exchange_counted(
+    async fn exchange_counted<Q: ControlQuery>(
         &self,
         permit: RequestPermit,
         write: Option<WriteInProgress>,
-        request: ControlRequest,
-    ) -> Result<ControlResponse, Refusal> {
+        request: Q,
+    ) -> Result<Q::Response, Refusal> {
         let (response, receiver) = oneshot::channel();
-        {
-            let mut pending = self.pending.borrow_mut();
-            // Each request gets exactly one response, and its number is reused only after that.
-            let mut number = pending.last_key_value().map_or(0, |(&last, _)| last);
-            while pending.contains_key(&number) {
-                number = number.wrapping_add(1);
-            }
-            let waiting = PendingRequest { response, _permit: permit, _write: write };
-            pending.insert(number, waiting);
-            self.send(ToControl::Request(self.core, number, request));
+        self.begin(
+            request.into_request(),
+            PendingRequest { response, _permit: permit, _write: write },
+        );
+        receiver.await.ok().flatten().and_then(Q::decode).ok_or_else(no_response)
+    }
+
+    fn begin(&self, request: ControlRequest, waiting: PendingRequest) {
+        let mut pending = self.pending.borrow_mut();
+        // Each request gets exactly one response, and its number is reused only after that.
+        let mut number = pending.last_key_value().map_or(0, |(&last, _)| last);
+        while pending.contains_key(&number) {
+            number = number.wrapping_add(1);
         }
-        receiver.await.ok().flatten().ok_or_else(no_response)
+        pending.insert(number, waiting);
+        self.send(ToControl::Request(self.core, number, request));
     }
 
     pub(crate) fn send(&self, message: ToControl) {
@@ -209,7 +214,7 @@ mod tests {
     #[test]
     fn a_write_whose_client_has_left_is_in_progress_until_its_response() {
         let client = ControlClient::new(CoreId(0), WakeHandle::new().expect("a descriptor"));
-        let mut write = Box::pin(client.write_config(ControlRequest::CatchUp));
+        let mut write = Box::pin(client.write_config(CatchUp));
         let mut context = Context::from_waker(Waker::noop());
         assert!(write.as_mut().poll(&mut context).is_pending());
 

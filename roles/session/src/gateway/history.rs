@@ -1,11 +1,10 @@
 //! The history of one service for a client that may subscribe to it.
 
-use rollcall_base::messages::{ControlRequest, ControlResponse};
+use rollcall_base::messages::control::SearchHistory;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
 use rollcall_core::history::HistoryFilter;
 
 use super::Gateway;
-use super::control::no_response;
 
 impl Gateway {
     /// The entries of the grant's service that the filter selects, as the JSON of the API.
@@ -20,12 +19,8 @@ impl Gateway {
                 "[nacos] shares_services is false, so only the admin API serves the history";
             return Err(Refusal::new(RefusalKind::Denied, message));
         }
-        let request = ControlRequest::History(Box::new(filter.with_service(grant.service())));
-        match self.control.read(grant.caller().peer.ip(), request).await? {
-            ControlResponse::History(json) => {
-                json.map_err(|why| Refusal::new(RefusalKind::Unavailable, why))
-            }
-            _ => Err(no_response()),
-        }
+        let request = SearchHistory(Box::new(filter.with_service(grant.service())));
+        let json = self.control.read(grant.caller().peer.ip(), request).await?;
+        json.map_err(|why| Refusal::new(RefusalKind::Unavailable, why))
     }
 }

@@ -1,7 +1,8 @@
 //! Instance overrides for the client protocols. The control executor carries them out, because they
 //! need the owner of the service and the admin settings.
 
-use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
+use rollcall_base::messages::OverrideRequest;
+use rollcall_base::messages::control::{ChangeOverride, ListInstances};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
@@ -9,7 +10,6 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
 use super::Gateway;
-use super::control::no_response;
 
 impl Gateway {
     /// Authorizes, commits and audits a change of an instance, whichever protocol registered it.
@@ -21,16 +21,13 @@ impl Gateway {
         change: OverrideChange,
     ) -> Result<(), Refusal> {
         self.authorize_override(caller, service)?;
-        let request = ControlRequest::Override(Box::new(OverrideRequest {
+        let request = ChangeOverride(Box::new(OverrideRequest {
             caller: caller.clone(),
             service: service.clone(),
             address,
             change,
         }));
-        match self.control.write(caller.peer.ip(), request).await? {
-            ControlResponse::Override(result) => result,
-            _ => Err(no_response()),
-        }
+        self.control.write(caller.peer.ip(), request).await?
     }
 
     /// An operator needs no permission on the service.
@@ -66,13 +63,9 @@ impl Gateway {
         service: &DataInfoId,
         address: Option<InstanceAddress>,
     ) -> Result<Vec<EffectiveInstance>, Refusal> {
-        let request = ControlRequest::Instances(service.clone(), address);
-        let response = self.control.read(caller.peer.ip(), request).await?;
-        let ControlResponse::Instances(instances) = response else {
-            return Err(no_response());
-        };
+        let request = ListInstances(service.clone(), address);
+        let instances = self.control.read(caller.peer.ip(), request).await??;
         let is_nacos = matches!(caller.protocol, Protocol::NacosGrpc | Protocol::NacosHttp);
-        let instances = instances?.into_iter();
-        Ok(instances.filter_map(|it| it.seen_by(self.visibility, is_nacos)).collect())
+        Ok(instances.into_iter().filter_map(|it| it.seen_by(self.visibility, is_nacos)).collect())
     }
 }

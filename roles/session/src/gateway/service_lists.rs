@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_base::messages::GroupNames;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
-use rollcall_base::messages::{ControlRequest, ControlResponse, GroupNames};
+use rollcall_base::messages::control::{AskCatalog, ListServices, ResolveNames};
 use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -64,10 +65,7 @@ impl Gateway {
     /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless
     /// every node responds.
     pub(crate) async fn search_names(&self, names: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
-        match self.control.request(ControlRequest::Resolve(names)).await? {
-            ControlResponse::Resolve(found) => Some(found),
-            _ => None,
-        }
+        self.control.request(ResolveNames(names)).await
     }
 
     /// Has the control executor answer a Nacos tool or Prometheus.
@@ -98,23 +96,18 @@ impl Gateway {
             None
         };
         let request = self.catalog_request(caller, api, query);
-        catalog_result(match permit {
+        match permit {
             Some(permit) => self.control.exchange(permit, request).await,
             None if is_write => self.control.write(client, request).await,
             None => self.control.read(client, request).await,
-        })
+        }?
     }
 
-    fn catalog_request(
-        &self,
-        caller: &Caller,
-        api: ToolApi,
-        query: CatalogQuery,
-    ) -> ControlRequest {
+    fn catalog_request(&self, caller: &Caller, api: ToolApi, query: CatalogQuery) -> AskCatalog {
         let mut visibility = self.visibility;
         // Monitoring covers every protocol, also if their clients are kept apart.
         visibility.is_isolated &= !matches!(query, CatalogQuery::Targets { .. });
-        ControlRequest::Catalog(Box::new(CatalogRequest {
+        AskCatalog(Box::new(CatalogRequest {
             query,
             api,
             caller: caller.clone(),
@@ -138,8 +131,8 @@ impl Gateway {
             let TargetSelection { namespace, name, .. } = selection.clone();
             let request =
                 self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
-            let targets =
-                catalog_result(async { self.control.exchange(permit?, request).await }.await);
+            let targets: CatalogResult =
+                async { self.control.exchange(permit?, request).await? }.await;
             let lacks_memory = had_permit
                 && targets.as_ref().is_err_and(|it| it.refusal.kind == RefusalKind::Busy);
             for (until, sender) in waiting {
@@ -192,23 +185,12 @@ impl Gateway {
             let permit = self.control.read_permit(client).await;
             let waiting = scans.begin(&group);
             let needed = waiting.iter().map(|(needed, _)| *needed).max();
-            let request = ControlRequest::Services(group.clone(), needed.unwrap_or_default());
-            let names = match async { self.control.exchange(permit?, request).await }.await {
-                Ok(ControlResponse::Services(names)) => Ok(Rc::from(names)),
-                Ok(_) => Err(no_response()),
-                Err(refusal) => Err(refusal),
-            };
+            let request = ListServices(group.clone(), needed.unwrap_or_default());
+            let names = async { self.control.exchange(permit?, request).await }.await.map(Rc::new);
             for (_, sender) in waiting {
                 // The client may have disconnected.
                 let _ = sender.send(names.clone());
             }
         }
-    }
-}
-
-fn catalog_result(response: Result<ControlResponse, Refusal>) -> CatalogResult {
-    match response? {
-        ControlResponse::Catalog(answer) => answer,
-        _ => Err(no_response().into()),
     }
 }

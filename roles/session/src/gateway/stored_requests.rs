@@ -4,14 +4,14 @@
 use std::net::SocketAddr;
 
 use hyper::HeaderMap;
-use rollcall_base::messages::{ControlRequest, ControlResponse, StoreRequest};
+use rollcall_base::messages::StoreRequest;
+use rollcall_base::messages::control::WriteStored;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::virtual_connections::Reply;
 
 use super::Gateway;
-use super::control::no_response;
 
 impl Gateway {
     /// Whether a request comes from this node's host, and not through a proxy on it.
@@ -41,11 +41,8 @@ impl Gateway {
         }
         let client = caller.peer.ip();
         let service = change.service();
-        let request = ControlRequest::Store(Box::new(StoreRequest { caller, is_local, change }));
-        match self.control.write(client, request).await? {
-            ControlResponse::Store(stored) => stored?,
-            _ => return Err(no_response()),
-        }
+        let request = WriteStored(Box::new(StoreRequest { caller, is_local, change }));
+        self.control.write(client, request).await??;
         self.call(|table, call| table.note_write(service, call, Reply::Done)).await?;
         Ok(())
     }

@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 use rollcall_base::config_store::archive::ExportFormat;
 use rollcall_base::http::reply;
-use rollcall_base::messages::{ControlRequest, ControlResponse};
+use rollcall_base::messages::control::CheckReadiness;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config_store::unsupported;
 use rollcall_core::limits;
@@ -219,12 +219,12 @@ impl ConfigStoreHandler {
 
     /// An isolated node is up, because it serves reads.
     async fn config_health(&self) -> String {
-        match self.gateway.control.request(ControlRequest::Readiness).await {
-            Some(ControlResponse::Readiness(readiness)) => match readiness.unready_reason {
+        match self.gateway.control.request(CheckReadiness).await {
+            Some(readiness) => match readiness.unready_reason {
                 Some(reason) if !readiness.is_isolated => format!("DOWN:{reason}"),
                 _ => "UP".to_owned(),
             },
-            _ => "DOWN:the node is too busy to respond".to_owned(),
+            None => "DOWN:the node is too busy to respond".to_owned(),
         }
     }
 }

@@ -15,47 +15,45 @@ impl Control {
         request: ControlRequest,
     ) -> Option<ControlResponse> {
         Some(match request {
-            ControlRequest::Services(of, needed) => {
-                ControlResponse::Services(admin::catalog::group_names(self as _, of, needed).await?)
+            ControlRequest::ListServices(of, needed, respond) => {
+                respond(admin::catalog::group_names(self as _, of, needed).await?)
             }
-            ControlRequest::Catalog(request) => {
-                ControlResponse::Catalog(admin::catalog::answer(&*self, &request).await)
+            ControlRequest::AskCatalog(request, respond) => {
+                respond(admin::catalog::answer(&*self, &request).await)
             }
-            ControlRequest::Resolve(names) => {
-                ControlResponse::Resolve(admin::dns_names::resolve(self as _, names).await?)
+            ControlRequest::ResolveNames(names, respond) => {
+                respond(admin::dns_names::resolve(self as _, names).await?)
             }
-            ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
-            ControlRequest::Config(request) => {
-                ControlResponse::Config(self.write_for_client(*request).await)
+            ControlRequest::WriteStored(request, respond) => respond(self.store(*request).await),
+            ControlRequest::WriteConfig(request, respond) => {
+                respond(self.write_for_client(*request).await)
             }
-            ControlRequest::ConfigVersions(query) => {
-                ControlResponse::ConfigVersions(self.versions_for_client(*query).await)
+            ControlRequest::ListConfigVersions(query, respond) => {
+                respond(self.versions_for_client(*query).await)
             }
-            ControlRequest::ConfigVersion(id) => {
-                ControlResponse::ConfigVersion(self.version_for_client(id).await)
+            ControlRequest::ReadConfigVersion(id, respond) => {
+                respond(self.version_for_client(id).await)
             }
-            ControlRequest::ClusterPorts => {
-                ControlResponse::ClusterPorts(self.cluster_ports().await)
-            }
-            ControlRequest::Override(request) => {
+            ControlRequest::FindClusterPorts(respond) => respond(self.cluster_ports().await),
+            ControlRequest::ChangeOverride(request, respond) => {
                 let OverrideRequest { caller, service, address, change } = &*request;
                 let node: Rc<dyn admin::AdminNode> = self;
                 let changed =
                     admin::overrides::change_for_client(&node, caller, service, address, change);
-                ControlResponse::Override(changed.await)
+                respond(changed.await)
             }
-            ControlRequest::Instances(service, address) => {
+            ControlRequest::ListInstances(service, address, respond) => {
                 let instances = admin::overrides::instances_of(&*self, &service, address.as_ref());
-                ControlResponse::Instances(instances.await)
+                respond(instances.await)
             }
-            ControlRequest::History(filter) => {
-                ControlResponse::History(admin::history::json_for_client(&*self, *filter).await)
+            ControlRequest::SearchHistory(filter, respond) => {
+                respond(admin::history::json_for_client(&*self, *filter).await)
             }
-            ControlRequest::CatchUp => {
+            ControlRequest::CatchUp(respond) => {
                 admin::settings::catch_up(&*self).await.ok()?;
-                ControlResponse::CaughtUp
+                respond(())
             }
-            ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
+            ControlRequest::CheckReadiness(respond) => respond(admin::readiness(&*self)),
         })
     }
 }

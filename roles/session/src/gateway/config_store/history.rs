@@ -1,6 +1,6 @@
 //! Reads the versions of an entry for a caller that may read the entry.
 
-use rollcall_base::messages::{ControlRequest, ControlResponse};
+use rollcall_base::messages::control::{ListConfigVersions, ReadConfigVersion};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::meta::config_store::{ConfigVersion, VersionPage, VersionQuery};
@@ -8,7 +8,6 @@ use rollcall_core::protocol::nacos::config_store::ConfigName;
 use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 
 use crate::gateway::Gateway;
-use crate::gateway::control::no_response;
 
 impl Gateway {
     /// The versions of the entry `name` that `query` selects.
@@ -20,11 +19,8 @@ impl Gateway {
     ) -> Result<VersionPage, Refusal> {
         let grant = self.config_grant(caller);
         let key = Some(self.authorize_config(&grant, Permission::ReadConfig, name)?);
-        let request = ControlRequest::ConfigVersions(Box::new(VersionQuery { key, ..query }));
-        match self.control.read(caller.peer.ip(), request).await? {
-            ControlResponse::ConfigVersions(page) => page,
-            _ => Err(no_response()),
-        }
+        let request = ListConfigVersions(Box::new(VersionQuery { key, ..query }));
+        self.control.read(caller.peer.ip(), request).await?
     }
 
     /// The entry's version with this id, or else its latest one, and the memory that it takes.
@@ -45,11 +41,7 @@ impl Gateway {
         };
         let bytes = found.before.iter().chain(&found.after).map(|it| it.bytes).sum();
         let memory = self.reserve(TransferKind::Response, bytes).await?;
-        match self.control.read(caller.peer.ip(), ControlRequest::ConfigVersion(found.id)).await? {
-            ControlResponse::ConfigVersion(version) => {
-                Ok(version?.filter(|it| it.key == found.key).map(|it| (*it, memory)))
-            }
-            _ => Err(no_response()),
-        }
+        let version = self.control.read(caller.peer.ip(), ReadConfigVersion(found.id)).await??;
+        Ok(version.filter(|it| it.key == found.key).map(|it| (*it, memory)))
     }
 }

@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
-use rollcall_base::messages::{ControlRequest, ControlResponse, NodeReadiness};
+use rollcall_base::messages::NodeReadiness;
+use rollcall_base::messages::control::CheckReadiness;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use serde_json::json;
@@ -86,9 +87,8 @@ impl ToolHandler {
     }
 
     async fn readiness(&self) -> Result<NodeReadiness, Refusal> {
-        match self.gateway.control.request(ControlRequest::Readiness).await {
-            Some(ControlResponse::Readiness(readiness)) => Ok(readiness),
-            _ => Err(Refusal::new(RefusalKind::Busy, "the node is too busy to respond; retry")),
-        }
+        self.gateway.control.request(CheckReadiness).await.ok_or_else(|| {
+            Refusal::new(RefusalKind::Busy, "the node is too busy to respond; retry")
+        })
     }
 }
