@@ -65,6 +65,34 @@ const SOURCE_ROOTS: [&str; 9] = [
     "bench/src",
 ];
 
+/// What clients need of the admin crate: modules, and types that its root re-exports from them.
+const BELOW_ADMIN_SERVER: &[&str] = &[
+    "AdminNode",
+    "ProposalError",
+    "audit",
+    "catalog",
+    "copies",
+    "dns_names",
+    "gather",
+    "history",
+    "late_peers",
+    "node",
+    "overrides",
+    "peer_query",
+    "peers",
+    "readiness",
+    "scan",
+    "settings",
+    "survey",
+];
+/// The files in which the control executor serves the requests of clients.
+const CLIENT_HANDLERS: [&str; 4] = [
+    "roles/src/node/control/config_store_writes.rs",
+    "roles/src/node/control/core_requests.rs",
+    "roles/src/node/control/logins.rs",
+    "roles/src/node/control/stored_writes.rs",
+];
+
 /// An import between two modules with the same parent, or between their descendants.
 #[derive(Debug, PartialEq)]
 struct Import {
@@ -98,6 +126,29 @@ fn folders_import_only_the_folders_below_them() {
 }
 
 #[test]
+fn clients_do_not_depend_on_the_admin_server() {
+    let sources = rust_sources();
+    for handler in CLIENT_HANDLERS {
+        assert!(sources.iter().any(|it| it.path == handler), "{handler} has moved");
+    }
+
+    tidy(sources.iter().flat_map(admin_server_imports));
+}
+
+#[test]
+fn an_import_of_the_admin_server_is_found_also_through_the_crate_root() {
+    for (path, text, faults) in [
+        ("roles/admin/src/scan/a.rs", "use super::b; use crate::{api::c, node, Role};", 2),
+        ("roles/admin/src/api.rs", "use crate::auth;", 0),
+        (CLIENT_HANDLERS[0], "use rollcall_admin::{console, settings};", 1),
+        (CLIENT_HANDLERS[0], "use rollcall_admin as admin;", 1),
+    ] {
+        let source = Source { path: path.to_owned(), text: text.to_owned() };
+        assert_eq!(admin_server_imports(&source).len(), faults, "{text}");
+    }
+}
+
+#[test]
 fn no_import_cycle_crosses_a_folder() {
     tidy(cycles(&rust_sources()));
 }
@@ -117,6 +168,29 @@ fn a_cycle_is_found_through_grouped_relative_and_inline_paths() {
 
     assert_eq!(cycles(&tree("fn f() { crate::a::g() }")).len(), 3);
     assert_eq!(cycles(&tree("")), [""; 0]);
+}
+
+/// The imports of the admin server in a file that serves clients.
+fn admin_server_imports(source: &Source) -> Vec<String> {
+    let is_below = |name: Option<&str>| name.is_some_and(|it| BELOW_ADMIN_SERVER.contains(&it));
+    let mut found = Vec::new();
+    if let Some(file) = source.path.strip_prefix("roles/admin/src/") {
+        let module: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
+        if is_below(module.first().copied()) {
+            found = paths(&code(source));
+            found.retain(|path| !is_below(resolve(&module, path).first().copied()));
+        }
+    } else if CLIENT_HANDLERS.contains(&source.path.as_str()) {
+        let code = code(source);
+        for (at, _) in code.match_indices("rollcall_admin") {
+            expand("", &code[at..], &mut found);
+        }
+        found.retain(|path| !is_below(path.split("::").nth(1)));
+    }
+    found
+        .iter()
+        .map(|path| format!("{}: {path} is part of the admin server", source.path))
+        .collect()
 }
 
 /// Lists one import for each edge of a cycle that includes a module with a folder.

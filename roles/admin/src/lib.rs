@@ -7,10 +7,14 @@
 //! `server` finds a request in its route table, authorizes it with `auth`, and calls a handler in
 //! `api` or `console`. `survey` runs the cluster-wide queries that the API and the console share.
 //!
+//! The reads and changes themselves lie below the server and never import it, because clients need
+//! them too: `catalog`, `dns_names`, `overrides`, `history`, `scan` and `settings`.
+//!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod audit;
 mod auth;
 pub mod catalog;
 pub mod config_store;
@@ -26,6 +30,7 @@ mod node;
 pub mod overrides;
 mod peer_query;
 mod peers;
+mod readiness;
 mod scan;
 mod server;
 pub mod settings;
@@ -48,11 +53,11 @@ pub use server::AdminServer;
 
 pub use api::busiest::{BusiestServices, BusyService};
 pub use api::centers::configure as configure_center;
-pub use api::health::readiness;
 pub use api::nacos::moves::redirects;
-pub use auth::audit::audit_change;
+pub use audit::audit_change;
 pub use dns_names::resolve as services_named;
 pub use gather::counts;
+pub use readiness::readiness;
 pub use scan::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
 pub use server::routes::is_nacos_admin_path;
 pub use survey::listing::ServiceEntry;

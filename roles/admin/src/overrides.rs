@@ -19,7 +19,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 
-use super::audit_change;
+use super::audit::audit_change;
 use super::history::OverrideNote;
 use super::node::AdminNode;
 use super::settings;

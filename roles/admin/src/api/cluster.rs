@@ -18,10 +18,11 @@ use rollcall_io::http::HttpResponse;
 use rollcall_meta::raft::RaftStatus;
 use serde_json::{Value, json};
 
-use super::{ApiCall, health, meta, voter_list};
+use super::{ApiCall, meta, voter_list};
 use crate::faults::{HealthInputs, NodeLine};
 use crate::node::split_refusal;
 use crate::node::{AdminNode, ClusterFacts, NodeFacts};
+use crate::readiness::unready_reason;
 use crate::survey::pressure::ClusterPressure;
 use crate::{faults, gather, settings};
 
@@ -29,7 +30,7 @@ use crate::{faults, gather, settings};
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
 pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let facts = node.facts();
-    let is_ready = health::unready_reason(&facts).is_none();
+    let is_ready = unready_reason(&facts).is_none();
     let troubles = faults::own_reasons(&facts);
     let pressure = ClusterPressure::gather(node);
     let Some(cluster) = node.cluster() else {

@@ -11,11 +11,11 @@ use std::cell::Cell;
 
 use hyper::StatusCode;
 use rollcall_base::http::reply::{CommonResponse, json_with, text};
-use rollcall_base::messages::NodeReadiness;
 use rollcall_io::http::HttpResponse;
 
 use super::ApiCall;
 use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
+use crate::readiness::unready_reason;
 use crate::{Role, gather};
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
@@ -125,25 +125,6 @@ fn unavailable(reason: String) -> HttpResponse {
     let mut response = text(reason);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response
-}
-
-/// The readiness of this node and its peers, for the front ends.
-pub fn readiness(node: &dyn AdminNode) -> NodeReadiness {
-    let facts = node.facts();
-    NodeReadiness {
-        unready_reason: unready_reason(&facts).map(str::to_owned),
-        is_isolated: facts.is_isolated,
-        unready_peers: node.cluster().map_or_else(Vec::new, |it| it.unready),
-    }
-}
-
-/// Why the node should not get clients, if it should not.
-pub(crate) fn unready_reason(facts: &NodeFacts) -> Option<&str> {
-    match facts.phase {
-        NodePhase::Starting => Some("starting"),
-        NodePhase::Serving => facts.unready_reason.as_deref(),
-        NodePhase::Draining => Some("draining"),
-    }
 }
 
 /// The reasons why a serving node is degraded, if any.

@@ -4,7 +4,7 @@
 //! Unauthenticated clients can cause denials, so those lines are rate-limited by reason.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use rollcall_base::config::redaction::{redact, redact_json, redact_value};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::limits;
-use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use rollcall_io::log_limit::LogLimiter;
 use serde_json::Value;
@@ -20,13 +19,12 @@ use serde_json::Value;
 use super::access::AdminGrant;
 use super::route_policy::RoutePolicy;
 use crate::Role;
+use crate::audit::{AuditRecord, remember, truncated};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
 /// The period of the rate limit on denial lines.
 const REFUSAL_LOG_PERIOD: Duration = Duration::from_secs(60);
-/// The maximum length of the parameters in one line.
-const PARAMS_BYTES_MAX: usize = 1 << 10;
 
 /// Logs rejected requests.
 #[derive(Default)]
@@ -61,71 +59,6 @@ impl AuditLog {
             tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
         }
     }
-}
-
-/// The record of an attempted admin change, which the console shows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AuditRecord {
-    pub(crate) at_ms: u64,
-    pub(crate) path: String,
-    pub(crate) params: String,
-    pub(crate) caller: String,
-    /// The reason, if the change was refused.
-    pub(crate) refused: Option<String>,
-    /// The ways in which the change left the registry more open.
-    pub(crate) warnings: Vec<String>,
-}
-
-thread_local! {
-    /// The latest changes. All are audited on the control executor, which also serves the console.
-    static RECENT_CHANGES: RefCell<VecDeque<AuditRecord>> = RefCell::default();
-}
-
-/// The latest changes that were made through this node, oldest first.
-pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
-    RECENT_CHANGES.with_borrow(VecDeque::clone)
-}
-
-fn remember(mut record: AuditRecord) {
-    let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
-    for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
-        *text = redact(text);
-    }
-    RECENT_CHANGES.with_borrow_mut(|changes| {
-        if changes.len() >= limits::CONSOLE_EVENTS_MAX {
-            changes.pop_front();
-        }
-        changes.push_back(record);
-    });
-}
-
-/// Audits a change that did not come through an admin port. Call it on the control executor.
-pub fn audit_change(
-    action: &str,
-    params: &str,
-    caller: &str,
-    peer: Option<SocketAddr>,
-    refused: Option<&str>,
-) {
-    let params = truncated(redact(params));
-    let from = peer.map(tracing::field::display);
-    match refused {
-        Some(why) => {
-            tracing::warn!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = false, why, "admin change");
-        }
-        None => {
-            tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
-        }
-    }
-    remember(AuditRecord {
-        at_ms: Clock::now().wall_ms,
-        path: action.to_owned(),
-        params,
-        caller: peer
-            .map_or_else(|| caller.to_owned(), |peer| format!("{caller} from {}", peer.ip())),
-        refused: refused.map(str::to_owned),
-        warnings: Vec::new(),
-    });
 }
 
 /// What a handler adds to the audit line of its change.
@@ -288,19 +221,10 @@ fn format_params(params: &Params) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-fn truncated(mut text: String) -> String {
-    if text.len() > PARAMS_BYTES_MAX {
-        let end = text.floor_char_boundary(PARAMS_BYTES_MAX);
-        let more = text.len() - end;
-        text.truncate(end);
-        text.push_str(&format!("… and {more} more bytes"));
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::PARAMS_BYTES_MAX;
 
     #[test]
     fn parameters_are_shown_and_stored_values_are_not() {
@@ -329,16 +253,6 @@ mod tests {
         ] {
             assert!(!format_body(body.as_bytes()).contains("s3cret"), "{body}");
         }
-    }
-
-    #[test]
-    fn the_oldest_change_is_dropped() {
-        (0..1_000)
-            .for_each(|number| audit_change("override", &number.to_string(), "token", None, None));
-
-        let changes = recent_changes();
-        assert_eq!(changes.len(), limits::CONSOLE_EVENTS_MAX);
-        assert_eq!(changes.back().map(|it| &*it.params), Some("999"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
 
-use crate::audit_change;
+use crate::audit::audit_change;
 use crate::settings;
 
 use super::context::{Context, Pieces};

@@ -17,7 +17,7 @@ use super::actions::ConsoleAction;
 use super::paging::List;
 use super::parts::pane;
 use super::{PageContext, figures, instances, link, parts};
-use crate::auth::audit::recent_changes;
+use crate::audit::recent_changes;
 
 /// The number of characters shown of a stored value.
 const VALUE_CHARS_MAX: usize = 2_000;

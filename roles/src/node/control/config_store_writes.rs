@@ -1,6 +1,7 @@
 //! Commits clients' changes of configuration entries, and reads their history.
 
-use rollcall_admin::{AdminNode, ProposalError, audit_change};
+use rollcall_admin::audit::audit_change;
+use rollcall_admin::{AdminNode, ProposalError};
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::config_store::ConfigOutcome;

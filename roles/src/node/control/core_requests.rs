@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use rollcall_admin as admin;
+use rollcall_admin::{AdminNode, catalog, dns_names, history, overrides, readiness, settings};
 use rollcall_base::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 use super::Control;
@@ -16,13 +16,13 @@ impl Control {
     ) -> Option<ControlResponse> {
         Some(match request {
             ControlRequest::ListServices(of, needed, respond) => {
-                respond(admin::catalog::group_names(self as _, of, needed).await?)
+                respond(catalog::group_names(self as _, of, needed).await?)
             }
             ControlRequest::AskCatalog(request, respond) => {
-                respond(admin::catalog::answer(&*self, &request).await)
+                respond(catalog::answer(&*self, &request).await)
             }
             ControlRequest::ResolveNames(names, respond) => {
-                respond(admin::dns_names::resolve(self as _, names).await?)
+                respond(dns_names::resolve(self as _, names).await?)
             }
             ControlRequest::WriteStored(request, respond) => respond(self.store(*request).await),
             ControlRequest::WriteConfig(request, respond) => {
@@ -37,23 +37,22 @@ impl Control {
             ControlRequest::FindClusterPorts(respond) => respond(self.cluster_ports().await),
             ControlRequest::ChangeOverride(request, respond) => {
                 let OverrideRequest { caller, service, address, change } = &*request;
-                let node: Rc<dyn admin::AdminNode> = self;
-                let changed =
-                    admin::overrides::change_for_client(&node, caller, service, address, change);
+                let node: Rc<dyn AdminNode> = self;
+                let changed = overrides::change_for_client(&node, caller, service, address, change);
                 respond(changed.await)
             }
             ControlRequest::ListInstances(service, address, respond) => {
-                let instances = admin::overrides::instances_of(&*self, &service, address.as_ref());
+                let instances = overrides::instances_of(&*self, &service, address.as_ref());
                 respond(instances.await)
             }
             ControlRequest::SearchHistory(filter, respond) => {
-                respond(admin::history::json_for_client(&*self, *filter).await)
+                respond(history::json_for_client(&*self, *filter).await)
             }
             ControlRequest::CatchUp(respond) => {
-                admin::settings::catch_up(&*self).await.ok()?;
+                settings::catch_up(&*self).await.ok()?;
                 respond(())
             }
-            ControlRequest::CheckReadiness(respond) => respond(admin::readiness(&*self)),
+            ControlRequest::CheckReadiness(respond) => respond(readiness(&*self)),
         })
     }
 }

@@ -1,0 +1,102 @@
+//! Audits the changes that clients make, and keeps the latest changes of any origin for the console.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use rollcall_base::config::redaction::redact;
+use rollcall_core::limits;
+use rollcall_io::clock::Clock;
+
+/// The maximum length of the parameters in one line.
+pub(crate) const PARAMS_BYTES_MAX: usize = 1 << 10;
+
+/// The record of an attempted admin change, which the console shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AuditRecord {
+    pub(crate) at_ms: u64,
+    pub(crate) path: String,
+    pub(crate) params: String,
+    pub(crate) caller: String,
+    /// The reason, if the change was refused.
+    pub(crate) refused: Option<String>,
+    /// The ways in which the change left the registry more open.
+    pub(crate) warnings: Vec<String>,
+}
+
+thread_local! {
+    /// The latest changes. All are audited on the control executor, which also serves the console.
+    static RECENT_CHANGES: RefCell<VecDeque<AuditRecord>> = RefCell::default();
+}
+
+/// The latest changes that were made through this node, oldest first.
+pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
+    RECENT_CHANGES.with_borrow(VecDeque::clone)
+}
+
+pub(crate) fn remember(mut record: AuditRecord) {
+    let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
+    for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
+        *text = redact(text);
+    }
+    RECENT_CHANGES.with_borrow_mut(|changes| {
+        if changes.len() >= limits::CONSOLE_EVENTS_MAX {
+            changes.pop_front();
+        }
+        changes.push_back(record);
+    });
+}
+
+/// Audits a change that did not come through an admin port. Call it on the control executor.
+pub fn audit_change(
+    action: &str,
+    params: &str,
+    caller: &str,
+    peer: Option<SocketAddr>,
+    refused: Option<&str>,
+) {
+    let params = truncated(redact(params));
+    let from = peer.map(tracing::field::display);
+    match refused {
+        Some(why) => {
+            tracing::warn!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = false, why, "admin change");
+        }
+        None => {
+            tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
+        }
+    }
+    remember(AuditRecord {
+        at_ms: Clock::now().wall_ms,
+        path: action.to_owned(),
+        params,
+        caller: peer
+            .map_or_else(|| caller.to_owned(), |peer| format!("{caller} from {}", peer.ip())),
+        refused: refused.map(str::to_owned),
+        warnings: Vec::new(),
+    });
+}
+
+pub(crate) fn truncated(mut text: String) -> String {
+    if text.len() > PARAMS_BYTES_MAX {
+        let end = text.floor_char_boundary(PARAMS_BYTES_MAX);
+        let more = text.len() - end;
+        text.truncate(end);
+        text.push_str(&format!("… and {more} more bytes"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_change_is_dropped() {
+        (0..1_000)
+            .for_each(|number| audit_change("override", &number.to_string(), "token", None, None));
+
+        let changes = recent_changes();
+        assert_eq!(changes.len(), limits::CONSOLE_EVENTS_MAX);
+        assert_eq!(changes.back().map(|it| &*it.params), Some("999"));
+    }
+}
