@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use rollcall_base::messages::ControlResponse;
 use rollcall_base::messages::control::FindClusterPorts;
 use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
 use rollcall_core::gateway::stored::{ListingEffect, Probe};
@@ -50,10 +49,7 @@ impl StoredInstances {
     pub(crate) fn fetch_policy(self: &Rc<Self>) {
         let this = Rc::clone(self);
         rt::spawn(async move {
-            let ports = match this.gateway.control.request(FindClusterPorts).await {
-                Some(ControlResponse::ClusterPorts(ports)) => Some(ports),
-                _ => None,
-            };
+            let ports = this.gateway.control.request(FindClusterPorts).await;
             let networks = this.networks.clone();
             this.report(ProbeEvent::Policy(ports.map(|cluster| ProbePolicy { networks, cluster })));
         });
