@@ -405,7 +405,6 @@ fn late_messages_of_an_old_link_are_dropped() {
         wake_handle: WakeHandle::new().expect("a descriptor"),
         outboxes: RefCell::default(),
         inbox: RefCell::default(),
-        protocols: RefCell::default(),
     };
     let peer = Peer {
         hello: Hello {
