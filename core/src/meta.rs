@@ -129,7 +129,10 @@ impl MetaCommand {
         matches!(self, Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..))
     }
 
-    /// The first link protocol that has the command.
+    /// The first link protocol that has the command. It selects the format of the files that store it.
+    ///
+    /// Every supported release can read every command, so nothing holds one back. A command above the
+    /// lowest supported protocol needs a leader that admits it only once all members can read it.
     pub fn protocol(&self) -> u8 {
         match self {
             Self::Upgrade(_) | Self::RecordedBatch(..) => UPGRADE_PROTOCOL,

@@ -48,7 +48,7 @@ use link::NodeLink;
 
 pub use acceptor::PeerListener;
 pub use errors::{LinkRequestError, SendError, StreamError};
-pub use identify::{identify_dialer, identify_peers};
+pub use identify::identify_peers;
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
 pub use probe::{PeerPort, refuses_connections};

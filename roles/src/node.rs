@@ -103,10 +103,21 @@ impl StartError {
 }
 
 /// Runs a node until it is stopped.
-pub fn run(mut config: Config) -> Result<(), StartError> {
+pub fn run(config: Config) -> Result<(), StartError> {
     executor::prepare_process();
     let control = WakeHandle::new().map_err(StartError::unavailable)?;
     let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
+    if release_check::check(&config, &mut signals)?.is_break() {
+        return stop_during_startup();
+    }
+    start_and_serve(config, &control, signals)
+}
+
+fn start_and_serve(
+    mut config: Config,
+    control: &WakeHandle,
+    mut signals: signal::Signals,
+) -> Result<(), StartError> {
     let assignments = assign_cores(&config)?;
     // Held until the process ends.
     let directory = lock_directory(&mut config)?;
@@ -118,7 +129,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     // their locked memory too.
     let runtime =
         host::select_runtime(&config.node, assignments.len()).map_err(StartError::unavailable)?;
-    let (meshes, control_mesh) = connect_meshes(&assignments, &control);
+    let (meshes, control_mesh) = connect_meshes(&assignments, control);
     let persisted = PersistedState {
         journals: find_journals(&config, &directory, assignments.len())?,
         admin_state: Arc::clone(&admin_state),
@@ -136,8 +147,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
-        tracing::info!(target: "rollcall::node", "stopped during startup");
-        return Ok(());
+        return stop_during_startup();
     };
     if let Some(cluster) = &mut cluster {
         cluster.recovered = gates.recovered;
@@ -163,7 +173,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
         pressure: control::PressureWatch::new(&plan.admission, ports.http_capacity),
     };
     drop(plan.setup); // It holds the settings of the previous run, which may be large.
-    let served = executor::run_control(&control, |wakeup| {
+    let served = executor::run_control(control, |wakeup| {
         drop(runtime);
         plan.memory.admin_buffers.install(None);
         serve(served, wakeup)
@@ -174,6 +184,11 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     join_all(cores, plan.history)
 }
 
+fn stop_during_startup() -> Result<(), StartError> {
+    tracing::info!(target: "rollcall::node", "stopped during startup");
+    Ok(())
+}
+
 fn bind_ports(config: &Config, cores: usize) -> Result<BoundPorts, StartError> {
     let mut ports = BoundPorts::bind(config, cores).map_err(StartError::unavailable)?;
     if !config.serves_clients() {
@@ -182,12 +197,9 @@ fn bind_ports(config: &Config, cores: usize) -> Result<BoundPorts, StartError> {
     Ok(ports)
 }
 
-/// Locks the data directory unless the cluster is too old to join, and selects the cluster secret with
-/// which the directory was used.
+/// Locks the data directory, and selects the cluster secret with which it was used.
 fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
-    release_check::check(config)?;
-    let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
-    release_check::mark_passed(config, &directory);
+    let directory = release_check::lock_directory(config).map_err(StartError::unavailable)?;
     let is_member = directory.path().join(membership::node_id::FILE).exists();
     keys::keep_undecoded_secret(config, directory.path(), is_member)
         .map_err(StartError::unavailable)?;
@@ -538,6 +550,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     let member = member.transpose().map_err(StartError::unavailable)?;
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
+        rt::spawn(release_check::mark_when_joined(Rc::clone(member), config.node.data_dir.clone()));
     }
     // The admin API is available before clients are served.
     let servers = serve_http(&config, access, &control, http, client_handoff)?;

@@ -245,6 +245,18 @@ fn added_in(protocol: u8) -> Json {
 }
 
 #[test]
+fn the_oldest_supported_release_can_read_every_raft_command() {
+    let file = golden::folder().join(format!("nodes/{}.json", ProtocolRange::SUPPORTED.lowest));
+    let recorded: Json = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
+
+    assert_eq!(
+        commands(),
+        recorded["commands"],
+        "the leader must hold back a command until all members can read it"
+    );
+}
+
+#[test]
 fn formats_of_a_protocol_never_change() {
     let highest = ProtocolRange::SUPPORTED.highest;
     // Supported links and stored data also use the types that the earliest protocols added.

@@ -33,9 +33,6 @@ pub const LINK_PROBE_RELAYS_MAX: usize = 4;
 pub const LINK_PROBE_RELAY_INTERVAL: Duration = Duration::from_millis(80);
 /// Time within which a port must refuse a connection to count as closed.
 pub const LINK_REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a starting node waits to learn which releases its peers run. It exceeds the longest pause
-/// between two attempts of a dialer.
-pub const LINK_IDENTIFY_TIMEOUT: Duration = LINK_RETRY_MAX.saturating_add(Duration::from_secs(1));
 /// Interval at which a node that is reached through a relay is dialed directly.
 pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
 /// Interval at which an address is dialed again while its link leads to a node that does not

@@ -121,7 +121,7 @@ async fn wait_until_served(local: &LinkEndpoint, purpose: LinkPurpose) {
 
 /// Performs the accepting side's handshake with a timeout. Also returns the bytes received after
 /// it.
-pub(super) async fn accept_handshake(
+async fn accept_handshake(
     local: &LinkEndpoint,
     socket: &PeerSocket,
     from: SocketAddr,

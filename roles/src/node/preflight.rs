@@ -85,7 +85,7 @@ fn check_writable(directory: &Path) -> io::Result<()> {
 }
 
 /// Copies the files of a data directory without the journal, because opening a database may change it.
-fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
+pub(super) fn copy_files(directory: &Path) -> io::Result<tempfile::TempDir> {
     let copy = tempfile::tempdir()?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

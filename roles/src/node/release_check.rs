@@ -1,12 +1,14 @@
 //! Refuses to start in a cluster that is too old to join, while the older release can still take the
 //! data directory back.
 //!
-//! The check runs only before the first start on a directory. A restart therefore never waits for it,
-//! and no stray node of an older release can prevent one.
+//! The check runs until the node has joined its cluster once. A later restart never waits for it, and no
+//! stray node of an older release can prevent one.
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::auth::keys;
@@ -14,29 +16,60 @@ use rollcall_base::config::Config;
 use rollcall_base::tls::NodeTls;
 use rollcall_core::cluster::link::{Advertised, NodeIdentity, OlderCluster, ProtocolRange};
 use rollcall_core::model::names::NodeId;
-use rollcall_io::file::{DataDirectory, replace};
+use rollcall_io::executor::rt;
+use rollcall_io::file::{DataDirectory, LockError, replace};
 use rollcall_io::host::random;
-use rollcall_io::links::{LinkEndpoint, identify_dialer, identify_peers};
-use rollcall_io::listener;
+use rollcall_io::links::{LinkEndpoint, identify_peers};
+use rollcall_io::signal::Signals;
+use rollcall_meta::raft::{RaftFile, last_state};
 
 use super::StartError;
-use super::membership::node_id;
+use super::membership::{ClusterMember, node_id};
+use super::preflight::copy_files;
 
-/// Checks the releases of the cluster's running nodes. It only reads the data directory.
-pub(super) fn check(config: &Config) -> Result<(), StartError> {
-    if !config.cluster.is_enabled() || has_passed(&config.node.data_dir).unwrap_or(false) {
-        return Ok(());
+/// Checks the releases of the cluster's running nodes. It only reads the data directory, and breaks if a
+/// signal stops the node meanwhile.
+pub(super) fn check(config: &Config, signals: &mut Signals) -> Result<ControlFlow<()>, StartError> {
+    let directory = &config.node.data_dir;
+    if !config.cluster.is_enabled() || has_joined(directory) {
+        return Ok(ControlFlow::Continue(()));
     }
-    let peers = find_peers(config).map_err(StartError::unavailable)?;
-    OlderCluster::check(&peers).map_err(StartError::unavailable)
+    let mut addresses: Vec<_> = config.cluster.others().collect();
+    if addresses.is_empty() && RaftFile::exists_in(directory) {
+        // The only meta node has no peers in its configuration. The start reports damaged files.
+        addresses = stored_peers(directory).unwrap_or_default();
+    }
+    let peers = temporary_endpoint(config)
+        .and_then(|local| identify_peers(local, addresses, || signals.take().is_some()))
+        .map_err(StartError::unavailable)?;
+    match peers {
+        Some(peers) => {
+            OlderCluster::check(&peers).map(ControlFlow::Continue).map_err(StartError::unavailable)
+        }
+        None => Ok(ControlFlow::Break(())),
+    }
 }
 
-/// Records that the process that has locked the directory needs no further check.
-pub(super) fn mark_passed(config: &Config, directory: &DataDirectory) {
-    if config.cluster.is_enabled() {
-        // After a failure, the next start repeats the check.
-        let _ = replace(&directory.path().join(marker_name()), b"");
+/// Locks the data directory. A valid marker is renewed, so that it stays newer than the lock.
+pub(super) fn lock_directory(config: &Config) -> Result<DataDirectory, LockError> {
+    let path = &config.node.data_dir;
+    let keeps_marker = config.cluster.is_enabled() && has_joined(path);
+    let directory = DataDirectory::lock(path)?;
+    if keeps_marker {
+        write_marker(path);
     }
+    Ok(directory)
+}
+
+/// Writes the marker once the node is a member. Silent peers and failed handshakes prove nothing.
+pub(super) async fn mark_when_joined(member: Rc<ClusterMember>, directory: PathBuf) {
+    member.wait_joined().await;
+    let _ = rt::spawn_blocking(move || write_marker(&directory)).await;
+}
+
+fn write_marker(directory: &Path) {
+    // After a failure, the next start repeats the check.
+    let _ = replace(&directory.join(marker_name()), b"");
 }
 
 /// The name has the lowest supported protocol, so a release that raises it checks again.
@@ -45,30 +78,28 @@ fn marker_name() -> String {
 }
 
 /// An older release locks the directory without renewing the marker, so a rollback invalidates it.
-fn has_passed(directory: &Path) -> io::Result<bool> {
-    let marked_at = fs::metadata(directory.join(marker_name()))?.modified()?;
-    Ok(marked_at >= DataDirectory::last_locked_at(directory)?)
+fn has_joined(directory: &Path) -> bool {
+    let marked_at = fs::metadata(directory.join(marker_name())).and_then(|it| it.modified());
+    matches!((marked_at, DataDirectory::last_locked_at(directory)), (Ok(marked), Ok(locked)) if marked >= locked)
 }
 
-/// Dials the other meta nodes. The only meta node of a cluster waits for a member to dial it instead.
-fn find_peers(config: &Config) -> io::Result<Vec<NodeIdentity>> {
-    let is_member = config.node.data_dir.join(node_id::FILE).exists();
-    let local = temporary_endpoint(config, is_member)?;
-    let others: Vec<_> = config.cluster.others().collect();
-    if !others.is_empty() {
-        return identify_peers(local, others);
-    }
-    if !is_member {
-        return Ok(Vec::new());
-    }
-    let mut port =
-        listener::bind_all(config.cluster.listen.first(), 1).map_err(io::Error::other)?;
-    identify_dialer(local, port.listeners.remove(0)).map(Vec::from_iter)
+/// The addresses of the other members, from a copy of the Raft file.
+fn stored_peers(directory: &Path) -> Option<Vec<String>> {
+    let copy = copy_files(directory).ok()?;
+    let me = node_id::load_or_create(copy.path(), true).ok()?;
+    let state = last_state(&RaftFile::open(copy.path(), me.0).ok()?)?;
+    Some(
+        state
+            .nodes()
+            .filter(|node| node.id != me)
+            .map(|node| node.advertised.links.to_string())
+            .collect(),
+    )
 }
 
 /// An endpoint that completes the handshake with every release. It has a random id, so that no peer
 /// concludes that this node is back.
-fn temporary_endpoint(config: &Config, is_member: bool) -> io::Result<Arc<LinkEndpoint>> {
+fn temporary_endpoint(config: &Config) -> io::Result<Arc<LinkEndpoint>> {
     let cluster = &config.cluster;
     let identity = NodeIdentity {
         cluster: cluster.name().into(),
@@ -81,6 +112,7 @@ fn temporary_endpoint(config: &Config, is_member: bool) -> io::Result<Arc<LinkEn
         protocols: ProtocolRange { lowest: 1, ..ProtocolRange::SUPPORTED },
         advertised: Advertised { links: cluster.advertised().into(), clients: None },
     };
+    let is_member = config.node.data_dir.join(node_id::FILE).exists();
     let secret = keys::cluster_secret(cluster, &config.node.data_dir, is_member);
     let tls = NodeTls::read(&config.tls).map_err(io::Error::other)?;
     Ok(LinkEndpoint::new(identity, secret, tls.links()))

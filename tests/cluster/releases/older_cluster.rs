@@ -93,6 +93,12 @@ fn assert_start_is_refused(options: &Options, directory: &Path) {
     assert!(errors.contains("old-node") && errors.contains("to Rollcall 0.5.0 first"), "{errors}");
 }
 
+fn wait_for_marker(node: &Rollcall) {
+    eventually("the node has recorded its join", || {
+        node.data_dir().join("protocol-8.checked").exists()
+    });
+}
+
 /// When a path and everything below it were last modified.
 fn modification_times(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let modified = fs::metadata(path).and_then(|it| it.modified()).expect("the path exists");
@@ -121,21 +127,37 @@ fn the_only_meta_node_refuses_older_members_without_changing_its_directory() {
     let addresses = &cluster.peer_addresses;
     let options = cluster.options(0).set("cluster.meta", addresses[0]);
     let directory = cluster.data_dir(0);
-    Rollcall::on(options.clone(), &directory).kill_now();
-    // An older release takes the lock like this after a rollback.
-    fs::write(directory.join("lock"), "1\n").expect("a writable file");
+    let mut meta = Rollcall::on(options.clone(), &directory);
+    let mut guest = Rollcall::with(
+        cluster
+            .non_meta_options("guest")
+            .set("cluster.meta", addresses[0])
+            .set("cluster.listen", addresses[1]),
+    );
+    wait_for_marker(&meta);
+    meta.kill_now();
+    guest.kill_now();
+    listen_as_old_node(addresses[1]);
+    // An older release takes the lock after a rollback.
+    fs::File::open(directory.join("lock"))
+        .and_then(|lock| lock.set_modified(SystemTime::now()))
+        .expect("a writable file");
     let before = modification_times(&directory);
 
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            eventually("the old node is identified", || {
-                dial_as_old_node(addresses[1], addresses[0]).is_some()
-            });
-        });
-        assert_start_is_refused(&options, &directory);
-    });
+    assert_start_is_refused(&options, &directory);
 
     assert_eq!(modification_times(&directory), before);
+}
+
+#[test]
+fn a_start_that_reached_no_peer_does_not_end_the_checks() {
+    let cluster = Cluster::new();
+    let mut node = Rollcall::launch(cluster.options(0));
+    eventually("the node has started", || !node.logged("starting in cluster mode").is_empty());
+    node.kill_now();
+    listen_as_old_node(cluster.peer_addresses[1]);
+
+    assert_start_is_refused(&cluster.options(0), node.data_dir());
 }
 
 #[test]
@@ -143,6 +165,7 @@ fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
     let cluster = Cluster::new();
     let addresses = &cluster.peer_addresses;
     let mut nodes = cluster.start_all();
+    nodes.iter().for_each(wait_for_marker);
     nodes.iter_mut().for_each(Rollcall::kill_now);
     listen_as_old_node(addresses[2]);
 

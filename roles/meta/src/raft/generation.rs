@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use openraft::{BasicNode, LogId, Membership, StoredMembership};
-use rollcall_core::meta::cluster::{EncodedState, next_generation};
+use rollcall_core::meta::cluster::{ClusterState, EncodedState, next_generation};
 
 use super::file::{RaftFile, RaftFileError};
 use super::network::RaftPeers;
@@ -36,6 +36,20 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 }
 
+/// The state after all entries of a file, whether or not they are committed. `None` if it is damaged.
+pub fn last_state(file: &RaftFile) -> Option<ClusterState> {
+    replay(file).ok().map(|applied| applied.state)
+}
+
+fn replay(file: &RaftFile) -> Result<AppliedState, RaftFileError> {
+    let mut applied = AppliedState::load(file)?.unwrap_or_default();
+    let next = applied.last.map_or(0, |last| last.index + 1);
+    for entry in file.entries(next.., usize::MAX)? {
+        applied.apply(&entry);
+    }
+    Ok(applied)
+}
+
 /// Turns the file's whole content into the start of a new generation with this node as the only
 /// voter.
 fn start_generation(
@@ -43,11 +57,7 @@ fn start_generation(
     me: u64,
     node: BasicNode,
 ) -> Result<RecoveryPoint, RaftFileError> {
-    let mut applied = AppliedState::load(file)?.unwrap_or_default();
-    let next = applied.last.map_or(0, |last| last.index + 1);
-    for entry in file.entries(next.., usize::MAX)? {
-        applied.apply(&entry);
-    }
+    let mut applied = replay(file)?;
     let Some(last) = applied.last else {
         let what =
             "the Raft log is empty, so the cluster cannot be recovered from this node".to_owned();

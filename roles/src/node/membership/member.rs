@@ -173,6 +173,11 @@ impl ClusterMember {
         self.wait_until(|| !self.machine().is_founding()).await;
     }
 
+    /// Waits until the cluster has admitted this process as a member.
+    pub(crate) async fn wait_joined(&self) {
+        self.wait_until(|| self.machine().is_in_sync()).await;
+    }
+
     /// Waits until the node can serve.
     pub(crate) async fn wait_ready(&self) {
         self.wait_until(|| self.machine().problem().is_none()).await;
