@@ -172,13 +172,15 @@ impl Fleet {
         self.check()
     }
 
-    /// Fails if a client has seen a fault or has lost its connection.
+    /// Fails if a client has seen a fault, has lost its connection, or was refused after the setup.
     pub(crate) fn check(&self) -> io::Result<()> {
         let disconnects: usize = self.clients().iter().map(|it| it.disconnects).sum();
-        if disconnects == 0 && self.observer().faults == Faults::default() {
+        let refusals = self.count(Counter::Refusals);
+        if disconnects == 0 && refusals == 0 && self.observer().faults == Faults::default() {
             return Ok(());
         }
-        Err(self.error(&format!("{disconnects} connections ended")))
+        Err(self
+            .error(&format!("{disconnects} connections ended, {refusals} requests were refused")))
     }
 
     /// Adds what the clients have seen to a message.
@@ -245,5 +247,21 @@ impl Fleet {
 
     fn observer(&self) -> MutexGuard<'_, Observer> {
         self.run.observer().expect("the run of a fleet is observed")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_fails_the_check_even_if_no_list_was_wrong() {
+        let fleet = Fleet::start(FleetSpec::new(1, 0), Cluster::default()).expect("a thread");
+        fleet.check().expect("nothing has happened");
+
+        fleet.run.threads[0].tally().add(Counter::Refusals, 2);
+
+        let error = fleet.check().expect_err("refusals").to_string();
+        assert!(error.contains("2 requests were refused"), "{error}");
     }
 }

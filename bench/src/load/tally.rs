@@ -63,7 +63,7 @@ pub(crate) enum Counter {
     BytesSent,
     /// Attempts that failed. Most are repeated.
     Errors,
-    /// Bolt requests that were refused for another reason than overload.
+    /// Bolt and gRPC requests that were refused for another reason than overload.
     Refusals,
     /// Queries and reads whose last attempt failed.
     Abandoned,

@@ -203,7 +203,7 @@ fn read_push(dialer: &Dialer, content: &[u8]) -> Result<Option<Push>, Failure> {
     if run.is_observed() && push.subscriber_regist_ids != [subscriber_id(dialer, topic).as_str()] {
         run.count_wrong();
     }
-    if run.plan.options.is_global && push.version == Some(DatumVersion::UNKNOWN.wire()) {
+    if run.plan.options.is_global && is_unknown_service(push.version, &push.data) {
         return Ok(None);
     }
     LAST.with_borrow_mut(|(data, list)| {
@@ -212,6 +212,11 @@ fn read_push(dialer: &Dialer, content: &[u8]) -> Result<Option<Push>, Failure> {
         *data = push.data;
         Ok(Some(Push::List(topic, list)))
     })
+}
+
+fn is_unknown_service(version: Option<i64>, zones: &[(String, Boxes)]) -> bool {
+    version == Some(DatumVersion::UNKNOWN.wire())
+        && zones.iter().all(|(_, boxes)| boxes.texts().flatten().next().is_none())
 }
 
 /// Counts a refusal, unless it is for overload. A final one ends its call as a success does.
@@ -239,4 +244,19 @@ fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
         }
     }
     Ok(Reply::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_list_with_the_initial_version_is_left_unchecked() {
+        let initial = DatumVersion::UNKNOWN.wire();
+        let listed: Zones = vec![("zone".to_owned(), ["10.0.0.1:80"].into_iter().collect())];
+
+        assert!(is_unknown_service(Some(initial), &[]));
+        assert!(!is_unknown_service(Some(initial), &listed));
+        assert!(!is_unknown_service(Some(initial + 1), &[]));
+    }
 }

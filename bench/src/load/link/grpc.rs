@@ -15,6 +15,7 @@ use super::message::{Driver, Failure, GROUP, Push, Reply, Request};
 use super::socket::Dialer;
 use crate::load::list::List;
 use crate::load::plan::{Instance, Plan};
+use crate::load::tally::Counter;
 use crate::load::workload::Protocol;
 use crate::peers::http2;
 use crate::peers::nacos::payload;
@@ -104,7 +105,10 @@ impl GrpcLink {
             if reads_config && status.error_code == CONFIG_NOT_FOUND {
                 return Ok(Reply { list: Some(List::default()), ..reply });
             }
-            status.check()?;
+            status.check().inspect_err(|failure| {
+                let is_counted = !failure.is_overload() && !matches!(request, Request::Ping);
+                self.dialer.thread().tally().add(Counter::Refusals, is_counted.into());
+            })?;
         }
         match request {
             _ if reads_config => {
