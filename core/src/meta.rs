@@ -395,7 +395,7 @@ pub enum MetaRefusal {
     },
     /// Sessions may stop only while pushes are stopped, so that clients do not see each other
     /// disappear.
-    #[error("pushes are still enabled: stop pushing first")]
+    #[error("pushes are still enabled: stop them first with /stopPushDataSwitch/open")]
     NotStopped,
     /// A command about configuration entries was refused.
     #[error(transparent)]

@@ -96,7 +96,7 @@ pub enum ListenError {
     },
     /// Ports this low need a privilege.
     #[error(
-        "{address} needs a privilege: configure a port from 1024 on, or grant CAP_NET_BIND_SERVICE"
+        "{address} is a privileged port: configure port 1024 or higher, or grant CAP_NET_BIND_SERVICE"
     )]
     NotAllowed {
         /// The requested address.

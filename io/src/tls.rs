@@ -291,7 +291,7 @@ pub fn organization(file: &Path) -> Result<String, TlsFileError> {
     let name = named
         .next()
         .and_then(|name| name.as_str().ok())
-        .ok_or_else(|| file_error(file, "names no organization"))?;
+        .ok_or_else(|| file_error(file, "has no organization (O) in its subject"))?;
     Ok(name.to_owned())
 }
 

@@ -35,7 +35,7 @@ pub enum ImportState {
 /// A rotation would keep too many secrets valid.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} previous secrets of this key are still valid; wait until one ends, or rotate without an overlap",
+    "{} previous secrets of this key are still valid; wait until one expires, or rotate without an overlap",
     limits::PREVIOUS_SECRETS_MAX
 )]
 pub struct TooManySecrets;

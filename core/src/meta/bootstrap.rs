@@ -103,7 +103,9 @@ impl fmt::Display for BootstrapWait {
                 addresses.join(" and "),
                 id.0
             ),
-            Self::NotListed => f.write_str("none of the listed meta addresses leads to this node"),
+            Self::NotListed => f.write_str(
+                "none of the listed meta addresses leads to this node: check [cluster] meta",
+            ),
             Self::OtherCreates { address } => {
                 write!(f, "waiting for the node at {address} to create the cluster")
             }

@@ -192,7 +192,7 @@ pub enum ClusterRefusal {
     #[error("the cluster already has admin settings")]
     NotEmpty,
     /// The earlier pieces of a command are gone, so it must be proposed from its start.
-    #[error("the earlier pieces of the command are missing")]
+    #[error("the transfer of a large change was interrupted; retry")]
     Incomplete,
 }
 

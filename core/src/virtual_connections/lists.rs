@@ -147,7 +147,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         if self.connections.get(id).is_some_and(|it| {
             it.kind == ClientKind::Poller && it.calls.len() >= limits::POLLS_PER_ADDRESS_MAX
         }) {
-            let message = "too many lookups of this address are waiting; retry";
+            let message = "too many lookups from this client address are waiting; retry";
             return self.respond(call, Err(Refusal::new(RefusalKind::Busy, message)));
         }
         let number = self.next_number();

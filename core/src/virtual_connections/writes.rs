@@ -101,7 +101,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         if texts.len() > 1
             && self.writes.batched + texts.len() > limits::NACOS_BATCHED_INSTANCES_MAX
         {
-            let message = "too many instances of batches are in progress; retry";
+            let message = "too many batch registrations are in progress; retry";
             return Err(Refusal::new(RefusalKind::Busy, message));
         }
         self.is_open(id).then_some(texts).ok_or_else(closed)

@@ -40,7 +40,7 @@ impl Closing {
                 CloseReason::Drain => (NoError, "the node is draining: connect to another node"),
                 CloseReason::NoRight => (NoError, "permission revoked"),
                 CloseReason::SlowReader | CloseReason::Stalled => {
-                    (EnhanceYourCalm, "the client does not read")
+                    (EnhanceYourCalm, "the client reads too slowly")
                 }
                 CloseReason::PartialLimit | CloseReason::Limit => {
                     (EnhanceYourCalm, "a limit of the node is reached")

@@ -36,7 +36,7 @@ pub enum LinkRefusal {
     Secret(SecretMismatch),
     /// The peer's cluster has the same name, but was bootstrapped separately.
     #[error(
-        "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: restart the nodes of the cluster that you give up, each meta node with an empty data directory"
+        "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: choose the cluster to discard, stop its nodes, empty the data directories of its meta nodes, and start its nodes again"
     )]
     ClusterId {
         /// The peer's cluster id.

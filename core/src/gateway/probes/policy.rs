@@ -29,7 +29,7 @@ pub enum SkipReason {
     #[error("it is a loopback or link-local address, and its client is not on this host")]
     NotLocal,
     /// The target is a multicast or broadcast address.
-    #[error("it is not the address of one host")]
+    #[error("it is a multicast or broadcast address")]
     NotUnicast,
     /// The operator has restricted probes to other networks.
     #[error("it is outside [nacos] probe_networks")]

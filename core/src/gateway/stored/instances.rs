@@ -116,7 +116,9 @@ impl AddressRecords {
             .or_else(|| find(&|record| !record.is_owned(guard)));
         id.ok_or_else(|| {
             let limit = limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX;
-            let message = format!("too many keys have stored this address: limit is {limit}");
+            let message = format!(
+                "too many access keys have a persistent instance at this address: limit is {limit}"
+            );
             Refusal::new(RefusalKind::Busy, message)
         })
     }

@@ -54,7 +54,7 @@ pub enum Problem {
     Founding,
     /// The cluster is new, and a node has not finished importing the settings that it had on its own.
     #[error(
-        "waiting for the node that ran alone to import its settings; start that node if it is down"
+        "waiting for a former single node to copy its settings into the cluster; start that node if it is down"
     )]
     Importing,
 }

@@ -47,7 +47,7 @@ pub enum OverrideRefusal {
     #[error("no instance is registered at this address")]
     NoInstance,
     /// Only other keys have registered the address.
-    #[error("permission denied: another key has registered this instance")]
+    #[error("permission denied: another access key has registered this instance")]
     OtherOwner,
     /// The change pins, or the override is pinned, and its author is no operator.
     #[error("permission denied: only an operator can pin an override or change a pinned one")]
@@ -60,7 +60,7 @@ pub enum OverrideRefusal {
     MetadataTooLarge(usize),
     /// Too many keys have an override at the address.
     #[error(
-        "{} keys have an override at this address, which is the limit",
+        "{} access keys have an override at this address, which is the limit",
         limits::OVERRIDE_OWNERS_MAX
     )]
     TooManyOwners,

@@ -67,7 +67,7 @@ pub enum HeaderError {
     },
     /// The segment was written under another name, or in another directory.
     #[error(
-        "the file was written as segment {segment} of core {shard} and has been renamed or copied: put it back or move it away"
+        "the file was written as segment {segment} of core {shard} and has been renamed or copied: restore its original path, or move it out of the journal directory"
     )]
     Misplaced {
         /// The core in the header.
