@@ -324,15 +324,7 @@ impl Datum {
         for claim in replicated {
             claims.add(Claim::from_replicated(claim));
         }
-        let new = claims.elect();
-        if new.as_ref().is_some_and(|new| new.is_held) {
-            self.extras().held.insert(register_id.clone());
-        }
-        if claims.is_empty() {
-            self.drop_extras_if_empty()
-        } else {
-            self.insert_hidden(register_id.clone(), claims)
-        }
+        let new = self.elect_and_hide(register_id, claims);
         let new: Option<Arc<Publisher>> = new.map(Arc::from);
         if let Some(new) = &new {
             self.publishers.put(Arc::clone(new));
@@ -483,6 +475,20 @@ impl Datum {
         self.extras().hidden.insert(register_id, claims);
     }
 
+    /// Returns the claim that wins an id, and keeps the others as hidden claims.
+    fn elect_and_hide(&mut self, register_id: &RegisterId, mut claims: Claims) -> Option<Claim> {
+        let winner = claims.elect();
+        if winner.as_ref().is_some_and(|it| it.is_held) {
+            self.extras().held.insert(register_id.clone());
+        }
+        if claims.is_empty() {
+            self.drop_extras_if_empty()
+        } else {
+            self.insert_hidden(register_id.clone(), claims)
+        }
+        winner
+    }
+
     /// Whether this id has hidden claims, or its listed publisher is held.
     fn is_contested(&self, register_id: &RegisterId) -> bool {
         self.extras.as_ref().is_some_and(|extras| {
@@ -504,15 +510,7 @@ impl Datum {
             claims.add(Claim::new(Arc::clone(old), was_held));
         }
         change(&mut claims);
-        let new = claims.elect();
-        if new.as_ref().is_some_and(|new| new.is_held) {
-            self.extras().held.insert(register_id.clone());
-        }
-        if claims.is_empty() {
-            self.drop_extras_if_empty()
-        } else {
-            self.insert_hidden(register_id.clone(), claims)
-        }
+        let new = self.elect_and_hide(register_id, claims);
         match (old, new.map(Arc::from)) {
             (None, None) => ListChange::Unchanged,
             (Some(old), Some(new)) if Arc::ptr_eq(&old, &new) => ListChange::Unchanged,
