@@ -83,7 +83,7 @@ fn a_redirect_names_the_nacos_listener_of_the_other_node() {
         ("n2", Some(r#""10.1.0.2:7000""#), Some("10.1.0.2:7000")),
         ("n2", Some("null"), None),
         ("n2", Some("nonsense"), None),
-        // An older node does not answer.
+        // The node does not answer.
         ("n2", None, Some("n2:8848")),
         ("n1", None, None),
     ] {

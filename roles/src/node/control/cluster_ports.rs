@@ -47,7 +47,7 @@ impl Control {
             let (reported, [links, clients]) = (reported.await, resolve(&node.advertised).await);
             let mut peers = self.peer_ports.borrow_mut();
             let previous = peers.remove(&node.id).map(|known| known.ports);
-            // A node of an older release does not report its ports. Most nodes have the same ones.
+            // If a node does not respond, assume our port numbers: most nodes have the same ones.
             let numbers = reported.as_ref().unwrap_or(&cluster.ports).numbers();
             let is_reported = reported.is_some();
             let mut ports = reported.or(previous).unwrap_or_default();
