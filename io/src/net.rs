@@ -46,7 +46,6 @@ pub use rollcall_core::admission::connections::{
 };
 pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
 pub use settings::NetOptions;
-pub use transport::TransportErrors;
 
 use crate::buffer_budget::BufferAccount;
 pub use crate::probe::TransportKind;
@@ -296,11 +295,6 @@ impl<F: Framing> Net<F> {
     /// The traffic counters.
     pub fn traffic(&self) -> Traffic {
         self.traffic
-    }
-
-    /// The transport's error counters.
-    pub fn transport_errors(&self) -> TransportErrors {
-        self.transport.errors()
     }
 
     /// The unsent bytes of all connections. A shared body counts once.

@@ -407,11 +407,6 @@ impl Guard {
         self.covers_all_configs(grant) || patterns.any(|pattern| pattern.covers_names(names))
     }
 
-    /// Whether a caller has a permission on a configuration entry.
-    pub fn allows_config(&self, caller: &Caller, permission: Permission, key: &ConfigKey) -> bool {
-        self.covers_config(&self.config_grant(caller), permission, key)
-    }
-
     /// Like [`Self::covers_config`], with the refusal.
     pub fn check_config(
         &self,

@@ -309,7 +309,8 @@ impl Membership {
     }
 
     /// A node's signs of overload, as far as they are known.
-    pub fn load_of(&self, node: NodeId) -> LoadSigns {
+    #[cfg(test)]
+    fn load_of(&self, node: NodeId) -> LoadSigns {
         if node == self.me.id {
             return self.load.own();
         }

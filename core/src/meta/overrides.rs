@@ -68,22 +68,6 @@ pub fn all_overrides(
     })
 }
 
-/// Returns the overrides of a service by address, including those whose instance is gone.
-pub fn overrides_of(
-    settings: &MetaState,
-    service: &DataInfoId,
-) -> Vec<(InstanceAddress, Override)> {
-    let stored = settings.values_in(STORE_GROUP);
-    let stored = stored.filter(|(id, _)| id.data_id().ends_with(service.data_id()));
-    let found = stored.filter_map(|(id, value)| {
-        let (_, address) = target(id).filter(|(of, _)| of == service)?;
-        Some((address, Override::parse(value)?))
-    });
-    let mut found: Vec<_> = found.collect();
-    found.sort_by(|one, other| one.0.cmp(&other.0));
-    found
-}
-
 /// Returns the command that stores `next` under `id`, or `None` if it is stored already. The
 /// command is refused if another one changes the value first.
 pub fn store_command(

@@ -104,17 +104,17 @@ pub(crate) fn lacks_resource(error: &io::Error) -> bool {
 
 /// Counters of events that should be rare.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TransportErrors {
+pub(crate) struct TransportErrors {
     /// Completions of connections that were gone.
-    pub stale_completions: u64,
+    pub(crate) stale_completions: u64,
     /// Receives that found no free buffer.
-    pub no_buffers: u64,
+    pub(crate) no_buffers: u64,
     /// Times the completion queue overflowed.
-    pub completion_overflows: u64,
+    pub(crate) completion_overflows: u64,
     /// Completions that the kernel dropped for lack of memory.
-    pub lost_completions: u64,
+    pub(crate) lost_completions: u64,
     /// Connections that were freed with operations still in the kernel.
-    pub abandoned: u64,
+    pub(crate) abandoned: u64,
     /// Calls into the ring that failed and were repeated.
-    pub failed_submits: u64,
+    pub(crate) failed_submits: u64,
 }

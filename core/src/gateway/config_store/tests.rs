@@ -44,7 +44,7 @@ fn an_unknown_format_is_stored_as_text() {
 
 fn may_read(guard: &Guard, caller: &Caller, tenant: &str) -> bool {
     let key = key_of(&name("app.yml", tenant)).expect("a valid name");
-    guard.allows_config(caller, Permission::ReadConfig, &key)
+    guard.covers_config(&guard.config_grant(caller), Permission::ReadConfig, &key)
 }
 
 #[test]
