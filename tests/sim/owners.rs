@@ -16,6 +16,7 @@ pub(crate) mod churn;
 mod clients;
 mod control;
 mod cores;
+mod exemptions;
 mod faults;
 mod fleet;
 mod followers;
@@ -132,10 +133,11 @@ pub(crate) fn run_with(
     }
     world.calm_down();
     world.free_budgets();
+    let longest_step = TICK * if scenario.has_fleet { 10 } else { 20 };
     let calm_since = world.now.monotonic;
     while world.now.monotonic < calm_since + CALM {
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
-        world.tick(if is_settled { world.quiet_step(TICK * 10) } else { TICK * 2 })?;
+        world.tick(if is_settled { world.quiet_step(longest_step) } else { TICK * 2 })?;
     }
     world.run_until_fleet_is_checked()?;
     world.check_quiet()?;

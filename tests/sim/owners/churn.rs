@@ -6,7 +6,7 @@
 
 mod client;
 mod connections;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::data::datum::Datum;
@@ -68,8 +68,9 @@ pub(super) struct Churn {
     connected: u64,
     /// The number of registrations so far, which makes their ids unique.
     registered: u64,
-    /// Registrations lost in a power loss. Each may be missing until its client has registered it again.
-    lost: BTreeSet<String>,
+    /// Registrations lost in a power loss, with the recovered version of their service. Each may be
+    /// missing until its client has registered it again.
+    lost: BTreeMap<String, i64>,
     /// Whether a journal had a gap, after which only the clock keeps new versions above those
     /// already pushed.
     relies_on_clock: bool,

@@ -15,6 +15,7 @@ use super::invariants::{
     ConfirmedChange, ListedEntry, PublisherId, PushedList, RegistrationStatus, SeenList,
     VersionedList,
 };
+use super::nodes::SERVICES;
 use super::rust_client::{RustClientRequest, SimRustClient};
 
 /// A client connection: its node, its id there, and its number in the world.
@@ -38,8 +39,8 @@ pub(super) struct ClusterClient {
     pub(super) closed_through: u64,
     /// See [`RegistrationStatus::stranded_through`].
     pub(super) stranded_through: u64,
-    /// See [`RegistrationStatus::lost_connection`].
-    pub(super) lost_connection: u64,
+    /// See [`RegistrationStatus::lost_connection`]. By service.
+    pub(super) lost_connections: [u64; SERVICES],
     /// The number of the last connection whose node exited before an outage. The grace period of its
     /// registrations may end at an owner that has not noticed its isolation yet.
     pub(super) orphaned_through: u64,
@@ -102,14 +103,15 @@ impl ClusterSubscriber {
         }
     }
 
-    /// Forgets lists and versions that no node may remember. Its own node remembers what it has
-    /// pushed on the current connection.
-    pub(super) fn forget(&mut self) {
+    /// Forgets the lists and versions of a service, which no node may remember. Its own node remembers
+    /// what it has pushed on the current connection.
+    pub(super) fn forget(&mut self, service: usize) {
         if self.connection.is_none() {
-            self.pushed.clear();
+            self.pushed.remove(&service);
         }
-        self.held.clone_from(&self.pushed);
-        self.seen.clear();
+        self.seen.remove(&service);
+        self.held.remove(&service);
+        self.held.extend(self.pushed.get(&service).map(|it| (service, it.clone())));
     }
 }
 
@@ -231,6 +233,7 @@ impl ClusterClient {
     /// The status of one of this client's registrations.
     pub(super) fn registration(
         &self,
+        service: usize,
         id: PublisherId,
         may_be_resynced: bool,
     ) -> RegistrationStatus {
@@ -240,7 +243,7 @@ impl ClusterClient {
             is_registered: self.publishers.iter().any(is_wanted),
             closed_through: self.closed_through,
             stranded_through: self.stranded_through,
-            lost_connection: self.lost_connection,
+            lost_connection: self.lost_connections[service],
             may_be_resynced,
         }
     }

@@ -319,7 +319,12 @@ impl ClusterWorld {
         let process = self.process_mut(node);
         let incarnation = process.incarnation();
         let former = process.installed.replace((Arc::clone(table), incarnation));
-        self.has_rejoined |= former.is_some_and(|(_, former)| former != incarnation);
+        if former.as_ref().is_some_and(|(former, _)| former.sessions() != table.sessions()) {
+            self.sessions_changed_at = self.now.monotonic;
+        }
+        if former.is_some_and(|(_, former)| former != incarnation) {
+            self.note_rejoin(node);
+        }
         self.send_topology(node, table);
     }
 

@@ -8,7 +8,7 @@ use rollcall_core::meta::membership::Event;
 
 use super::NEVER;
 use super::clients::{ClusterPublisher, ClusterSubscriber};
-use super::invariants::{ListsByVersion, PublisherId};
+use super::invariants::PublisherId;
 use super::network::Traffic;
 use super::nodes::{ClusterWorld, SERVICES, node_index, successor_id};
 use super::processes::{CORES, DownNode, SimProcess};
@@ -21,7 +21,7 @@ impl ClusterWorld {
         }
         self.run_slow_path();
         for node in 0..self.processes.len() {
-            self.note_silence(node);
+            self.note_if_silent(node);
             let Some(down) = &mut self.down[node] else {
                 continue;
             };
@@ -46,19 +46,6 @@ impl ClusterWorld {
         }
     }
 
-    fn note_silence(&mut self, node: usize) {
-        let now = self.now.monotonic;
-        if self.has_been_silent {
-            return;
-        }
-        // The node may be listed under the id that it had before its disk was wiped.
-        let is_listed = || self.meta.state().nodes().any(|it| node_index(it.id) == node);
-        if self.is_running(node) && self.network.is_heard(node) || !is_listed() {
-            self.seen_at[node] = now;
-        }
-        self.has_been_silent = now.since(self.seen_at[node]) > Duration::from_millis(1_500);
-    }
-
     /// Crashes all processes at once; they return one by one. A node that was already down has
     /// older data than the others.
     fn crash_all(&mut self) {
@@ -68,21 +55,6 @@ impl ClusterWorld {
             }
         }
         self.forget_unwritten();
-    }
-
-    /// Forgets all lists and confirmations so far, because no node may remember them.
-    pub(super) fn forget_history(&mut self) {
-        self.forget_confirmations();
-        self.subscribers.iter_mut().for_each(ClusterSubscriber::forget);
-    }
-
-    fn forget_confirmations(&mut self) {
-        self.versions = ListsByVersion::default();
-        self.forget_fleet_history();
-        let clients = self.clients.iter_mut();
-        for publisher in clients.flat_map(|client| &mut client.publishers) {
-            (publisher.confirmed, publisher.stored_connection) = (None, None);
-        }
     }
 
     /// Whether a node is down with its disk intact while others take over its slots.
@@ -151,17 +123,24 @@ impl ClusterWorld {
     /// that no node remembers.
     fn lose_two(&mut self, one: usize, other: usize) {
         self.log(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
-        self.forget_confirmations();
-        for node in [one, other] {
+        let is_lost = |node| [one, other].contains(&node_index(node));
+        let slots =
+            self.slots_where(|row| is_lost(row.owner) && row.first_replica.is_none_or(is_lost));
+        self.forget_fleet_history(&slots);
+        for service in self.services_in(&slots) {
+            self.forget_confirmations(service);
             for subscriber in &mut self.subscribers {
-                if subscriber.connection.is_some_and(|wire| wire.node == node) {
-                    subscriber.pushed.clear();
-                    subscriber.forget();
+                if subscriber.connection.is_some_and(|wire| [one, other].contains(&wire.node)) {
+                    subscriber.pushed.remove(&service);
+                    subscriber.forget(service);
                 }
             }
             for client in &mut self.clients {
-                client.lost_connection = client.lost_connection.max(client.last_connections[node]);
+                let last = client.last_connections[one].max(client.last_connections[other]);
+                client.lost_connections[service] = client.lost_connections[service].max(last);
             }
+        }
+        for node in [one, other] {
             self.crash(node).journals = None;
         }
     }
@@ -176,8 +155,7 @@ impl ClusterWorld {
     pub(super) fn crash_with(&mut self, node: usize, loses_power: Option<bool>) -> &mut DownNode {
         self.log(|| format!("n{} ends", node + 1));
         self.crashes += 1;
-        self.has_lost_degraded_versions |= self.process(node).degraded.is_some();
-        self.witnessed_removal = None;
+
         let journals = if let Some(loses_power) = loses_power {
             self.kill_with_torn_writes(node, loses_power)
         } else {
@@ -235,7 +213,7 @@ impl ClusterWorld {
             && self.are_lists_cached()
         {
             self.lose_two(one, other);
-            self.witnessed_removal = Some(id);
+            self.exemptions.witnessed_removal = Some(id);
         }
         if self.scenario.has_operators && !self.outage.is_underway() {
             self.operate();

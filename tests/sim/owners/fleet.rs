@@ -4,6 +4,7 @@
 mod admission;
 mod checks;
 mod drills;
+mod excuses;
 mod gateway;
 mod go;
 mod grpc;
@@ -306,6 +307,7 @@ impl ClusterWorld {
                     self.check_response(call, list);
                 }
                 self.check_lease_is_known(call, &result);
+                self.note_confirmation(call, &result);
                 if result.is_ok() {
                     self.note_success(call);
                 }
@@ -390,6 +392,7 @@ impl ClusterWorld {
         let call = OpenCall { app, kind, service, target, connection, sent_at };
         self.log(|| format!("a{app} sends {request:?} as {call:?}"));
         self.fleet.calls.insert(ticket, call);
+        self.note_registration_time(call);
         let service = self.fleet.services[service].clone();
         self.send_to(target, GatewayInput::Call { ticket, app, connection, service, request });
         ticket

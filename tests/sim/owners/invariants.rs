@@ -57,7 +57,7 @@ impl VersionedList {
         self.datum_version().issued_ms().unwrap_or_default()
     }
 
-    fn datum_version(&self) -> DatumVersion {
+    pub(super) fn datum_version(&self) -> DatumVersion {
         DatumVersion::new(self.version.cast_unsigned())
     }
 }
@@ -104,6 +104,10 @@ pub(super) struct SeenList {
 pub(super) struct ListsByVersion(BTreeMap<(usize, i64), Rc<PushedList>>);
 
 impl ListsByVersion {
+    pub(super) fn forget(&mut self, service: usize) {
+        self.0.retain(|(it, _), _| *it != service);
+    }
+
     /// Checks that equal versions have equal lists.
     pub(super) fn check(&mut self, service: usize, pushed: &VersionedList) -> Result<(), String> {
         let VersionedList { version, list } = pushed;

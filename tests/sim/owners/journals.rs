@@ -218,7 +218,7 @@ impl ClusterWorld {
         } else {
             disk.frozen_until = disk.frozen_until.max(until);
         }
-        self.has_lost_writes = true;
+        self.note_lost_writes(node, until);
         let fault = if is_full { "full" } else { "frozen" };
         self.log(|| format!("the disk of n{} {core:?} is {fault} until {until:?}", node + 1));
     }
@@ -263,7 +263,9 @@ impl ClusterWorld {
         let mut saved = SavedJournals::default();
         self.log(|| format!("n{} tears its writes; loses power: {loses_power}", node + 1));
         self.power_losses[node] += u8::from(loses_power);
-        self.has_lost_writes |= loses_power;
+        if loses_power {
+            self.note_lost_writes(node, self.now.monotonic);
+        }
         for (shard, worker) in (0..).zip(self.processes[node].take().expect("it runs").workers) {
             let mut disk = worker.disk.disk;
             if loses_power {

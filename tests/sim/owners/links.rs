@@ -10,9 +10,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_core::cluster::send_queue::SendQueue;
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::cluster::slots::{Slot, SlotTable};
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -104,6 +104,8 @@ pub(super) struct ClusterLinks {
     /// Messages that arrive out of order, with their receivers.
     pub(super) reordered: Vec<(usize, InFlight)>,
     pub(super) slow_path: Option<SlowPath>,
+    /// The digests for new owners that found no link, by sender. Their registrations are sent whole later.
+    pub(super) unsent_digests: Vec<(NodeId, Slot)>,
     /// By node.
     pub(super) causes: [ResendCauses; NODES_MAX],
 }
@@ -213,7 +215,9 @@ impl ClusterWorld {
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
         link.connection = Some(Box::new(LinkConnection::new(protocol)));
         link.in_flight.retain(|item| item.arrives_at <= now);
-        self.has_been_silent |= down_for > Duration::from_secs(2);
+        if down_for > Duration::from_secs(2) {
+            self.note_silence(now - down_for..now);
+        }
         let linked = InFlight {
             arrives_at: self.later(60),
             sender: self.node_ids[from],
@@ -247,6 +251,10 @@ impl ClusterWorld {
             connection.lists.on_queued(&message);
             connection.queue.push(self.now.monotonic, message);
             self.write_queued(id);
+        } else if let PeerPayload::Digests(digests) = &message.content
+            && digests.first == digests.last
+        {
+            self.links.unsent_digests.push((self.node_ids[from], message.slot));
         }
     }
 

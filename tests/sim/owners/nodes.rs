@@ -15,6 +15,7 @@ use rollcall_core::support::tables::Seed;
 
 use super::churn::{Churn, CrashTrigger, PlantedBug};
 use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
+use super::exemptions::Exemptions;
 use super::fleet::Fleet;
 use super::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};
 use super::links::ClusterLinks;
@@ -93,24 +94,14 @@ pub(super) struct ClusterWorld {
     pub(super) accepted: u32,
     pub(super) versions: ListsByVersion,
     pub(super) last_number: u64,
-    /// When each node was last reachable.
-    pub(super) seen_at: Vec<Instant>,
-    /// Whether a listed node was silent so long that an owner may have taken over without its
-    /// resync.
-    pub(super) has_been_silent: bool,
-    /// Whether a live process was declared dead.
-    pub(super) has_rejoined: bool,
+    pub(super) exemptions: Exemptions,
     /// The number of crashes so far.
     pub(super) crashes: usize,
     /// When a process last exited.
     pub(super) exited_at: Instant,
-    /// Whether some journal may have lacked what was pushed.
-    pub(super) has_lost_writes: bool,
-    /// Whether a node may have exited before it raised the owners above its degraded versions.
-    pub(super) has_lost_degraded_versions: bool,
-    /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
-    /// half-open connection has seen it leave the list.
-    pub(super) witnessed_removal: Option<PublisherId>,
+    /// When a node last learned that a session node had left or joined.
+    pub(super) sessions_changed_at: Instant,
+
     skews_ms: Vec<u64>,
     pub(super) omitted: Option<OmittedRule>,
     pub(super) planted: Option<PlantedBug>,
@@ -179,14 +170,11 @@ impl ClusterWorld {
             accepted: 0,
             versions: ListsByVersion::default(),
             last_number: nodes as u64,
-            seen_at: vec![now.monotonic; nodes],
-            has_been_silent: false,
-            has_rejoined: false,
+            exemptions: Exemptions::default(),
             crashes: 0,
             exited_at: Instant::default(),
-            has_lost_writes: false,
-            has_lost_degraded_versions: false,
-            witnessed_removal: None,
+            sessions_changed_at: Instant::default(),
+
             skews_ms: vec![0; nodes],
             omitted: None,
             planted: None,
@@ -317,22 +305,15 @@ impl ClusterWorld {
                 return Err(format!("n{node} is not ready: {problem}"));
             }
             for worker in &mut process.workers {
-                let stats = worker.engine.data_mut().refresh_stats();
-                let (repaired, missed) =
-                    (stats.divergences_repaired, stats.takeovers_without_a_session);
+                let repaired = worker.engine.data_mut().refresh_stats().divergences_repaired;
                 if repaired > 0 {
                     return Err(format!(
                         "n{node} held something else than sessions had said {repaired} times"
                     ));
                 }
-                if missed > 0 && !self.has_been_silent {
-                    return Err(format!(
-                        "n{node} went on without a session {missed} times, and none was silent"
-                    ));
-                }
             }
         }
-        Ok(())
+        self.check_takeovers()
     }
 
     fn check_plan(&self) -> Result<(), String> {
@@ -372,9 +353,7 @@ impl ClusterWorld {
             let clients = self.clients.iter();
             let expected: PushedList = clients.flat_map(|it| it.published(service)).collect();
             for (index, subscriber) in self.subscribers.iter().enumerate() {
-                // Such a version hides the owner's list until the service changes.
-                let is_known =
-                    |it: &&VersionedList| !(it.is_degraded() && self.has_lost_degraded_versions);
+                let is_known = |it: &&VersionedList| !self.is_lost_version(it.datum_version());
                 let held = subscriber.held.get(&service).filter(is_known);
                 let held = held.or(subscriber.pushed.get(&service)).cloned().unwrap_or_default();
                 if *held.list != expected {

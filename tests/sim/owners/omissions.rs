@@ -142,6 +142,8 @@ pub(super) struct OmittingObserver {
     pub(super) snapshot_entries: usize,
     /// The number of publishers in all messages that the core has received from other nodes.
     pub(super) received_publishers: usize,
+    /// The takeovers without a session that the world has counted.
+    pub(super) hasty_takeovers: u64,
     /// The last point that an owner has sent for each slot.
     pub(super) stream_points: BTreeMap<Slot, StreamPoint>,
     /// Names the core in the trace, if there is one.

@@ -192,7 +192,7 @@ impl ClusterWorld {
                 let core = self.random.index(self.process(victim).workers.len());
                 self.process_mut(victim).workers[core].stalled_since = Some(now);
                 self.mark_faulty(victim, until);
-                self.has_been_silent = true;
+                self.note_silence(now..until);
             }
             // The node's other roles must carry on.
             OutageKind::FullRaftDisk | OutageKind::FrozenRaftDisk => {}
@@ -242,8 +242,7 @@ impl ClusterWorld {
         }
         self.meta = SimMeta::founded(ClusterId(2), self.scenario.slots, now);
         self.links.reordered.clear();
-        self.forget_history();
-        self.has_been_silent = true;
+        self.forget_history(&self.slots_where(|_| true));
         let status = LocalStatus {
             has_foreign_meta_nodes: self.omitted != Some(OmittedRule::ForeignClusterReported),
             ..LocalStatus::default()

@@ -69,7 +69,10 @@ impl ClusterWorld {
             let down = self.exit(node, journals);
             (down.is_host_up, down.restarts_at) = (false, restarts_at);
         }
-        self.sparing_fleet(Self::forget_history);
+        // Only the Bolt clients were in the middle of changes.
+        if let Some(slots) = self.slots_with_lost_writes() {
+            self.forget_bolt_history(&slots);
+        }
         let are_all_down = self.processes.iter().all(Option::is_none);
         for client in &mut self.clients {
             // A client that returns at once would hide the loss of its publishers.
@@ -86,15 +89,15 @@ impl ClusterWorld {
     /// After all copies of a slot were down, it may lack what their disks did not store, but
     /// nothing else.
     pub(super) fn forget_unwritten(&mut self) {
-        if !self.has_lost_writes {
+        let Some(slots) = self.slots_with_lost_writes() else {
             return;
-        }
+        };
         let publishers = self.clients.iter().flat_map(|it| &it.publishers);
         let stored: Vec<_> = publishers.map(|it| self.stored_connection(it)).collect();
         for publisher in self.clients.iter_mut().flat_map(|it| &mut it.publishers) {
             publisher.stored_above = publisher.confirmed.map_or(0, |it| it.above);
         }
-        self.forget_history();
+        self.forget_history(&slots);
         let publishers = self.clients.iter_mut().flat_map(|it| &mut it.publishers);
         for (publisher, connection) in publishers.zip(stored) {
             publisher.stored_connection = connection;

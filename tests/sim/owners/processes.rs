@@ -327,6 +327,7 @@ impl ClusterWorld {
         let restarts_at = now + Duration::from_millis(100 + self.random.below(6_000));
         self.mark_faulty(node, restarts_at);
         self.exited_at = now;
+        self.note_exit(node);
         self.end_links(node);
         self.disconnect_all(node);
         let detected_at = Some(self.later(1_500));

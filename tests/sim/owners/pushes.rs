@@ -91,11 +91,12 @@ impl ClusterWorld {
             self.versions.check(service, pushed)?;
         }
         if let Some(wire) = wire {
+            self.note_sent_version(pushed.datum_version(), self.process(wire.node).number);
             if pushed.is_degraded() && self.process(wire.node).degraded.is_none() {
                 return Err(format!("n{} is not isolated", wire.node + 1));
             }
             if let Some(former) = former.filter(|it| it.is_degraded() || pushed.is_degraded()) {
-                self.check_degraded_step(wire.node, &former, pushed)?;
+                self.check_degraded_step(wire.node, service, &former, pushed)?;
             }
         }
         if pushed.is_degraded() {
@@ -112,9 +113,12 @@ impl ClusterWorld {
         service: usize,
         pushed: &VersionedList,
     ) -> Result<(), String> {
-        // Every node that knew of the removal may have crashed.
-        let is_forgotten =
-            |id| self.has_rejoined || self.crashes > 1 && self.witnessed_removal != Some(id);
+        let revived = pushed
+            .list
+            .iter()
+            .filter(|&(&id, &(_, connection))| self.may_be_revived(service, id, connection));
+        let revived = Vec::from_iter(revived.map(|(&id, _)| id));
+        let is_forgotten = |id| revived.contains(&id);
         let epoch = self
             .meta
             .table()
@@ -125,7 +129,7 @@ impl ClusterWorld {
                 confirmed.check(id, pushed.version, epoch, &pushed.list)?;
             }
         }
-        let of = |id: PublisherId| clients[id.client].registration(id, is_forgotten(id));
+        let of = |id: PublisherId| clients[id.client].registration(service, id, is_forgotten(id));
         let seen = self.subscribers[subscriber].seen.entry(service).or_default();
         if pushed.version > seen.version {
             seen.update(pushed, of)?;
@@ -138,6 +142,7 @@ impl ClusterWorld {
     fn check_degraded_step(
         &self,
         node: usize,
+        service: usize,
         former: &VersionedList,
         pushed: &VersionedList,
     ) -> Result<(), String> {
@@ -145,7 +150,7 @@ impl ClusterWorld {
             former.is_degraded() && pushed.is_degraded() && self.outage.alone_since(node).is_some();
         for (&id, &(version, connection)) in former.list.iter() {
             let client = &self.clients[id.client];
-            let status = client.registration(id, false);
+            let status = client.registration(service, id, false);
             let is_live = status.is_registered && connection > status.closed_through;
             let must_stay = match client.connection.filter(|wire| wire.node == node) {
                 Some(wire) => is_live && (wire.number == connection || pushed.is_degraded()),

@@ -64,7 +64,7 @@ pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<()
 }
 
 /// Stops and starts one of three nodes while messages and tables are late. Fails unless each publisher
-/// crosses a link exactly once, to that node.
+/// crosses a link exactly once, to that node. Only a slot that moves before a link is up costs more.
 pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
     let mut world = ClusterWorld::of(Scenario::three_nodes(), seed, None, Seed(seed));
     world.calm_down();
@@ -75,6 +75,7 @@ pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
     let expected = [world.received_publishers(0), world.received_publishers(1), stored];
 
     world.is_overloaded = true;
+    world.links.unsent_digests.clear();
     world.begin_stop(2, Duration::ZERO);
     for _ in 0..OVERLOADED_TICKS {
         world.pause_a_node();
@@ -85,7 +86,8 @@ pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
     }
     world.run_until_quiet()?;
 
-    let received = [0, 1, 2].map(|node| world.received_publishers(node));
+    let mut received = [0, 1, 2].map(|node| world.received_publishers(node));
+    received[2] -= world.publishers_in_unsent_digests();
     if received != expected || stored == 0 {
         return Err(format!(
             "seed={seed}: the nodes received {received:?} publishers, not {expected:?}"
@@ -138,6 +140,18 @@ impl ClusterWorld {
     fn received_publishers(&self, node: usize) -> usize {
         let workers = self.process(node).workers.iter();
         workers.map(|it| it.engine.observer.received_publishers).sum()
+    }
+
+    fn publishers_in_unsent_digests(&self) -> usize {
+        let count_in = |id: &DataInfoId| {
+            let slot = self.scenario.slots.slot_of(id.ring_hash());
+            let (_, publishers) = self.stored_list(self.node_ids[0], id);
+            publishers
+                .iter()
+                .filter(|it| self.links.unsent_digests.contains(&(it.holder.node, slot)))
+                .count()
+        };
+        self.ids.iter().map(count_in).sum()
     }
 
     pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {

@@ -120,11 +120,11 @@ impl Scenario {
     /// The world of a seed. The most common deployment, three nodes with Nacos clients, is preferred.
     pub(crate) fn of(seed: u64) -> Self {
         let mut random = Random::new(seed.rotate_left(8) ^ 0x3a11);
-        let mut world = if random.chance(330) {
-            Self { has_fleet: true, ..Self::with_nodes(seed, 3) }
-        } else {
-            Self::basic(seed)
-        };
+        let mut world = Self::basic(seed);
+        // It mostly replaces large clusters, which take longest to simulate.
+        if random.chance(if world.nodes > 4 { 600 } else { 125 }) {
+            world = Self { has_fleet: true, ..Self::with_nodes(seed, 3) };
+        }
         world.is_paced = random.chance(125);
         world.has_keys = world.has_fleet && random.chance(300);
         world.has_balancing = world.nodes > 1 && random.chance(250);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{SlotRow, SlotTable};
+use rollcall_core::cluster::slots::{Slot, SlotTable};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -93,9 +93,7 @@ impl ClusterWorld {
         }
         if fault != SecondFault::OtherFrozen {
             self.strand_clients_if_removed(node);
-            if self.has_only_copy(self.node_ids[node]) {
-                self.forget_fleet_history();
-            }
+            self.forget_fleet_history(&self.only_copies_at(self.node_ids[node]));
         }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
@@ -128,21 +126,17 @@ impl ClusterWorld {
         }
     }
 
-    /// Whether a node owns a slot that has no replica in sync. After its loss, the slot is rebuilt from
+    /// The slots that a node owns without a replica in sync. After its loss, they are rebuilt from
     /// the clients of the other nodes.
-    fn has_only_copy(&self, node: NodeId) -> bool {
-        let is_only = |row: &SlotRow| row.owner == node && row.first_replica.is_none();
-        self.meta.table().is_some_and(|it| it.rows().any(|(_, row)| is_only(row)))
+    fn only_copies_at(&self, node: NodeId) -> Vec<Slot> {
+        self.slots_where(|row| row.owner == node && row.first_replica.is_none())
     }
 
     /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
     pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
         let mut others = self.node_ids.iter().filter(|&&it| it != removed);
-        if self.outage.second.has_struck
-            && self.has_only_copy(removed)
-            && others.any(|&it| self.has_only_copy(it))
-        {
-            self.forget_history();
+        if self.outage.second.has_struck && others.any(|&it| !self.only_copies_at(it).is_empty()) {
+            self.forget_history(&self.only_copies_at(removed));
         }
     }
 

@@ -12,12 +12,11 @@ use rollcall_core::model::names::RegisterId;
 use super::clients::{ClusterConnection, ClusterPublisher, ClusterSubscriber};
 use super::invariants::{PublisherId, VersionedList};
 use super::nodes::{ClusterWorld, node_index};
-use super::scenario::OutageKind;
 use super::{NEVER, NODES_MAX};
 
 /// The time within which a ready node confirms and delivers a change: a fault is detected, the
 /// leader removes a node, and the new owner waits for the resyncs.
-const SERVES_WITHIN: Duration = limits::LINK_FAULT_TIMEOUT
+pub(super) const SERVES_WITHIN: Duration = limits::LINK_FAULT_TIMEOUT
     .saturating_add(limits::CORE_STALL_TIMEOUT)
     .saturating_add(limits::LEASE_TTL)
     .saturating_add(limits::RESYNC_TIMEOUT);
@@ -67,14 +66,11 @@ impl ClusterWorld {
 
     /// Checks that a registration that an owner has confirmed is in some shard.
     pub(super) fn check_stored(&mut self, service: usize, register_id: &RegisterId, version: i64) {
-        // The response may have been on its way while the owner exited, or while the registration expired.
-        let is_late = self.scenario.outage == Some(OutageKind::StalledCore)
-            || self.now.monotonic.since(self.exited_at) < limits::PREVIOUS_REPLICA_TIMEOUT;
         let has_it = self.datums(service).any(|datum| {
             let stored = datum.find(register_id);
             stored.is_some_and(|stored| stored.precedence.version >= version)
         });
-        if !has_it && !is_late {
+        if !has_it && !self.has_just_lost_a_copy(service) {
             self.report(format!(
                 "version {version} of {register_id} is confirmed, but no node has it"
             ));
@@ -90,6 +86,7 @@ impl ClusterWorld {
             return;
         }
         self.serving.due_at = now + CHECK_INTERVAL;
+        self.review_exemptions();
         let is_due = |it: &mut Expectation| now.since(it.since) >= SERVES_WITHIN;
         while let Some(expected) = self.serving.expected.pop_front_if(is_due) {
             if let Err(what) = self.check_served(expected) {
@@ -142,7 +139,7 @@ impl ClusterWorld {
             // isolated one has counted from there.
             let is_reachable = |it: &&VersionedList| {
                 !it.is_degraded()
-                    || !self.has_lost_degraded_versions
+                    || !self.is_lost_version(it.datum_version())
                         && it.issued_ms() + SERVES_WITHIN.as_millis() as u64
                             <= self.now_at(node).wall_ms
             };

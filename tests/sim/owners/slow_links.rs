@@ -120,7 +120,7 @@ impl ClusterWorld {
         });
         self.mark_unstable(until);
         // A takeover may stop waiting for a resync that is still queued.
-        self.has_been_silent = true;
+        self.note_silence(self.now.monotonic..until);
         self.links.slow_path = Some(SlowPath { from, to, bytes_per_second, until });
     }
 

@@ -48,7 +48,7 @@ impl ClusterWorld {
                 let one = &mut self.subscribers[subscriber];
                 one.pushed.clear();
                 if std::mem::replace(&mut one.cluster, cluster) != cluster {
-                    one.forget();
+                    (0..SERVICES).for_each(|service| one.forget(service));
                 }
                 (one.connection, one.reconnects_at) = (Some(wire), now);
                 for service in 0..SERVICES {
@@ -86,7 +86,9 @@ impl ClusterWorld {
             return None;
         }
         let number = self.next_number();
-        self.open_at(node, number)
+        let wire = self.open_at(node, number)?;
+        self.exemptions.connection_nodes.insert(number, node);
+        Some(wire)
     }
 
     /// Opens the connection with this number to a node, if the node accepts clients.
@@ -243,7 +245,9 @@ impl ClusterWorld {
             let entry = one.is_registered.then_some((one.version, wire.number));
             one.confirmed = Some(ConfirmedChange { above, epoch, entry });
         }
+        // The registration of a stranded client may expire while its response is on the way.
         if one.is_registered
+            && wire.number > self.clients[client].stranded_through
             && let ClientResponse::Registered { register_id, version, .. } = answer
         {
             self.check_stored(service, register_id, *version);

@@ -28,6 +28,9 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(1_500);
 /// Startup has finished its disk operations after this time, so no crash during startup is later.
 const START: Duration = Duration::from_millis(200);
 
+/// The last requests have reached their home cores after this many ticks of a drain.
+const DRAIN_TICKS: usize = 2;
+
 /// The parameters of the scenario.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashScenario {
@@ -90,7 +93,9 @@ enum ScenarioAction {
     DisksFail(Duration),
     /// The wall clock jumps forward by this much.
     Later(Duration),
-    /// The node shuts down gracefully.
+    /// The node closes its connections.
+    Drain,
+    /// It then seals its journals.
     Stop,
     Nothing,
 }
@@ -253,7 +258,9 @@ impl CrashTrial {
     fn run_with_stop(&mut self, cut: CrashPoint, crash: CrashMode) -> Result<(), String> {
         self.run_scenario(Some(cut))?;
         self.crash_and_restart(crash, None)?;
-        self.stop();
+        self.drain();
+        self.pass(DRAIN_TICKS)?;
+        self.act(ScenarioAction::Stop);
         while !self.is_over() {
             self.pass(1)?;
         }
@@ -331,15 +338,15 @@ impl CrashTrial {
             ScenarioAction::Later(by) => {
                 world.now.wall_ms += u64::try_from(by.as_millis()).expect("a short time");
             }
-            ScenarioAction::Stop => self.stop(),
+            ScenarioAction::Drain => self.drain(),
+            ScenarioAction::Stop => world.broadcast(0, || ToCore::Stop),
             ScenarioAction::Nothing => {}
         }
     }
 
-    fn stop(&mut self) {
+    fn drain(&mut self) {
         self.is_stopping = true;
         self.world.broadcast(0, || ToCore::Drain(Duration::ZERO));
-        self.world.broadcast(0, || ToCore::Stop);
     }
 
     /// Delivers everything that was sent to clients, crashes, and restarts.
@@ -476,6 +483,7 @@ fn script(disks_fail: bool) -> Vec<(ScenarioAction, usize)> {
         (ScenarioAction::Nothing, 20),
         (ScenarioAction::Republish(0, 0), 5),
         (ScenarioAction::Publish(1, 1, "zone-a"), 1),
+        (ScenarioAction::Drain, DRAIN_TICKS),
         (ScenarioAction::Stop, 0),
     ]);
     script

@@ -154,7 +154,7 @@ impl ClusterWorld {
             } else if !troubled[owner.index()] || has_gap && !lacks_log {
                 // A journal that knows it has a gap must recover as cautiously as after a power loss.
                 self.churn.relies_on_clock |= troubled[owner.index()];
-                self.forgive_lost(service);
+                self.forgive_lost(service, version);
             } else {
                 // What was pushed without being written may be lost, along with its versions.
                 let subscribers = self.churn.clients.iter_mut().flat_map(|it| &mut it.subscribers);
@@ -164,12 +164,12 @@ impl ClusterWorld {
     }
 
     /// Allows the publishers of a service that its journal has lost to be missing until their client reconnects.
-    fn forgive_lost(&mut self, service: usize) {
+    fn forgive_lost(&mut self, service: usize, recovered: i64) {
         let known = self.owned_datum(service).map(invariants::content_of).unwrap_or_default();
         let publishers = self.churn.clients.iter().flat_map(|client| &client.publishers);
         let lost = publishers
             .filter(|one| one.service == service && !known.contains_key(&one.register_id));
-        self.churn.lost.extend(lost.map(|one| one.register_id.clone()));
+        self.churn.lost.extend(lost.map(|one| (one.register_id.clone(), recovered)));
     }
 
     fn disconnect_churning_clients(&mut self) {
@@ -219,6 +219,11 @@ pub(super) fn check_push(
         return Ok(());
     };
     let subscribers = &world.churn.clients[connection.client].subscribers;
+    let is_lost = |id: &str| {
+        world.churn.lost.get(id).is_some_and(|&recovered| {
+            !world.churn.history.has_had(push.service, id, recovered + 1..push.version)
+        })
+    };
     for one in subscribers {
         let Some((version, zones)) = &one.held else {
             continue;
@@ -233,9 +238,11 @@ pub(super) fn check_push(
             ));
         }
         let shown: Vec<&str> = push.zones.values().flatten().map(|it| id_of(it)).collect();
-        let missing = zones.values().flatten().map(|text| id_of(text)).find(|id| {
-            !shown.contains(id) && world.is_published(id) && !world.churn.lost.contains(*id)
-        });
+        let missing = zones
+            .values()
+            .flatten()
+            .map(|text| id_of(text))
+            .find(|id| !shown.contains(id) && world.is_published(id) && !is_lost(id));
         if let Some(missing) = missing {
             return Err(format!(
                 "{} is pushed a list without {missing}, which lives",

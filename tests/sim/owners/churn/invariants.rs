@@ -2,6 +2,7 @@
 //! their own records, so they do not affect a run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use rollcall_core::data::datum::Datum;
 use rollcall_core::limits;
@@ -98,6 +99,12 @@ impl OwnerHistory {
     /// The number of earlier versions of a service. The initial version is number 0.
     pub(super) fn ordinal(&self, service: usize, version: i64) -> usize {
         self.history[service].range(..version).count()
+    }
+
+    /// Whether one of these versions of a service has had a registration.
+    pub(super) fn has_had(&self, service: usize, register_id: &str, versions: Range<i64>) -> bool {
+        !versions.is_empty()
+            && self.history[service].range(versions).any(|(_, it)| it.contains_key(register_id))
     }
 
     fn newest(&self, service: usize) -> &ServiceContent {

@@ -20,7 +20,7 @@ use rollcall_core::virtual_connections::{CallResult, Reply};
 use super::http::POLL_INTERVAL;
 use super::lists::InstanceList;
 use super::provider::Intent;
-use super::{CallKind, OVERRIDDEN, OpenCall, SDKS, SERVICES, Sdk, Target};
+use super::{CallKind, OpenCall, SDKS, SERVICES, Sdk, Target};
 use crate::owners::TICK;
 use crate::owners::nodes::ClusterWorld;
 use crate::owners::processes::SimProcess;
@@ -36,9 +36,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct FleetChecks {
     /// When a node was last down, unready or cut off.
-    unstable_at: Instant,
+    pub(super) unstable_at: Instant,
     /// When there last was any fault, also of a single link or disk.
-    disturbed_at: Instant,
+    pub(super) disturbed_at: Instant,
     due_at: Instant,
     /// The node that the last fault of a drill has hit.
     pub(super) drilled_node: Option<usize>,
@@ -56,42 +56,7 @@ impl ClusterWorld {
             self.fleet.checks.unstable_at = self.now.monotonic;
             self.note_fault();
         }
-        let (now, down) = (self.now.monotonic, self.down.iter().flatten().count());
-        for (app, sdk) in SDKS.into_iter().enumerate() {
-            let provider = &self.fleet.apps[app].provider;
-            // Only clocks can order a deregistration that reaches a node late and the next registration.
-            let may_end_late = matches!(sdk, Sdk::Java1 | Sdk::V1(_))
-                && provider.intent == Intent::Deregistered
-                && now.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
-            // Its home and its copy are lost, and its next renewal comes after the grace period.
-            let may_be_lost = sdk == Sdk::V1(90) && down >= self.processes.len().min(2);
-            if may_end_late || may_be_lost {
-                self.excuse(app);
-            }
-        }
-    }
-
-    /// Lets an instance be missing until it has registered again.
-    pub(super) fn excuse(&mut self, app: usize) {
-        self.fleet.apps[app].provider.excused_until = self.now.monotonic + GRACE_TIME;
-    }
-
-    /// Forgets the lists so far, because no node may remember them.
-    pub(in crate::owners) fn forget_fleet_history(&mut self) {
-        self.flush_deliveries();
-        for app in 0..self.fleet.apps.len() {
-            self.excuse(app);
-            self.fleet.apps[app].consumer.forget();
-            self.fleet.probed.forget_health(self.now.monotonic);
-        }
-    }
-
-    /// Runs `forget` for the Bolt clients only. The disks have all instances of the fleet.
-    pub(in crate::owners) fn sparing_fleet(&mut self, forget: fn(&mut Self)) {
-        self.flush_deliveries();
-        let apps = std::mem::take(&mut self.fleet.apps);
-        forget(self);
-        self.fleet.apps = apps;
+        self.review_excuses();
     }
 
     pub(super) fn check_response(&mut self, call: OpenCall, list: &InstanceList) {
@@ -101,13 +66,13 @@ impl ClusterWorld {
         self.check_step(call.app, call.target, list);
         let (now, checks) = (self.now.monotonic, &self.fleet.checks);
         let provider = &self.fleet.apps[call.app].provider;
-        if call.kind != CallKind::Verify(provider.revision) || call.app == OVERRIDDEN {
+        if call.kind != CallKind::Verify(provider.revision) || provider.overridden_at.is_some() {
             return;
         }
         let (shown, wanted) =
             (list.healthy(call.app), provider.is_wanted().then_some(provider.revision));
         let is_right = if now.since(checks.disturbed_at) > GRACE_TIME {
-            shown == wanted
+            shown == wanted || self.is_outranked_by(call.app, shown, now.since(checks.disturbed_at))
         } else if wanted.is_none() && self.has_failed_over() {
             !list.instances.contains_key(&call.app)
         } else {
@@ -141,9 +106,7 @@ impl ClusterWorld {
     /// Whether a node hangs, or was lost or has returned since a Nacos 1.x client last registered. Its heartbeats do not
     /// repeat the instance, so a home that is new or may have missed a change can only ask for it.
     fn may_home_lack_instance(&self, app: usize) -> bool {
-        let joins =
-            self.processes.iter().flatten().map(|it| it.ready_since.unwrap_or(self.now.monotonic));
-        let changed_at = joins.fold(self.exited_at, Instant::max);
+        let changed_at = self.exited_at.max(self.sessions_changed_at);
         let is_one_frozen =
             self.processes.iter().flatten().any(|it| it.frozen.contains(&self.now.monotonic));
         let is_outdated =
@@ -197,6 +160,7 @@ impl ClusterWorld {
 
     /// Checks a list against the newest one that the application has had.
     pub(super) fn check_step(&mut self, app: usize, from: Target, list: &InstanceList) {
+        self.note_sent_version(list.version, from.process);
         let process = self.processes[from.node].as_ref();
         if list.version.is_degraded() || process.is_none_or(|it| it.cluster != self.meta.cluster) {
             return;
@@ -211,10 +175,11 @@ impl ClusterWorld {
         let Some(previous) = newest.replace(list.clone()) else {
             return;
         };
-        for &other in previous.instances.keys().filter(|&&it| it != OVERRIDDEN) {
+        for &other in previous.instances.keys() {
             let provider = &self.fleet.apps[other].provider;
             let must_stay = provider.is_wanted()
                 && previous.healthy(other) >= Some(provider.wanted_from)
+                && provider.overridden_at.is_none()
                 && provider.excused_until < self.now.monotonic;
             if must_stay && list.healthy(other).is_none() {
                 self.report(format!("a living {:?} instance is dropped: a{other} for a{app}, {previous:?} to {list:?}", SDKS[other]));
@@ -224,7 +189,10 @@ impl ClusterWorld {
 
     pub(super) fn check_config_step(&mut self, app: usize, content: u64) {
         let held = self.fleet.apps[app].grpc.config.0;
-        if content < held && !self.fleet.settings.has_lost_log {
+        // The operator writes a lost content again, and the listener returns to it.
+        let is_lost = held <= self.fleet.settings.lost_config
+            && self.now.monotonic.since(self.fleet.checks.unstable_at) < RECOVERY_TIME;
+        if content < held && !is_lost {
             self.report(format!("a config listener goes back: a{app} from {held} to {content}"));
         }
     }
@@ -251,7 +219,7 @@ impl ClusterWorld {
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
             *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
-                Cause::Deregistered => provider.has_deregistered,
+                Cause::Deregistered => provider.deregistered_at.is_some(),
                 // During a handover, the home's removal may arrive before that of the other node.
                 Cause::Moved => {
                     !provider.is_wanted()
@@ -345,7 +313,10 @@ impl ClusterWorld {
             for (other, provider) in self.fleet.apps.iter().map(|it| &it.provider).enumerate() {
                 let cached = one.consumer.cache[provider.service].as_ref();
                 let is_consumed = is_grpc || provider.service == app % SERVICES;
+                let awaits_refresh =
+                    self.now.monotonic < one.consumer.stale_until[provider.service];
                 if is_consumed
+                    && !awaits_refresh
                     && !cached.is_some_and(|it| self.is_right(other, it, quiet_for - lag, lag))
                 {
                     let (sdk, of) = (one.sdk, SDKS[other]);
@@ -378,15 +349,14 @@ impl ClusterWorld {
         }
         if quiet_for <= GRACE_TIME || self.awaits_python_redo(app, quiet_for, SETTLE_TIME + lag) {
             let may_be_missing = quiet_for <= RECOVERY_TIME
-                || provider.excused_until > self.now.monotonic
-                || self.is_python_new_to_cluster(app, SETTLE_TIME + lag)
-                || SDKS[app] == Sdk::V1(90);
+                || provider.excused_until + lag > self.now.monotonic
+                || self.is_python_new_to_cluster(app, SETTLE_TIME + lag);
             return shown.is_some() || !provider.is_wanted() || may_be_missing;
         }
         let is_removed = self.fleet.checks.latest_in_history.get(&app).map(|it| &it.1);
         match (provider.intent, SDKS[app]) {
             (Intent::Registered, _) => {
-                shown == Some(provider.revision)
+                (shown == Some(provider.revision) || self.is_outranked_by(app, shown, quiet_for))
                     && (is_removed == Some(&false) || !self.scenario.is_drill)
             }
             (Intent::Silent, Sdk::V1(ttl)) if age.as_secs() < ttl => true,

@@ -17,7 +17,7 @@ use crate::owners::omissions::OmittedRule;
 
 /// How often a call is sent while it gets `ErrorResponse`.
 const TRIES: u32 = 3;
-const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state of one connection.
 #[derive(Default)]

@@ -41,7 +41,7 @@ pub(super) struct GrpcState {
     redoes_at: Instant,
     /// The revision that the application has passed to the SDK, and the one that this connection has confirmed.
     attempted: u32,
-    confirmed: u32,
+    pub(super) confirmed: u32,
     has_registered: bool,
     pub(super) is_subscribed: [bool; SERVICES],
     /// When the last refused subscription was sent. The application repeats it, even if an earlier call then succeeds.
@@ -173,7 +173,7 @@ impl ClusterWorld {
         self.log(|| format!("a{app} connects to {target:?}"));
         let (cluster, one) = (self.process(node).cluster, &mut self.fleet.apps[app]);
         if one.grpc.cluster.replace(cluster) != Some(cluster) {
-            one.consumer.forget();
+            (0..SERVICES).for_each(|service| one.consumer.forget(service));
         }
         let is_go = one.sdk.is_go();
         let is_subscribed = one.grpc.is_subscribed.map(|it| it && is_go);

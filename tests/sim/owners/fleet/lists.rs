@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_core::machine::Instant;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, Reply};
@@ -27,13 +28,15 @@ pub(super) struct Consumer {
     pub(super) cache: [Option<InstanceList>; SERVICES],
     /// The list of an owner with the highest version so far.
     pub(super) newest: [Option<InstanceList>; SERVICES],
+    /// Until then, a list may lack a change that the SDK has dropped for a wrong clock.
+    pub(super) stale_until: [Instant; SERVICES],
 }
 
 impl Consumer {
-    /// Forgets the versions that it has seen.
-    pub(super) fn forget(&mut self) {
-        self.newest = Default::default();
-        self.cache.iter_mut().flatten().for_each(|it| it.ref_time = 0);
+    /// Forgets the versions that it has seen of a service.
+    pub(super) fn forget(&mut self, service: usize) {
+        self.newest[service] = None;
+        self.cache[service].iter_mut().for_each(|it| it.ref_time = 0);
     }
 }
 
@@ -90,15 +93,17 @@ impl ClusterWorld {
 
     /// The last write wins, except that the Go and Python SDKs take only a later list.
     pub(super) fn store_list(&mut self, app: usize, list: InstanceList) {
+        self.note_if_hidden_by_refresh(app, &list);
+        let is_lost = self.fleet.apps[app].consumer.cache[list.service]
+            .as_ref()
+            .is_some_and(|it| self.is_lost_version(it.version));
         let app = &mut self.fleet.apps[app];
         let cached = &mut app.consumer.cache[list.service];
-        // No node knows such a version any more, as for a Bolt subscriber.
-        let is_known =
-            |it: &&InstanceList| !(it.version.is_degraded() && self.has_lost_degraded_versions);
         // A cluster that has lost every copy of a service does not empty the client's list, by design.
         cached.take_if(|it| it.ref_time <= UNKNOWN_REF_TIME);
         if !app.sdk.orders_lists()
-            || cached.as_ref().filter(is_known).is_none_or(|it| it.ref_time < list.ref_time)
+            || is_lost
+            || cached.as_ref().is_none_or(|it| it.ref_time < list.ref_time)
         {
             *cached = Some(list);
         }

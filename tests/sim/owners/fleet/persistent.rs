@@ -6,6 +6,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use rollcall_core::cluster::slots::Slot;
 use rollcall_core::data::Data;
 use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
 use rollcall_core::gateway::stored::Probe;
@@ -33,10 +34,10 @@ pub(super) struct ProbedServices {
     services: Vec<DataInfoId>,
     /// The texts of the two instances, in the order of a list.
     texts: [Boxes; 2],
-    /// When the instances were stored, or all copies of their health may have been lost.
-    unknown_at: Instant,
+    stored_at: Instant,
     are_listed: bool,
-    is_health_known: bool,
+    /// For each service whose copies may not know the dead instance, since when that is so.
+    health_unknown_at: [Option<Instant>; PROBED_SERVICES],
 }
 
 fn instance(ip: Ipv4Addr, healthy: bool) -> Instance {
@@ -53,22 +54,20 @@ impl ProbedServices {
         Self {
             services: Vec::from_iter((0..PROBED_SERVICES).map(|it| service(SERVICES + it).id())),
             texts: instances.map(|it| [it.to_string().as_str()].into_iter().collect()),
-            unknown_at: now,
+            stored_at: now,
             are_listed: false,
-            is_health_known: false,
+            health_unknown_at: [Some(now); PROBED_SERVICES],
         }
     }
 
-    pub(super) fn forget_health(&mut self, now: Instant) {
-        (self.unknown_at, self.is_health_known) = (now, false);
-    }
-
-    fn check(&self, owner: &Data, service: &DataInfoId) -> Result<(), String> {
+    fn check(&self, owner: &Data, number: usize) -> Result<(), String> {
+        let service = &self.services[number];
         let listed = || owner.datum(service).into_iter().flat_map(|it| it.publishers().iter());
         if listed().count() != self.texts.len() {
             return Err(format!("an owner lacks a persistent instance of {service:?}"));
         }
-        if self.is_health_known && !listed().map(|it| &it.boxes).eq(&self.texts) {
+        if self.health_unknown_at[number].is_none() && !listed().map(|it| &it.boxes).eq(&self.texts)
+        {
             return Err(format!("a persistent instance of {service:?} has the wrong health"));
         }
         Ok(())
@@ -112,27 +111,39 @@ impl ClusterWorld {
         }
     }
 
+    /// The instances of these slots start from their registered health, because all copies may be lost.
+    pub(super) fn forget_health(&mut self, slots: &[Slot]) {
+        for number in 0..PROBED_SERVICES {
+            if self.is_in(slots, &self.fleet.probed.services[number]) {
+                self.fleet.probed.health_unknown_at[number] = Some(self.now.monotonic);
+            }
+        }
+    }
+
     pub(super) fn check_probed_instances(&mut self, quiet_for: Duration) -> Result<(), String> {
         let probed = &mut self.fleet.probed;
-        if quiet_for.min(self.now.monotonic.since(probed.unknown_at)) > DETECTION_TIME {
-            probed.are_listed = true;
-            probed.is_health_known = true;
-        } else if self.scenario.has_older_node {
+        let now = self.now.monotonic;
+        let is_detected = |at| quiet_for.min(now.since(at)) > DETECTION_TIME;
+        probed.are_listed |= is_detected(probed.stored_at);
+        for unknown_at in &mut probed.health_unknown_at {
+            unknown_at.take_if(|at| is_detected(*at));
             // Beside an older node, a new home without a copy starts from the registered health.
-            probed.is_health_known = false;
+            if self.scenario.has_older_node && quiet_for.is_zero() {
+                *unknown_at = Some(now);
+            }
         }
         if !probed.are_listed {
             return Ok(());
         }
         for process in self.processes.iter().flatten().filter(|it| it.cluster == self.meta.cluster)
         {
-            for service in &probed.services {
+            for (number, service) in probed.services.iter().enumerate() {
                 let core = self.scenario.slots.slot_of(service.ring_hash()).core(process.cores());
                 let worker = &process.workers[core.index()];
                 let has_joined =
                     self.scenario.is_standalone || worker.gateway.table.homes().is_cluster();
                 if has_joined && worker.engine.data().is_complete(service) {
-                    probed.check(worker.engine.data(), service)?;
+                    probed.check(worker.engine.data(), number)?;
                 }
             }
         }

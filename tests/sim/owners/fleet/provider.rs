@@ -28,13 +28,18 @@ pub(super) struct Provider {
     /// The application's call has returned.
     pub(super) is_written: bool,
     pub(super) is_offline: bool,
-    pub(super) has_deregistered: bool,
+    /// When its override was last set or lifted, until every node has lifted it.
+    pub(super) overridden_at: Option<Instant>,
+    pub(super) deregistered_at: Option<Instant>,
     /// When a healthy node confirmed its deregistration, in a drill.
     pub(super) ended_at: Option<Instant>,
     /// When a node that was cut off last accepted its registration.
     pub(super) split_at: Option<Instant>,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
+    /// When it was last excused, and when a node first confirmed it after that.
+    pub(super) excused_at: Instant,
+    pub(super) confirmed_at: Option<Instant>,
 }
 
 impl Provider {
@@ -49,10 +54,13 @@ impl Provider {
             changed_at: now,
             is_written: false,
             is_offline: false,
-            has_deregistered: false,
+            overridden_at: None,
+            deregistered_at: None,
             ended_at: None,
             split_at: None,
             excused_until: Instant::default(),
+            excused_at: Instant::default(),
+            confirmed_at: None,
         }
     }
 
@@ -62,12 +70,15 @@ impl Provider {
         if self.intent != Intent::Registered {
             self.wanted_from = self.revision;
         }
-        self.has_deregistered |= intent == Intent::Deregistered;
+        if intent == Intent::Deregistered {
+            self.deregistered_at = Some(now);
+        }
         (self.intent, self.changed_at, self.is_written) = (intent, now, intent == Intent::Silent);
     }
 
     pub(super) fn toggle_override(&mut self, now: Instant) {
         (self.is_offline, self.changed_at) = (!self.is_offline, now);
+        self.overridden_at = Some(now);
     }
 
     pub(super) fn is_wanted(&self) -> bool {

@@ -29,6 +29,8 @@ pub(super) struct PythonState {
     /// Its last complete redo went to a cluster that has been replaced, and when that was last so.
     is_stranded: bool,
     stranded_at: Option<Instant>,
+    /// Each revision that it has registered, with the wall clock of the node that got it.
+    pub(super) registrations: Vec<(u32, u64)>,
 }
 
 impl ClusterWorld {

@@ -19,8 +19,8 @@ use crate::owners::nodes::ClusterWorld;
 pub(super) struct SettingsWriter {
     /// The cluster and the generation that the writes went to.
     log: Option<(ClusterId, u32)>,
-    /// Committed writes may have been lost with a log.
-    pub(super) has_lost_log: bool,
+    /// The contents up to this one may have been lost with a log.
+    pub(super) lost_config: u64,
     /// The content of the config entry.
     pub(super) config: u64,
     pub(super) config_changed_at: Instant,
@@ -80,9 +80,10 @@ impl ClusterWorld {
     /// The operator writes everything again after the meta nodes have lost data.
     fn begin_log(&mut self, log: (ClusterId, u32)) {
         let settings = &mut self.fleet.settings;
-        settings.has_lost_log = settings.log.replace(log).is_some();
+        let has_lost_log = settings.log.replace(log).is_some();
+        settings.lost_config = settings.written_config;
         (settings.written_config, settings.written_override) = (0, None);
-        let has_lost_log = settings.has_lost_log;
+
         for app in (0..SDKS.len()).filter(|&it| has_lost_log && SDKS[it] == Sdk::Persistent) {
             self.fleet.apps[app].provider.is_written = false;
             self.excuse(app);

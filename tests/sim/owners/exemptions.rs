@@ -1,0 +1,257 @@
+//! The known limits of `docs/architecture/failures.md`, as exemptions from the checks of the Bolt clients.
+//! Those of the fleet are in `fleet/excuses.rs`.
+//!
+//! A fault records what it has put at risk, and when. A check then asks about one service, connection or
+//! version. No exemption switches a check off for the rest of a run.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use rollcall_core::cluster::slots::{Slot, SlotRow};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::version::DatumVersion;
+
+use super::NODES_MAX;
+use super::invariants::PublisherId;
+use super::nodes::{ClusterWorld, SERVICES, node_index};
+use super::processes::SimProcess;
+use super::serving::SERVES_WITHIN;
+
+/// How long a deregistered provider may return after every copy of its slot was lost.
+const REVIVAL_TIME: Duration = Duration::from_secs(90);
+/// A node that is silent for longer may miss the resync of a takeover.
+const SILENCE_MAX: Duration = Duration::from_millis(1_500);
+/// How long after such a silence the takeover may be counted: its wait, and one round of the checks.
+const TAKEOVER_TIME: Duration = limits::RESYNC_TIMEOUT.saturating_add(Duration::from_secs(1));
+
+/// What the faults so far have put at risk.
+#[derive(Default)]
+pub(super) struct Exemptions {
+    revivals: Vec<Revival>,
+    /// The node of each connection, by its number.
+    pub(super) connection_nodes: BTreeMap<u64, usize>,
+    /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
+    /// half-open connection has seen it leave the list, so it must not return.
+    pub(super) witnessed_removal: Option<PublisherId>,
+    /// The process that first sent each degraded version.
+    degraded_senders: BTreeMap<DatumVersion, u64>,
+    /// Set for a node whose journal may lack what was pushed: when it is complete again at the earliest.
+    unwritten_until: [Option<Instant>; NODES_MAX],
+    /// When a node with a copy of each service last exited.
+    copy_exited_at: [Instant; SERVICES],
+    /// When each node was last reachable.
+    seen_at: [Instant; NODES_MAX],
+    /// The times in which a listed node was silent.
+    silences: Vec<Range<Instant>>,
+    /// When, and on which node, an owner has taken over without the resync of a session.
+    hasty_takeovers: Vec<(Instant, usize)>,
+}
+
+/// A fault after which an old connection may send a registration again that its client has removed elsewhere.
+struct Revival {
+    scope: RevivalScope,
+    /// Connections with higher numbers were opened after the fault.
+    last_connection: u64,
+    at: Instant,
+}
+
+#[derive(PartialEq, Eq)]
+enum RevivalScope {
+    /// All nodes that knew of a removal from this service may have crashed.
+    Service(usize),
+    /// This node was declared dead, so no owner could inform it of a removal.
+    Node(usize),
+}
+
+impl ClusterWorld {
+    /// The slots whose rows have a property.
+    pub(super) fn slots_where(&self, has_it: impl Fn(&SlotRow) -> bool) -> Vec<Slot> {
+        self.meta
+            .table()
+            .iter()
+            .flat_map(|it| it.rows())
+            .filter(|(_, row)| has_it(row))
+            .map(|(slot, _)| slot)
+            .collect()
+    }
+
+    /// Whether a service is in one of these slots. Without a slot table, every service is.
+    pub(super) fn is_in(&self, slots: &[Slot], id: &DataInfoId) -> bool {
+        self.meta.table().is_none_or(|it| slots.contains(&it.slot_of(id)))
+    }
+
+    /// The services of the Bolt clients in these slots.
+    pub(super) fn services_in(&self, slots: &[Slot]) -> Vec<usize> {
+        (0..SERVICES).filter(|&it| self.is_in(slots, &self.ids[it])).collect()
+    }
+
+    /// The slots of which one of these nodes has a copy, or had one that still counts.
+    fn slots_at(&self, is_meant: impl Fn(usize) -> bool) -> Vec<Slot> {
+        self.slots_where(|row| {
+            row.holders()
+                .chain(row.previous_replicas.iter().map(|it| it.node))
+                .any(|it| is_meant(node_index(it)))
+        })
+    }
+
+    /// Forgets the lists and confirmations of these slots so far, because no node may remember them.
+    pub(super) fn forget_history(&mut self, slots: &[Slot]) {
+        self.forget_fleet_history(slots);
+        self.forget_bolt_history(slots);
+    }
+
+    pub(super) fn forget_bolt_history(&mut self, slots: &[Slot]) {
+        for service in self.services_in(slots) {
+            self.forget_confirmations(service);
+            self.subscribers.iter_mut().for_each(|it| it.forget(service));
+        }
+    }
+
+    pub(super) fn forget_confirmations(&mut self, service: usize) {
+        self.versions.forget(service);
+        let publishers = self.clients.iter_mut().flat_map(|it| &mut it.publishers);
+        for publisher in publishers.filter(|it| it.service == service) {
+            publisher.confirmed = None;
+            publisher.stored_connection = None;
+        }
+    }
+
+    /// Notes that a node's journal may lack what is pushed until this time.
+    pub(super) fn note_lost_writes(&mut self, node: usize, until: Instant) {
+        let noted = &mut self.exemptions.unwritten_until[node];
+        *noted = Some(until + limits::JOURNAL_RETRY_MAX).max(*noted);
+    }
+
+    /// The slots with a copy in such a journal. `None` if all journals are complete.
+    pub(super) fn slots_with_lost_writes(&self) -> Option<Vec<Slot>> {
+        let until = &self.exemptions.unwritten_until;
+        until.iter().any(Option::is_some).then(|| self.slots_at(|node| until[node].is_some()))
+    }
+
+    pub(super) fn note_exit(&mut self, node: usize) {
+        self.exemptions.witnessed_removal = None;
+        for service in self.services_in(&self.slots_at(|it| it == node)) {
+            self.exemptions.copy_exited_at[service] = self.now.monotonic;
+            if self.crashes > 1 {
+                self.allow_revival(RevivalScope::Service(service));
+            }
+        }
+    }
+
+    /// Notes that a live process was declared dead, and has joined again.
+    pub(super) fn note_rejoin(&mut self, node: usize) {
+        self.allow_revival(RevivalScope::Node(node));
+    }
+
+    pub(super) fn has_rejoined(&self) -> bool {
+        self.exemptions.revivals.iter().any(|it| matches!(it.scope, RevivalScope::Node(_)))
+    }
+
+    fn allow_revival(&mut self, scope: RevivalScope) {
+        self.exemptions.revivals.push(Revival {
+            scope,
+            last_connection: self.last_number,
+            at: self.now.monotonic,
+        });
+    }
+
+    /// Whether a list may have a removed publisher again, as this connection has registered it.
+    pub(super) fn may_be_revived(&self, service: usize, id: PublisherId, connection: u64) -> bool {
+        let exemptions = &self.exemptions;
+        let applies = |it: &Revival| match it.scope {
+            RevivalScope::Service(lost) => {
+                lost == service && exemptions.witnessed_removal != Some(id)
+            }
+            RevivalScope::Node(node) => exemptions.connection_nodes.get(&connection) == Some(&node),
+        };
+        self.clients[id.client].connection.is_none_or(|it| it.number != connection)
+            && exemptions.revivals.iter().any(|it| {
+                connection <= it.last_connection
+                    && self.now.monotonic.since(it.at) < REVIVAL_TIME
+                    && applies(it)
+            })
+    }
+
+    /// Whether a confirmation may have been on its way while the node that has sent it exited.
+    pub(super) fn has_just_lost_a_copy(&self, service: usize) -> bool {
+        self.now.monotonic.since(self.exemptions.copy_exited_at[service])
+            < limits::PREVIOUS_REPLICA_TIMEOUT
+    }
+
+    pub(super) fn note_sent_version(&mut self, version: DatumVersion, process: u64) {
+        if version.is_degraded() {
+            self.exemptions.degraded_senders.entry(version).or_insert(process);
+        }
+    }
+
+    /// Whether a degraded version is from a process that has exited, perhaps before it raised the owner
+    /// above it. Such a version hides the owner's list until the service changes.
+    pub(super) fn is_lost_version(&self, version: DatumVersion) -> bool {
+        let sender = self.exemptions.degraded_senders.get(&version);
+        sender.is_some_and(|&sender| self.processes.iter().flatten().all(|it| it.number != sender))
+    }
+
+    /// Notes a time in which the resync of a session may not reach a new owner.
+    pub(super) fn note_silence(&mut self, time: Range<Instant>) {
+        match self.exemptions.silences.last_mut() {
+            Some(last) if (last.start..=last.end).contains(&time.start) => {
+                last.end = last.end.max(time.end)
+            }
+            _ => self.exemptions.silences.push(time),
+        }
+    }
+
+    pub(super) fn note_if_silent(&mut self, node: usize) {
+        let now = self.now.monotonic;
+        let seen_at = self.exemptions.seen_at[node];
+        // The node may be listed under the id that it had before its disk was wiped.
+        let is_listed = || self.meta.state().nodes().any(|it| node_index(it.id) == node);
+        if self.is_running(node) && self.network.is_heard(node) || !is_listed() {
+            self.exemptions.seen_at[node] = now;
+        } else if now.since(seen_at) > SILENCE_MAX {
+            self.note_silence(seen_at..now);
+        }
+    }
+
+    /// Ends the exemptions whose faults are repaired, and counts the takeovers. Called once a second.
+    pub(super) fn review_exemptions(&mut self) {
+        let now = self.now.monotonic;
+        for node in 0..self.processes.len() {
+            if self.exemptions.unwritten_until[node].is_some_and(|at| at < now) && self.is_stable()
+            {
+                self.exemptions.unwritten_until[node] = None;
+            }
+            for core in self.processes[node].iter_mut().flat_map(|it| &mut it.workers) {
+                let count = core.engine.data_mut().refresh_stats().takeovers_without_a_session;
+                if std::mem::replace(&mut core.engine.observer.hasty_takeovers, count) < count {
+                    self.exemptions.hasty_takeovers.push((now, node));
+                }
+            }
+        }
+        let has_served = |it: &Option<SimProcess>| {
+            it.as_ref()
+                .and_then(|it| it.ready_since)
+                .is_some_and(|at| now.since(at) > SERVES_WITHIN)
+        };
+        if !self.outage.is_underway() && self.processes.iter().all(has_served) {
+            self.clients.iter_mut().for_each(|it| it.stranded_through = 0);
+        }
+    }
+
+    /// Checks that owners have stopped waiting for a session only while a node was silent.
+    pub(super) fn check_takeovers(&self) -> Result<(), String> {
+        let is_excused = |at| {
+            self.exemptions.silences.iter().any(|it| it.start <= at && at <= it.end + TAKEOVER_TIME)
+        };
+        match self.exemptions.hasty_takeovers.iter().find(|(at, _)| !is_excused(*at)) {
+            Some((at, node)) => Err(format!(
+                "n{} went on without a session at {at:?}, and none was silent",
+                node + 1
+            )),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The known limits of `docs/architecture/failures.md`, as exemptions from the checks of the fleet.
+//!
+//! An *excuse* lets one instance be missing. It begins with a fault that concerns this instance, and ends
+//! shortly after a stable cluster has confirmed the instance again.
+
+use std::time::Duration;
+
+use rollcall_core::cluster::slots::Slot;
+use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
+use rollcall_core::gateway::leases::LeaseReply;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{CoreId, NodeCore};
+use rollcall_core::virtual_connections::{CallResult, Reply};
+
+use super::checks::{GRACE_TIME, SETTLE_TIME};
+use super::go::REFRESH_INTERVAL;
+use super::lists::InstanceList;
+use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
+use crate::owners::nodes::{ClusterWorld, node_index};
+
+/// Clocks that differ by less cannot make a refresh overtake the next change.
+const REFRESH_SKEW_MS_MIN: u64 = 8_000;
+
+impl ClusterWorld {
+    /// Lets an instance be missing until it has registered again.
+    pub(super) fn excuse(&mut self, app: usize) {
+        let provider = &mut self.fleet.apps[app].provider;
+        provider.excused_at = self.now.monotonic;
+        provider.excused_until = self.now.monotonic + GRACE_TIME;
+        provider.confirmed_at = None;
+    }
+
+    /// Forgets the lists of these slots so far, because no node may remember them.
+    pub(in crate::owners) fn forget_fleet_history(&mut self, slots: &[Slot]) {
+        self.flush_deliveries();
+        self.forget_health(slots);
+        for service in 0..SERVICES {
+            if !self.is_in(slots, &self.fleet.services[service]) {
+                continue;
+            }
+            for app in 0..self.fleet.apps.len() {
+                self.fleet.apps[app].consumer.forget(service);
+                if self.fleet.apps[app].provider.service == service {
+                    self.excuse(app);
+                }
+            }
+        }
+    }
+
+    /// Notes a response that confirms a lease.
+    pub(super) fn note_confirmation(&mut self, call: OpenCall, result: &CallResult) {
+        let provider = &mut self.fleet.apps[call.app].provider;
+        let confirms = matches!(
+            result,
+            Ok(Reply::Lease(LeaseReply::Registered { .. } | LeaseReply::Renewed { .. }))
+        );
+        if confirms && call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
+            provider.confirmed_at.get_or_insert(self.now.monotonic);
+        }
+    }
+
+    /// Begins and ends the excuses of this tick.
+    pub(super) fn review_excuses(&mut self) {
+        let now = self.now.monotonic;
+        let is_disturbed = now.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
+        let unstable_at = self.fleet.checks.unstable_at;
+        let has_settled = |at: Instant| now.since(at.max(unstable_at)) > SETTLE_TIME;
+        for app in 0..SDKS.len() {
+            if is_disturbed && (self.may_end_late(app) || self.may_lose_lease(app)) {
+                self.excuse(app);
+            }
+            let App { sdk, provider, grpc, .. } = &mut self.fleet.apps[app];
+            provider.overridden_at.take_if(|at| !provider.is_offline && has_settled(*at));
+            if provider.excused_until <= now {
+                continue;
+            }
+            if sdk.is_grpc() || *sdk == Sdk::Persistent {
+                let is_confirmed = if sdk.is_grpc() {
+                    grpc.wire.is_some() && grpc.confirmed == provider.revision
+                } else {
+                    provider.is_written
+                };
+                provider.confirmed_at = is_confirmed.then(|| provider.confirmed_at.unwrap_or(now));
+            }
+            if provider.confirmed_at.is_some_and(has_settled) {
+                provider.excused_until = now;
+            }
+        }
+    }
+
+    /// Whether nodes may still pass on an HTTP deregistration. Only clocks order that and the next registration.
+    fn may_end_late(&self, app: usize) -> bool {
+        let deregistered_at = self.fleet.apps[app].provider.deregistered_at;
+        matches!(SDKS[app], Sdk::Java1 | Sdk::V1(_))
+            && deregistered_at
+                .is_some_and(|at| self.now.monotonic.since(at) < limits::LEASE_ABSENT_NODE_TIME)
+    }
+
+    /// Whether a lease whose next renewal may come after the grace period has just lost its home, and
+    /// another node that may have had its copy.
+    fn may_lose_lease(&self, app: usize) -> bool {
+        if SDKS[app] != Sdk::V1(90)
+            || self.exited_at + self.step < self.now.monotonic
+            || self.down.iter().flatten().count() < self.processes.len().min(2)
+        {
+            return false;
+        }
+        let provider = &self.fleet.apps[app].provider;
+        let subject = LeaseSubject::Provider {
+            service: self.fleet.services[provider.service].clone(),
+            name: provider.address().into(),
+        };
+        let sessions = (0..self.processes.len()).filter(|&it| self.scenario.roles_of(it).session);
+        let nodes = Vec::from_iter(
+            sessions
+                .map(|it| HomeCandidate { node: self.node_ids[it], ..HomeCandidate::default() }),
+        );
+        nodes.iter().filter(|it| self.down[node_index(it.node)].is_some()).any(|it| {
+            Homes::new(NodeCore { node: it.node, core: CoreId(0) }, 1, nodes.clone())
+                .place(&subject)
+                .is_home
+        })
+    }
+
+    pub(super) fn note_registration_time(&mut self, call: OpenCall) {
+        if let (Sdk::Python, CallKind::Write(revision)) = (SDKS[call.app], call.kind) {
+            let wall_ms = self.now_at(call.target.node).wall_ms;
+            self.fleet.apps[call.app].grpc.python.registrations.push((revision, wall_ms));
+        }
+    }
+
+    /// Whether an earlier revision of Python's instance is listed because its node's clock was ahead. That
+    /// ends with the grace period of its connection, which is longer than for other SDKs.
+    pub(super) fn is_outranked_by(
+        &self,
+        app: usize,
+        shown: Option<u32>,
+        quiet_for: Duration,
+    ) -> bool {
+        let Some((&(_, latest_ms), earlier)) =
+            self.fleet.apps[app].grpc.python.registrations.split_last()
+        else {
+            return false;
+        };
+        quiet_for < limits::NACOS_SLOW_GRACE_MIN + SETTLE_TIME
+            && earlier.iter().any(|&(revision, ms)| shown == Some(revision) && ms >= latest_ms)
+    }
+
+    /// A node whose clock is far ahead of the owner's can date a refreshed list after the next change.
+    /// The SDK then drops that change, and gets it with its next refresh.
+    pub(super) fn note_if_hidden_by_refresh(&mut self, app: usize, list: &InstanceList) {
+        let App { consumer, grpc, .. } = &self.fleet.apps[app];
+        let (Some(cached), Some((target, _))) = (&consumer.cache[list.service], grpc.wire) else {
+            return;
+        };
+        let is_hidden = cached.encoded_time < list.encoded_time && list.ref_time <= cached.ref_time;
+        if is_hidden
+            && SDKS[app] == Sdk::Go
+            && let Some((owner, _)) = self.owner_of(&self.fleet.services[list.service])
+            && self.now_at(target.node).wall_ms >= self.now_at(owner).wall_ms + REFRESH_SKEW_MS_MIN
+        {
+            self.fleet.apps[app].consumer.stale_until[list.service] =
+                self.now.monotonic + REFRESH_INTERVAL + SETTLE_TIME;
+        }
+    }
+}
