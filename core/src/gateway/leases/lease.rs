@@ -136,6 +136,14 @@ impl Lease {
         self.publication == Publication::Copy
     }
 
+    /// The stamp of this lease's registration, if that has another text and is clearly later than `stamp`.
+    pub(super) fn later_change(&self, terms: &LeaseTerms, stamp: u64) -> Option<u64> {
+        /// Closer writes take effect as they arrive, so that concurrent ones need no repeats.
+        const CONCURRENT_MS_MAX: u64 = 100;
+        let is_later = self.registered_stamp.saturating_sub(stamp) > CONCURRENT_MS_MAX;
+        (is_later && self.terms.text != terms.text).then_some(self.registered_stamp)
+    }
+
     /// Lets the credentials of a heartbeat stand behind a lease without an owner. Returns true if it
     /// has to be published again, for a grant with that login.
     pub(super) fn adopt_login(&mut self, caller: &Caller) -> bool {

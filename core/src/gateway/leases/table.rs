@@ -237,8 +237,7 @@ impl LeaseTable {
         let highest = self.store.highest_stamp_in_any_cluster(key.clone());
         let stamp = write.stamp.max(highest);
         let ended = existing.is_none().then(|| self.ended.stamp_of(&key)).flatten();
-        let changed =
-            existing.filter(|it| it.terms.text != terms.text).map(|it| it.registered_stamp);
+        let changed = existing.and_then(|it| it.later_change(terms, write.stamp));
         // A forwarded write that predates a deregistration or another text may have been delayed by a
         // fault. Return the later stamp: a sender that still waits repeats the write with it.
         let me = self.homes.me().node;
