@@ -4,6 +4,7 @@
 //! the load generator's own delay out of the result. Latency counts from the due time.
 
 use std::io;
+use std::sync::mpsc::{SyncSender, TryRecvError, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -60,20 +61,25 @@ impl Bystanders {
         disturb: impl FnOnce(&dyn Fn() -> bool) -> io::Result<T>,
     ) -> io::Result<(Latencies, T)> {
         thread::scope(|scope| {
-            let clients = scope.spawn(|| self.run(cluster));
-            let disturbance = disturb(&|| clients.is_finished());
+            let (measuring, state) = sync_channel(1);
+            let clients = scope.spawn(|| self.run(cluster, measuring));
+            let _ = state.recv();
+            let disturbance = disturb(&|| state.try_recv() == Err(TryRecvError::Disconnected));
             Ok((clients.join().expect("it does not panic")?, disturbance?))
         })
     }
 
-    fn run(&self, cluster: Cluster) -> io::Result<Latencies> {
+    /// Sends on `measuring` when the clients are set up, and drops it before they leave.
+    fn run(&self, cluster: Cluster, measuring: SyncSender<()>) -> io::Result<Latencies> {
         let is_realtime = host::set_realtime_priority();
         let pids = Some(cluster.pids.clone()).filter(|it| !it.is_empty());
         let fleet = Fleet::start(self.workload(), cluster)?;
         let meter = Meter::of_pids(pids);
+        let _ = measuring.send(());
         fleet.apply_load(|| false)?;
         let window = meter.stop();
         let verdict = fleet.drain();
+        drop(measuring);
         Ok(Latencies {
             registration: fleet.times(Timing::Register),
             heartbeat: fleet.times(Timing::Heartbeat),

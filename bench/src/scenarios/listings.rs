@@ -115,8 +115,11 @@ fn measure_phase(
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let read = || query_in_loop(target, queries, pause, &is_over);
-        let readers = Vec::from_iter((0..query_clients).map(|_| scope.spawn(read)));
-        let measured = bystanders.measure(Cluster::from(target), |is_over| scrape(target, is_over));
+        let mut readers = Vec::new();
+        let measured = bystanders.measure(Cluster::from(target), |has_ended| {
+            readers.extend((0..query_clients).map(|_| scope.spawn(read)));
+            scrape(target, has_ended)
+        });
         is_over.store(true, Ordering::Relaxed);
         let mut results = QueryResults::default();
         for reader in readers {

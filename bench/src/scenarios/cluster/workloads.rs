@@ -15,7 +15,8 @@ use crate::report::{Plot, Report};
 const PROVIDERS: usize = 20;
 /// The protocols of a service's applications, in turn.
 const PROTOCOLS: [Protocol; 4] = [Protocol::Bolt, Protocol::Grpc, Protocol::Bolt, Protocol::Bolt];
-const PROBE_VALUE_BYTES: usize = 200;
+/// With its address, a value has about 200 bytes. A change replaces only a few of them.
+const PROBE_METADATA_BYTES: usize = 186;
 /// The requests that a client of a population sends before it awaits their responses.
 const POPULATION_CALLS_MAX: usize = 300;
 
@@ -52,7 +53,7 @@ pub(super) struct Probe<'a> {
 impl Probe<'_> {
     pub(super) fn start(&self, cluster: Cluster) -> io::Result<Fleet> {
         let mut spec = FleetSpec::new(self.services, 0);
-        spec.options.value_bytes = PROBE_VALUE_BYTES;
+        spec.workload.metadata_bytes = PROBE_METADATA_BYTES;
         spec.options.calls_max = Some(self.services);
         spec.options.is_global = true;
         spec.add_client(Protocol::Bolt, self.publisher, 0..self.services, []);
