@@ -108,6 +108,10 @@ impl GrpcLink {
             status.check().inspect_err(|failure| {
                 let is_counted = !failure.is_overload() && !matches!(request, Request::Ping);
                 self.dialer.thread().tally().add(Counter::Refusals, is_counted.into());
+                // During a failover, a node may ask for a retry (500) or for a new connection (301).
+                if is_counted && !matches!(status.error_code, 301 | 500) {
+                    run.count_wrong();
+                }
             })?;
         }
         match request {
