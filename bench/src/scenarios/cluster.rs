@@ -42,10 +42,7 @@ type SeparateStep = fn(&StepContext<'_>, &mut Report) -> io::Result<()>;
 
 /// The steps that start their own nodes, in order.
 const SEPARATE_STEPS: [(&str, SeparateStep); 14] = [
-    ("a fourth node joins", |context, report| {
-        let Sizes { joined_publishers, quiet, .. } = *context.sizes;
-        growth::run(context.layout, joined_publishers, quiet, report)
-    }),
+    ("a fourth node joins", growth::run),
     ("no meta node lives", |context, report| {
         leaderless::run(context.layout, context.sizes.leaderless, report)
     }),
@@ -163,7 +160,7 @@ fn run_on_shared_nodes(
     for (what, step) in steps {
         interrupt::check()?;
         eprintln!("== {what}");
-        let nodes = reusable.take().map_or_else(|| Nodes::start_with(specs, context.layout), Ok);
+        let nodes = reusable.take().map_or_else(|| context.start_stable(specs), Ok);
         let result = nodes.and_then(|mut nodes| {
             step(context, &mut nodes, report)?;
             nodes.wait_until_empty()?;

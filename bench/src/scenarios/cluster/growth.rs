@@ -9,10 +9,9 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::latency::LatencyProbe;
-use super::nodes::{NodeSpec, Nodes};
+use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
+use super::sizes::{Sizes, StepContext};
 use super::workloads::{applications, draw_lists, with_faults};
-use crate::harness::host::CpuLayout;
-use crate::harness::kind::Kind;
 use crate::load::fleet::Fleet;
 use crate::load::plan::FleetSpec;
 use crate::load::tally::Timing;
@@ -31,14 +30,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit for rebalancing.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Starts three nodes with `publishers`, measures a baseline for `quiet`, then adds a fourth node.
-pub(super) fn run(
-    layout: CpuLayout,
-    publishers: usize,
-    quiet: Duration,
-    report: &mut Report,
-) -> io::Result<()> {
-    let mut nodes = Nodes::start_default(Kind::Rollcall, 3, 1, layout)?;
+/// Starts three nodes with many publishers, measures a baseline, then adds a fourth node.
+pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
+    let Sizes { joined_publishers: publishers, quiet, .. } = *context.sizes;
+    let mut nodes = context.start_stable(&vec![NodeSpec::new(ALL_ROLES).with_all_ports(); 3])?;
     let mut spec = FleetSpec::bulk(publishers, publishers.div_ceil(PUBLISHERS));
     spec.workload.change_rate = RATE;
     spec.workload.duration = f64::INFINITY;

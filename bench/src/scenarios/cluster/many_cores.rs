@@ -63,7 +63,7 @@ pub(super) fn serial_share(context: &StepContext<'_>, report: &mut Report) -> io
     let sizes = context.sizes;
     let spec = |roles| NodeSpec::steady(roles).cores(sizes.loaded_cores);
     let specs = [spec(ALL_ROLES).with_all_ports(), spec(sizes.peer_roles), spec(sizes.peer_roles)];
-    let nodes = Nodes::start_with(&specs, context.layout)?;
+    let nodes = context.start_stable(&specs)?;
     await_calm(&nodes, sizes.calm, sizes.observe_for)?;
     let node = nodes.up(0).expect("it was just started");
     let (connections, length) = (sizes.loading_connections, sizes.rest / 2);

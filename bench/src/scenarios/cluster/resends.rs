@@ -26,7 +26,7 @@ const RECONNECTS: &str = "rollcall_link_reconnects_total";
 /// Stops one of three nodes in order and starts it again. All clients are at the other two.
 pub(super) fn restart(context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
     let (size, calm) = (context.sizes.resident, context.sizes.calm);
-    let mut nodes = Nodes::start_with(&vec![NodeSpec::steady(ALL_ROLES); 3], context.layout)?;
+    let mut nodes = context.start_stable(&vec![NodeSpec::steady(ALL_ROLES); 3])?;
     let subscribing = [0, 1];
     let fleet = size.start(nodes.cluster(), &[0], &subscribing)?;
     require_calm(&nodes, calm)?;
@@ -119,7 +119,7 @@ pub(super) fn kill(context: &StepContext<'_>, report: &mut Report) -> io::Result
     let mut specs = vec![NodeSpec::steady("meta")];
     specs.extend(vec![NodeSpec::steady("data"); DATA_NODES]);
     specs.extend(vec![NodeSpec::steady("session"); sizes.session_nodes]);
-    let mut nodes = Nodes::start_with(&specs, context.layout)?;
+    let mut nodes = context.start_stable(&specs)?;
     let sessions = Vec::from_iter(1 + DATA_NODES..nodes.count());
     let fleet = sizes.watched.start(nodes.cluster(), &sessions, &sessions)?;
     let victim = DATA_NODES;

@@ -1,14 +1,21 @@
 //! The sizes of the steps of the `cluster` scenario, in a full run and in a short one.
 
-use std::time::Duration;
+use std::io;
+use std::time::{Duration, Instant};
 
+use rollcall_core::limits::MEMBERSHIP_STABLE_AFTER;
+
+use super::nodes::{NodeSpec, Nodes};
 use super::workloads::Population;
 use crate::args::Cluster;
 use crate::harness::host::CpuLayout;
+use crate::harness::interrupt::sleep_until;
 use crate::harness::options::CommonOptions;
 
 /// The sizes and durations of all steps.
 pub(super) struct Sizes {
+    /// The wait until a new cluster has begun to spread its first replicas.
+    stable_after: Duration,
     pub(super) rest: Duration,
     pub(super) publishers: usize,
     pub(super) changes: usize,
@@ -66,11 +73,22 @@ pub(super) struct StepContext<'a> {
     pub(super) layout: CpuLayout,
 }
 
+impl StepContext<'_> {
+    /// Starts a cluster. A full run waits until the first replicas are spread, which would disturb a measurement.
+    pub(super) fn start_stable(&self, specs: &[NodeSpec]) -> io::Result<Nodes> {
+        let mut nodes = Nodes::start_with(specs, self.layout)?;
+        sleep_until(Instant::now() + self.sizes.stable_after)?;
+        nodes.settle()?;
+        Ok(nodes)
+    }
+}
+
 impl Sizes {
     /// The sizes for which the goals are defined.
     pub(super) fn full(common: &CommonOptions, options: &Cluster) -> Self {
         let seconds = Duration::from_secs;
         Self {
+            stable_after: MEMBERSHIP_STABLE_AFTER + seconds(5),
             rest: seconds(10),
             publishers: 100_000,
             changes: 2_000,
@@ -111,6 +129,7 @@ impl Sizes {
     pub(super) fn short() -> Self {
         let seconds = Duration::from_secs;
         Self {
+            stable_after: Duration::ZERO,
             rest: seconds(1),
             publishers: 2_000,
             changes: 100,

@@ -28,7 +28,7 @@ pub(super) fn run(context: &StepContext<'_>, report: &mut Report) -> io::Result<
             .variable("ROLLCALL__NODE__ZONE", format!("zone{}", zone_of(number)))
     };
     let specs: Vec<_> = (0..sizes.zones * sizes.nodes_per_zone).map(spec).collect();
-    let mut nodes = Nodes::start_with(&specs, context.layout)?;
+    let mut nodes = context.start_stable(&specs)?;
     let (mut first_together, mut all_together) = (0, 0);
     for data_id in data_ids("Zone", SERVICES) {
         let zones: Vec<_> = nodes.holders(&data_id)?.into_iter().map(zone_of).collect();
