@@ -49,7 +49,6 @@ fn the_seeds_reach_keys_limits_probes_balancing_and_admission() {
     let seeds = seeds_with_keys().filter(|&seed| Scenario::of(seed).has_balancing).take(12);
     let runs =
         Vec::from_iter(seeds.map(|seed| owners::run(seed, None).expect("it holds").coverage));
-    println!("{runs:#?}");
 
     assert!(runs.iter().any(|it| it.revocations > 0));
     assert!(runs.iter().any(|it| it.limited_requests > 0));
@@ -90,10 +89,11 @@ fn drills_find(rule: OmittedRule, symptom: &str) {
     assert_found((0..100).filter_map(|seed| owners::run_drills(seed, Some(rule)).err()), symptom);
 }
 
-fn cut_off_nodes_find(rule: OmittedRule, symptom: &str) {
+/// Few worlds show these symptoms, so the search starts at a known seed.
+fn cut_off_nodes_find(rule: OmittedRule, known_seed: u64, symptom: &str) {
     let is_cut_off =
         |it: Scenario| it.has_fleet && it.nodes <= 3 && it.outage == Some(OutageKind::CutOff);
-    let seeds = (0..).filter(|&seed| is_cut_off(Scenario::of(seed))).take(300);
+    let seeds = (known_seed..).filter(|&seed| is_cut_off(Scenario::of(seed))).take(300);
     assert_found(seeds.filter_map(|seed| owners::run(seed, Some(rule)).err()), symptom);
 }
 
@@ -135,12 +135,12 @@ fn without_offers_a_lease_is_lost_with_its_home() {
 
 #[test]
 fn heartbeats_at_a_cut_off_node_make_instances_flap() {
-    cut_off_nodes_find(OmittedRule::HeartbeatsSentOn, "instance is dropped");
+    cut_off_nodes_find(OmittedRule::HeartbeatsSentOn, 2_498, "instance is dropped");
 }
 
 #[test]
 fn a_node_that_is_behind_takes_a_listener_back() {
-    cut_off_nodes_find(OmittedRule::ListenersSpared, "goes back");
+    cut_off_nodes_find(OmittedRule::ListenersSpared, 900, "goes back");
 }
 
 fn seeds_hold(seeds: &[u64]) {

@@ -42,6 +42,9 @@ pub(super) struct Exemptions {
     unwritten_until: [Option<Instant>; NODES_MAX],
     /// When a node with a copy of each service last exited.
     copy_exited_at: [Instant; SERVICES],
+    /// When the leader last removed the only copy of each service, after a second fault. The next owner
+    /// waits for that copy.
+    pub(super) only_copy_removed_at: [Instant; SERVICES],
     /// When each node was last reachable.
     seen_at: [Instant; NODES_MAX],
     /// The times in which a listed node was silent.

@@ -134,9 +134,15 @@ impl ClusterWorld {
 
     /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
     pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
-        let mut others = self.node_ids.iter().filter(|&&it| it != removed);
-        if self.outage.second.has_struck && others.any(|&it| !self.only_copies_at(it).is_empty()) {
-            self.forget_history(&self.only_copies_at(removed));
+        if !self.outage.second.has_struck {
+            return;
+        }
+        let slots = self.only_copies_at(removed);
+        for service in self.services_in(&slots) {
+            self.exemptions.only_copy_removed_at[service] = self.now.monotonic;
+        }
+        if self.node_ids.iter().any(|&it| it != removed && !self.only_copies_at(it).is_empty()) {
+            self.forget_history(&slots);
         }
     }
 

@@ -119,6 +119,9 @@ impl ClusterWorld {
         let Some(one) = one.filter(|_| client.connection == Some(wire)) else {
             return Ok(());
         };
+        if since < self.exemptions.only_copy_removed_at[one.service] {
+            return Ok(());
+        }
         let is_ready = |node| {
             let ready_since = self.process(node).ready_since;
             ready_since.is_some_and(|at| at <= since) && self.serving.leaderless_at < since

@@ -17,6 +17,7 @@ use rollcall_core::meta::overrides::Ending;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
+use super::guests::is_guest;
 use super::http::POLL_INTERVAL;
 use super::lists::InstanceList;
 use super::provider::Intent;
@@ -291,7 +292,8 @@ impl ClusterWorld {
         let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
         let mut clients = workers.flat_map(|it| it.gateway.table.lease_clients());
         let mut seen = BTreeSet::new();
-        let twice = clients.find(|&it| !seen.insert(it));
+        // The lease of a guest moves to its home whenever that has room, also without a fault.
+        let twice = clients.find(|&it| !seen.insert(it) && !is_guest(it));
         twice.map_or(Ok(()), |it| Err(format!("two nodes publish a lease: {it:?}")))
     }
 

@@ -130,21 +130,24 @@ impl ClusterWorld {
         }
     }
 
-    /// Whether an earlier revision of Python's instance is listed because its node's clock was ahead. That
-    /// ends with the grace period of its connection, which is longer than for other SDKs.
+    /// Whether an earlier revision of Python's instance is listed because its node has dated it later: that
+    /// node has read it late, or its clock is ahead. This ends with the grace period of its connection, which
+    /// is longer than for other SDKs.
     pub(super) fn is_outranked_by(
         &self,
         app: usize,
         shown: Option<u32>,
         quiet_for: Duration,
     ) -> bool {
-        let Some((&(_, latest_ms), earlier)) =
-            self.fleet.apps[app].grpc.python.registrations.split_last()
-        else {
+        let App { grpc, provider, .. } = &self.fleet.apps[app];
+        let dates_of = |revision| {
+            grpc.python.registrations.iter().filter(move |it| Some(it.0) == revision).map(|it| it.1)
+        };
+        let Some(current_ms) = dates_of(Some(provider.revision)).next_back() else {
             return false;
         };
         quiet_for < limits::NACOS_SLOW_GRACE_MIN + SETTLE_TIME
-            && earlier.iter().any(|&(revision, ms)| shown == Some(revision) && ms >= latest_ms)
+            && dates_of(shown).any(|ms| ms >= current_ms)
     }
 
     /// A node whose clock is far ahead of the owner's can date a refreshed list after the next change.

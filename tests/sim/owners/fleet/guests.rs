@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rollcall_core::admission::connections::ConnectionLimits;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Permission};
-use rollcall_core::gateway::leases::LeaseRequest;
+use rollcall_core::gateway::leases::{LeaseClient, LeaseRequest};
 use rollcall_core::gateway::{Caller, Principal, Protocol};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::MetaCommand;
@@ -63,6 +63,10 @@ pub(in crate::owners) enum GuestCall {
 /// The holder of the key with this name.
 pub(super) fn principal(name: &str) -> Principal {
     Principal::key(name, 1)
+}
+
+pub(super) fn is_guest(client: &LeaseClient) -> bool {
+    format!("{client:?}").contains(guest_service().data_id())
 }
 
 fn guest_service() -> DataInfoId {
