@@ -55,7 +55,7 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 use rollcall_core::support::tables::Seed;
 
-use nodes::ClusterWorld;
+use nodes::SimWorld;
 
 pub(crate) use fleet::run_drills;
 pub(crate) use graces::{run_moves_in_grace, run_silent_loss};
@@ -119,7 +119,7 @@ pub(crate) fn run_with(
     omitted: Option<OmittedRule>,
     tables: Seed,
 ) -> Result<RunSummary, String> {
-    let mut world = ClusterWorld::of(scenario, seed, omitted, tables);
+    let mut world = SimWorld::of(scenario, seed, omitted, tables);
     world.log(|| format!("seed={seed} {:?}", world.scenario));
     let mut ticks = world.scenario.outage.map_or(BUSY_TICKS, |_| BUSY_TICKS / 2);
     while ticks > 0 {

@@ -7,7 +7,7 @@ use rollcall_core::session::request::ClientRequest;
 
 use super::cores::ClientInput;
 use super::host::SimHost;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::omissions::OmittedRule;
 use super::slow_cores::{INPUT_WORK, REFUSAL_WORK, START_WORK};
 
@@ -66,7 +66,7 @@ impl SimHost<'_> {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn send_refusal(&mut self, node: usize, request: &ClientInput) {
         self.load.tally.shed += 1;
         match request {

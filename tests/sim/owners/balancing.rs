@@ -12,7 +12,7 @@ use rollcall_core::worker::ToCore;
 use rollcall_core::worker::client_move::{ClientMove, Redirect};
 
 use super::cores::SimCore;
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 
 /// How long the load is uneven before a node moves clients. It is short, so that rounds meet faults.
 const DELAY: Duration = Duration::from_secs(2);
@@ -39,7 +39,7 @@ fn redirect_to(node: usize, fraction: f64) -> Redirect {
     Redirect { to: Some(format!("{node}:8848").into()), fraction }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn balance_clients(&mut self, node: usize) {
         let now = self.now.monotonic;
         if !self.scenario.has_balancing

@@ -13,7 +13,7 @@ use rollcall_core::session::{self, ClosedBy, RefusalReason};
 
 use super::churn::ConnectionKey;
 use super::cores::{ClientInput, SimCore};
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 
 /// How long the acknowledgement of a push may take. A core that has other work gets it sooner.
 const ACKNOWLEDGEMENT_DELAY_MAX: Duration = Duration::from_millis(60);
@@ -107,7 +107,7 @@ impl SimCore {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Opens a connection. Its id is unique in the world, even across restarts.
     pub(super) fn accept(&mut self, node: usize, core: CoreId, peer: BoltPeer) -> ConnectId {
         self.accepted += 1;

@@ -5,7 +5,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::{ChannelInput, SiblingMessage};
 
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 
 /// A core with this many messages queued for one channel reads no further input.
 const QUEUED_MAX: usize = 16;
@@ -28,7 +28,7 @@ impl SlowChannel {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn send_to_core(
         &mut self,
         node: usize,

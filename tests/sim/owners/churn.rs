@@ -14,7 +14,7 @@ use rollcall_core::data::journal::Durability;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::support::tables::Seed;
 
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::Scenario;
 use super::{NODES_MAX, TICK};
 use client::SimClient;
@@ -78,7 +78,7 @@ pub(super) struct Churn {
     script_trace: Option<Vec<String>>,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Creates a calm world for churning clients, whose nodes are not started yet.
     fn churning(seed: u64, size: WorldSize, durability: Durability, tables: Seed) -> Self {
         let cluster = Scenario {

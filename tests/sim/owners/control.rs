@@ -21,7 +21,7 @@ use rollcall_core::worker::{ClusterTopology, CoreReport, Ticket, ToCore};
 use super::balancing::SimBalancer;
 use super::fleet::config_key;
 use super::followers::LinkFollower;
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use super::omissions::OmittedRule;
 use super::{NEVER, TICK};
 use crate::model_log::ModelConsensus;
@@ -66,7 +66,7 @@ impl SimControl {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn start_control(&mut self, me: NodeRecord, restored_publishers: u64) -> SimControl {
         // The first meta node always has the intended value.
         let is_odd =

@@ -22,8 +22,8 @@ use super::channels::SlowChannel;
 use super::fleet::{GatewayInput, SimGateway};
 use super::host::SimHost;
 use super::journals::JournalDisk;
-use super::nodes::ClusterWorld;
-use super::omissions::OmittingObserver;
+use super::nodes::SimWorld;
+use super::omissions::CoreObserver;
 use super::slow_cores::SlowCore;
 
 const STALL_NS: u64 = limits::STALL_THRESHOLD.as_nanos() as u64;
@@ -40,7 +40,7 @@ type SimMachine = WorkerMachine<ClientInput>;
 pub(super) struct SimCore {
     /// `None` while it runs, because its host borrows the whole world.
     machine: Option<Box<SimMachine>>,
-    pub(super) engine: Engine<OmittingObserver>,
+    pub(super) engine: Engine<CoreObserver>,
     pub(super) admission: RefCell<AdmissionControl<ClientInput>>,
     pub(super) bolt: BoltPort,
     pub(super) gateway: SimGateway,
@@ -65,7 +65,7 @@ pub(super) struct SimCore {
 impl SimCore {
     pub(super) fn new(
         options: WorkerOptions,
-        engine: Engine<OmittingObserver>,
+        engine: Engine<CoreObserver>,
         gateway: SimGateway,
         disk: JournalDisk,
         seed: Seed,
@@ -110,7 +110,7 @@ impl SimCore {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     #[inline]
     pub(super) fn core(&self, node: usize, core: CoreId) -> &SimCore {
         &self.process(node).workers[core.index()]

@@ -16,7 +16,7 @@ use rollcall_core::model::version::DatumVersion;
 
 use super::NODES_MAX;
 use super::invariants::PublisherId;
-use super::nodes::{ClusterWorld, SERVICES, node_index};
+use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
 use super::serving::SERVES_WITHIN;
 
@@ -69,7 +69,7 @@ enum RevivalScope {
     Node(usize),
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// The slots whose rows have a property.
     pub(super) fn slots_where(&self, has_it: impl Fn(&SlotRow) -> bool) -> Vec<Slot> {
         self.meta

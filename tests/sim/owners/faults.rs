@@ -1,4 +1,4 @@
-//! Fault injection for cluster worlds: broken links, crashes, frozen processes that are declared
+//! Fault injection for worlds: broken links, crashes, frozen processes that are declared
 //! dead, and clients that come and go.
 
 use std::time::Duration;
@@ -10,10 +10,10 @@ use super::NEVER;
 use super::clients::{ClusterPublisher, ClusterSubscriber};
 use super::invariants::PublisherId;
 use super::network::Traffic;
-use super::nodes::{ClusterWorld, SERVICES, node_index, successor_id};
+use super::nodes::{SERVICES, SimWorld, node_index, successor_id};
 use super::processes::{CORES, DownNode, SimProcess};
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn run_scheduled_faults(&mut self) {
         let now = self.now.monotonic;
         if self.storm_at.take_if(|at| *at <= now).is_some() {

@@ -1,4 +1,4 @@
-//! The applications of a cluster world that do not speak Bolt. Each provides one instance and consumes
+//! The applications of a world that do not speak Bolt. Each provides one instance and consumes
 //! lists through a model of its SDK, against the production gateway table.
 
 mod admission;
@@ -27,7 +27,7 @@ use rollcall_core::protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
 use rollcall_core::virtual_connections::CallResult;
 
 use super::cores::ClientInput;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::omissions::OmittedRule;
 use crate::random::Random;
 use checks::FleetChecks;
@@ -231,7 +231,7 @@ impl Fleet {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// One tick of all SDKs.
     pub(super) fn run_fleet(&mut self) {
         if !self.scenario.has_fleet {

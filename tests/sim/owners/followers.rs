@@ -7,7 +7,7 @@ use rollcall_core::meta::consensus::LogIndex;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use crate::model_log::ModelConsensus;
 
 /// Sets a follower's name in the model log apart from that of its node's Raft member.
@@ -43,7 +43,7 @@ fn nearest_to_leader(reports: &LeaderReports) -> Option<(usize, NodeId)> {
     best.map(|(node, leader, _)| (node, leader))
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn start_following(&mut self, node: usize, after: LogIndex) {
         let name = NodeId(self.node_ids[node].0 | FOLLOWER_BIT);
         let follower = LinkFollower {

@@ -6,19 +6,19 @@ use std::time::Duration;
 use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::support::tables::Seed;
 
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::Scenario;
 use super::{NEVER, TICK};
 
-fn new_cluster(seed: u64, slots: SlotCount, zones: usize) -> ClusterWorld {
+fn new_cluster(seed: u64, slots: SlotCount, zones: usize) -> SimWorld {
     let scenario = Scenario { slots, zones, ..Scenario::three_nodes() };
-    let mut world = ClusterWorld::of(scenario, seed, None, Seed(seed));
+    let mut world = SimWorld::of(scenario, seed, None, Seed(seed));
     world.calm_down();
     world.is_overloaded = seed % 2 == 1;
     world
 }
 
-fn run_until(world: &mut ClusterWorld, seconds: u64, is_done: impl Fn(&ClusterWorld) -> bool) {
+fn run_until(world: &mut SimWorld, seconds: u64, is_done: impl Fn(&SimWorld) -> bool) {
     let end = world.now.monotonic + Duration::from_secs(seconds);
     while !is_done(world) {
         assert!(world.now.monotonic < end, "seed={}: not done in {seconds} s", world.seed);
@@ -26,7 +26,7 @@ fn run_until(world: &mut ClusterWorld, seconds: u64, is_done: impl Fn(&ClusterWo
     }
 }
 
-fn is_replicated(world: &ClusterWorld) -> bool {
+fn is_replicated(world: &SimWorld) -> bool {
     let mut processes = world.processes.iter().flatten();
     world.is_everyone_ready() && processes.all(|it| it.control().membership.has_been_replicated())
 }

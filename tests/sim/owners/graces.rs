@@ -11,7 +11,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::support::tables::Seed;
 
 use super::invariants::PublisherId;
-use super::nodes::{CLIENTS, ClusterWorld};
+use super::nodes::{CLIENTS, SimWorld};
 use super::omissions::OmittedRule;
 use super::processes::DownNode;
 use super::scenario::Scenario;
@@ -27,7 +27,7 @@ const FAILOVER_TIME: Duration = Duration::from_secs(5);
 /// Kills a node with some of its clients, and then restarts the nodes in turn. Fails unless those clients
 /// leave the lists when their grace period ends.
 pub(crate) fn run_moves_in_grace(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
-    let mut world = ClusterWorld::of(Scenario::three_nodes(), seed, omitted, Seed(seed));
+    let mut world = SimWorld::of(Scenario::three_nodes(), seed, omitted, Seed(seed));
     let mut node = world.random.index(world.processes.len());
     world.calm_down();
     for client in &mut world.clients[..DEAD_CLIENTS] {
@@ -58,7 +58,7 @@ pub(crate) fn run_moves_in_grace(seed: u64, omitted: Option<OmittedRule>) -> Res
 /// need to notice that, and no longer.
 pub(crate) fn run_silent_loss(seed: u64) -> Result<(), String> {
     let scenario = Scenario { has_fleet: true, ..Scenario::three_nodes() };
-    let mut world = ClusterWorld::of(scenario, seed, None, Seed(seed));
+    let mut world = SimWorld::of(scenario, seed, None, Seed(seed));
     let node = world.random.index(world.processes.len());
     world.calm_down();
     for client in &mut world.clients[..DEAD_CLIENTS] {
@@ -83,7 +83,7 @@ pub(crate) fn run_silent_loss(seed: u64) -> Result<(), String> {
     world.tick(TICK)
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Returns when the session of the node has left the cluster.
     fn kill_with_clients(
         &mut self,

@@ -25,13 +25,13 @@ use rollcall_core::worker::{
 use super::channels::SlowChannel;
 use super::cores::{ClientInput, SimCore};
 use super::fleet::GatewaySockets;
-use super::nodes::ClusterWorld;
-use super::omissions::OmittingObserver;
+use super::nodes::SimWorld;
+use super::omissions::CoreObserver;
 use super::slow_cores::{DECODE_WORK, INPUT_WORK};
 
 /// The world, as one core sees it.
 pub(super) struct SimHost<'a> {
-    pub(super) world: &'a mut ClusterWorld,
+    pub(super) world: &'a mut SimWorld,
     pub(super) node: usize,
     pub(super) core: CoreId,
 }
@@ -49,15 +49,15 @@ impl SimHost<'_> {
 }
 
 impl CoreParts for SimHost<'_> {
-    type Observer = OmittingObserver;
+    type Observer = CoreObserver;
     type Gateway = GatewaySockets;
     type Request = ClientInput;
 
-    fn engine(&self) -> &Engine<OmittingObserver> {
+    fn engine(&self) -> &Engine<CoreObserver> {
         &self.state().engine
     }
 
-    fn engine_mut(&mut self) -> &mut Engine<OmittingObserver> {
+    fn engine_mut(&mut self) -> &mut Engine<CoreObserver> {
         &mut self.state_mut().engine
     }
 
@@ -71,7 +71,7 @@ impl CoreParts for SimHost<'_> {
 
     fn update_table<T>(
         &mut self,
-        input: impl FnOnce(&mut GatewayTable<GatewaySockets>, &mut Engine<OmittingObserver>) -> T,
+        input: impl FnOnce(&mut GatewayTable<GatewaySockets>, &mut Engine<CoreObserver>) -> T,
     ) -> T {
         let SimCore { gateway, engine, .. } = self.state_mut();
         gateway.table.set_time(engine.now());
@@ -227,10 +227,7 @@ impl NodeIo for SimHost<'_> {
         self.state().channels.iter().all(SlowChannel::has_room)
     }
 
-    fn receive(
-        &mut self,
-        mut take: impl FnMut(&mut Engine<OmittingObserver>, ChannelInput),
-    ) -> bool {
+    fn receive(&mut self, mut take: impl FnMut(&mut Engine<CoreObserver>, ChannelInput)) -> bool {
         let mut inputs = std::mem::take(&mut self.state_mut().from_channels);
         let has_input = !inputs.is_empty();
         for input in inputs.drain(..) {

@@ -17,7 +17,7 @@ use rollcall_core::support::budget::MemoryBudget;
 
 use super::churn::{OperationStage, PlantedBug};
 use super::cores::SimCore;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::Scenario;
 use super::{NEVER, TICK};
 use crate::disk::{SimDisk, Survival};
@@ -86,7 +86,7 @@ impl SavedJournals {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Creates the shard of one core from its part of the journals.
     pub(super) fn recover(
         &self,

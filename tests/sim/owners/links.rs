@@ -1,4 +1,4 @@
-//! The data links of a cluster world. Messages are delayed, blocked in one direction, or lost with
+//! The data links of a world. Messages are delayed, blocked in one direction, or lost with
 //! their link.
 //!
 //! As in production, each core sends over links that it dialed, to the incarnation of the peer in
@@ -19,7 +19,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::worker::{PeerArrival, SiblingMessage};
 
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
 use super::resends::{ResendCauses, SentRequests};
@@ -148,7 +148,7 @@ impl ClusterLinks {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Points the links of a core at the incarnations that this table lists.
     pub(super) fn update_links(&mut self, from: usize, core: CoreId, table: &SlotTable) {
         self.links.causes[from].on_restart(self.now.monotonic);

@@ -16,7 +16,7 @@ use rollcall_core::session::response::ReplyTo;
 
 use super::clients::{ClusterConnection, declared};
 use super::cores::ClientInput;
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use crate::random::Random;
 
 const CLIENTS: usize = 180;
@@ -151,7 +151,7 @@ impl ClientLoad {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Connects the clients, and registers their instances.
     pub(super) fn start_load(&mut self) {
         self.load.wires = (0..CLIENTS).map(|_| self.connect_load_client()).collect();

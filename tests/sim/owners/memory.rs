@@ -10,7 +10,7 @@ use rollcall_core::session::response::ClientResponse;
 use rollcall_core::support::budget::{MemoryBudget, MemoryCharge};
 
 use super::clients::ClusterConnection;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::Scenario;
 
 /// About twice what a node of three cores with all Bolt clients needs. The fleet doubles it.
@@ -33,7 +33,7 @@ impl SimMemory {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Fills the budget of a node now and then, and frees all when a period ends.
     pub(super) fn fill_budgets(&mut self) {
         if !self.scenario.has_small_budget {

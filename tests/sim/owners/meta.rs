@@ -1,4 +1,4 @@
-//! Drives meta in a cluster world: the model log, the leader, and how far each meta node lags behind
+//! Drives meta in a world: the model log, the leader, and how far each meta node lags behind
 //! the commits. A leader is elected, and commits, only with a connected majority.
 
 use std::cell::Ref;
@@ -10,7 +10,7 @@ use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState};
 use rollcall_core::meta::consensus::{Consensus, ProposalId};
 use rollcall_core::model::names::{Incarnation, NodeId};
 
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::OutageKind;
 use crate::model_log::ModelLog;
 
@@ -73,7 +73,7 @@ impl SimMeta {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Commits commands, delivers them to the meta nodes, and changes leaders.
     pub(super) fn run_meta(&mut self) {
         if self.scenario.is_standalone {

@@ -1,4 +1,4 @@
-//! Which nodes of a cluster world can reach each other. Data links, the messages of the membership
+//! Which nodes of a world can reach each other. Data links, the messages of the membership
 //! and the model log all depend on it.
 //!
 //! A partition stands for a fault that no relay gets around. A relayed link is only a link that
@@ -10,7 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
 use super::NODES_MAX;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 
 /// The silence after which a link is closed.
 const SILENCE: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
@@ -81,7 +81,7 @@ impl ClusterNetwork {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Blocks the traffic from one node to another, unless it is blocked already.
     pub(super) fn partition(&mut self, from: usize, to: usize, traffic: Traffic, until: Instant) {
         if from == to || self.network.partitions[from][to].is_some() {

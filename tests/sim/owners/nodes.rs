@@ -1,4 +1,4 @@
-//! The state of a cluster world: processes, the network between them, and clients that know what
+//! The state of a world: processes, the network between them, and clients that know what
 //! they published.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ pub(super) fn successor_id(id: NodeId) -> NodeId {
     NodeId(id.0 + ID_STRIDE)
 }
 
-pub(super) struct ClusterWorld {
+pub(super) struct SimWorld {
     pub(super) seed: u64,
     pub(super) scenario: Scenario,
     /// The hash seed, which must not affect the result.
@@ -114,7 +114,7 @@ pub(super) struct ClusterWorld {
     pub(super) violation: Option<String>,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn of(
         scenario: Scenario,
         seed: u64,

@@ -24,7 +24,7 @@ use rollcall_core::session::{self, Session};
 use rollcall_core::worker::{ChannelInput, ClusterTopology, PeerArrival, SiblingMessage, ToCore};
 
 use super::churn::ShardObserver;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::restarts::publishers_in;
 use super::sockets::CLIENTS_AT;
 
@@ -132,7 +132,7 @@ pub(crate) enum OmittedRule {
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
 #[derive(Default)]
-pub(super) struct OmittingObserver {
+pub(super) struct CoreObserver {
     /// Set in a churning world.
     pub(super) shard: Option<Box<ShardObserver>>,
     pub(super) omitted: Option<OmittedRule>,
@@ -150,7 +150,7 @@ pub(super) struct OmittingObserver {
     pub(super) trace_label: Option<String>,
 }
 
-impl Observer for OmittingObserver {
+impl Observer for CoreObserver {
     fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
         self.trace(now, "session receives", event);
         if let session::Event::FromNode { message, .. } = event {
@@ -207,7 +207,7 @@ impl Observer for OmittingObserver {
     }
 }
 
-impl OmittingObserver {
+impl CoreObserver {
     fn trace(&self, now: Now, step: &str, what: &dyn Debug) {
         if let Some(label) = &self.trace_label {
             println!("{} ms  {label} {step} {what:?}", now.monotonic.0 / 1_000_000);
@@ -259,7 +259,7 @@ impl OmittingObserver {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Whether the omitted rule drops this action of the membership, or forges its result.
     pub(super) fn is_action_omitted(&mut self, node: usize, action: &Action) -> bool {
         match (self.omitted, action) {

@@ -1,4 +1,4 @@
-//! Operator actions in a cluster world: draining nodes, changing the replication factor, pausing
+//! Operator actions in a world: draining nodes, changing the replication factor, pausing
 //! slot moves, and recovering from the loss of meta.
 
 use std::time::Duration;
@@ -7,11 +7,11 @@ use rollcall_core::cluster::slots::{NodeState, TableChange};
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch, drained};
 
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 
 const COPIES_MAX: u64 = 3;
 
-impl ClusterWorld {
+impl SimWorld {
     /// Takes an operator action now and then.
     pub(super) fn operate(&mut self) {
         if self.random.chance(1) && self.is_safe_to_lose() && self.are_lists_cached() {

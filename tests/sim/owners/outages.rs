@@ -9,7 +9,7 @@ use rollcall_core::meta::membership::{Event, LocalStatus, Problem};
 
 use super::meta::SimMeta;
 use super::network::Traffic;
-use super::nodes::{CLIENTS, ClusterWorld};
+use super::nodes::{CLIENTS, SimWorld};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
 use super::scenario::OutageKind;
@@ -76,7 +76,7 @@ impl Outage {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn advance_outage(&mut self) {
         self.advance_second_fault();
         let now = self.now.monotonic;

@@ -9,7 +9,7 @@ use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::support::tables::Seed;
 
 use super::load::LoadTally;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::omissions::OmittedRule;
 use super::scenario::Scenario;
 use super::{NEVER, TICK};
@@ -69,7 +69,7 @@ pub(crate) fn run_overload(
         ..Scenario::three_nodes()
     };
     let mut run = OverloadRun {
-        world: ClusterWorld::of(scenario, seed, omitted, Seed(seed)),
+        world: SimWorld::of(scenario, seed, omitted, Seed(seed)),
         plan,
         figures: format!("seed={seed} {plan:?}"),
     };
@@ -80,7 +80,7 @@ pub(crate) fn run_overload(
 }
 
 struct OverloadRun {
-    world: ClusterWorld,
+    world: SimWorld,
     plan: OverloadPlan,
     /// One line for each finished phase.
     figures: String,

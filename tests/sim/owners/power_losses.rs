@@ -11,7 +11,7 @@ use rollcall_core::support::tables::Seed;
 use super::TICK;
 use super::clients::ClusterPublisher;
 use super::invariants::VersionedList;
-use super::nodes::{CLIENTS, ClusterWorld, node_index};
+use super::nodes::{CLIENTS, SimWorld, node_index};
 use super::omissions::OmittedRule;
 use super::scenario::Scenario;
 
@@ -29,7 +29,7 @@ pub(crate) fn is_fit_for_power_losses(world: Scenario) -> bool {
 
 /// Cuts the power several times, each time in the middle of changes.
 pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
-    let mut world = ClusterWorld::of(Scenario::basic(seed), seed, omitted, Seed(seed));
+    let mut world = SimWorld::of(Scenario::basic(seed), seed, omitted, Seed(seed));
     world.calm_down();
     world.run_until_quiet()?;
     for _ in 0..ROUNDS {
@@ -50,7 +50,7 @@ pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Resul
     world.run_until_fleet_is_checked()
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Each node loses power, is killed or keeps running. All publishers were fsynced long before.
     fn cut_power(&mut self) {
         let (now, scenario) = (self.now.monotonic, self.scenario);

@@ -1,4 +1,4 @@
-//! The processes of a cluster world: one engine per core, the membership that they share, and how
+//! The processes of a world: one engine per core, the membership that they share, and how
 //! they start and exit.
 
 use std::cell::Cell;
@@ -26,8 +26,8 @@ use super::cores::SimCore;
 use super::fleet::{GatewaySockets, SimGateway};
 use super::journals::SavedJournals;
 use super::memory::SimMemory;
-use super::nodes::{ClusterWorld, node_index};
-use super::omissions::{OmittedRule, OmittingObserver};
+use super::nodes::{SimWorld, node_index};
+use super::omissions::{CoreObserver, OmittedRule};
 
 /// The cores that a process may have. It starts with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
@@ -127,7 +127,7 @@ impl SimProcess {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn process(&self, node: usize) -> &SimProcess {
         self.processes[node].as_ref().expect("it runs")
     }
@@ -259,10 +259,10 @@ impl ClusterWorld {
         };
         let identity = session::SessionIdentity::new(me, process.number, cores);
         let session = Session::with_options(identity, seed, options).with_settings(settings);
-        let observer = OmittingObserver {
+        let observer = CoreObserver {
             omitted: self.omitted,
             trace_label: self.is_traced.then(|| format!("n{} {:?}", node + 1, me.core)),
-            ..OmittingObserver::default()
+            ..CoreObserver::default()
         };
         let mut engine = Engine::new(
             EngineOptions { me, cores, seed },

@@ -1,4 +1,4 @@
-//! The checks on every push in a cluster world.
+//! The checks on every push in a world.
 //!
 //! The lists of owners form one history, which each subscriber follows across its connections. A
 //! list that an isolated node makes up is compared with the pushes before and after it on its
@@ -14,10 +14,10 @@ use rollcall_core::session::{self, Session};
 
 use super::clients::{ClusterConnection, parse_entry};
 use super::invariants::{PublisherId, PushedList, VersionedList};
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::scenario::OutageKind;
 
-impl ClusterWorld {
+impl SimWorld {
     /// Writes a push and checks it. Returns the events that the session gets in response.
     pub(super) fn push(
         &mut self,

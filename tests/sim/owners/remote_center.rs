@@ -22,7 +22,7 @@ use rollcall_core::session::{self, CenterList, Event, Session};
 
 use super::NEVER;
 use super::clients::{ClusterConnection, ClusterSubscriber, subscription};
-use super::nodes::{ClusterWorld, SERVICES};
+use super::nodes::{SERVICES, SimWorld};
 use super::omissions::OmittedRule;
 use super::pushes::write_push;
 use super::sockets::{CLIENTS_AT, request_event};
@@ -52,7 +52,7 @@ fn subscriber(service: DataInfoId) -> RegistrationKey {
     RegistrationKey::Subscriber(service, Scope::DataCenter)
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Starts the remote data center, with a subscriber of global scope.
     pub(super) fn start_remote_center(&mut self) {
         let member = NodeCore { node: NodeId(1_000), core: CoreId(0) };

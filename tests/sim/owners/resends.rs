@@ -13,7 +13,7 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::worker::{ChannelInput, PeerArrival, SiblingMessage, ToCore};
 
 use super::links::LinkId;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 
 /// When each request was last sent over one link.
 #[derive(Default)]
@@ -102,7 +102,7 @@ impl ResendCauses {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Checks that a node has a reason if it sends a message for the second time.
     pub(super) fn check_resend(&mut self, id: LinkId, message: &PeerMessage) {
         let (now, from) = (self.now.monotonic, id.0);

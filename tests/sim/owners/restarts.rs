@@ -14,7 +14,7 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
 
 use super::TICK;
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use super::omissions::OmittedRule;
 use super::scenario::Scenario;
 
@@ -37,7 +37,7 @@ pub(crate) fn is_fit_for_restarts(world: Scenario) -> bool {
 pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
     // A node with leases has clients.
     let scenario = Scenario { has_fleet: false, ..Scenario::basic(seed) };
-    let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
+    let mut world = SimWorld::of(scenario, seed, omitted, Seed(seed));
     world.calm_down();
     world.keep_clients_on_first_nodes();
     world.run_until_quiet()?;
@@ -66,7 +66,7 @@ pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<()
 /// Stops and starts one of three nodes while messages and tables are late. Fails unless each publisher
 /// crosses a link exactly once, to that node. Only a slot that moves before a link is up costs more.
 pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
-    let mut world = ClusterWorld::of(Scenario::three_nodes(), seed, None, Seed(seed));
+    let mut world = SimWorld::of(Scenario::three_nodes(), seed, None, Seed(seed));
     world.calm_down();
     world.keep_clients_on_first_nodes();
     world.run_until_quiet()?;
@@ -115,7 +115,7 @@ pub(super) fn publishers_in(content: &PeerPayload) -> usize {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn keep_clients_on_first_nodes(&mut self) {
         for (client, number) in self.clients.iter_mut().zip(0..) {
             client.only_node = Some(number % SERVING_NODES);

@@ -10,7 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
-use super::nodes::{ClusterWorld, SERVICES};
+use super::nodes::{SERVICES, SimWorld};
 use super::scenario::OutageKind;
 use crate::model_log::ModelConsensus;
 use crate::random::Random;
@@ -56,7 +56,7 @@ pub(super) struct SecondFaultState {
     withheld_until: [Instant; NODES_MAX],
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Schedules the fault for an outage that begins. Returns how long that outage lasts.
     pub(super) fn plan_second_fault(&mut self, kind: OutageKind, duration: Duration) -> Duration {
         let Some(fault) = self.scenario.second_fault else {

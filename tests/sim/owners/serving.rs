@@ -11,7 +11,7 @@ use rollcall_core::model::names::RegisterId;
 
 use super::clients::{ClusterConnection, ClusterPublisher, ClusterSubscriber};
 use super::invariants::{PublisherId, VersionedList};
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 use super::{NEVER, NODES_MAX};
 
 /// The time within which a ready node confirms and delivers a change: a fault is detected, the
@@ -47,7 +47,7 @@ pub(super) struct ServingChecks {
     faulty_until: [Instant; NODES_MAX],
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Notes that a node has a fault until this time.
     pub(super) fn mark_faulty(&mut self, node: usize, until: Instant) {
         let faulty_until = &mut self.serving.faulty_until[node];

@@ -14,7 +14,7 @@ use rollcall_core::worker::{ChannelInput, CoreSample, SiblingMessage, TurnKind, 
 
 use super::cores::ClientInput;
 use super::host::SimHost;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::restarts::publishers_in;
 
 /// The work of reading any input. With three copies, all steps of a registration add up to about 60.
@@ -112,7 +112,7 @@ fn work_of(input: &ChannelInput) -> u32 {
     INPUT_WORK + PUBLISHER_WORK * publishers as u32
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Gives a running process a CPU quota, which its cores share equally.
     pub(super) fn limit_cpu(&mut self, node: usize, work_per_second: u32) {
         let workers = &mut self.process_mut(node).workers;

@@ -13,7 +13,7 @@ use rollcall_core::model::names::{DataInfoId, Incarnation};
 use rollcall_core::model::version::DatumVersion;
 
 use super::links::LinkId;
-use super::nodes::ClusterWorld;
+use super::nodes::SimWorld;
 use super::processes::CORES;
 
 /// The longest time for which a path is slow.
@@ -106,7 +106,7 @@ fn version_of(message: &ToSession) -> Option<DatumVersion> {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Limits the bandwidth from a node to another one for a while.
     pub(super) fn slow_down(&mut self, from: usize) {
         let to = self.random.index(self.processes.len());

@@ -1,4 +1,4 @@
-//! The client connections of a cluster world: where clients connect, their requests and responses,
+//! The client connections of a world: where clients connect, their requests and responses,
 //! and how a node sends them away.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,14 +16,14 @@ use rollcall_core::session::{self, ClosedBy};
 use super::bolt::BoltPeer;
 use super::clients::{ClusterConnection, subscription};
 use super::invariants::ConfirmedChange;
-use super::nodes::{ClusterWorld, SERVICES, node_index};
+use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
 
 /// The address of all clients.
 pub(super) const CLIENTS_AT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 4000);
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn connect_all(&mut self) {
         let now = self.now.monotonic;
         for client in 0..self.clients.len() {

@@ -4,9 +4,9 @@
 use rollcall_core::cluster::slots::plan::{self, Refill};
 use rollcall_core::cluster::slots::{NodeState, SlotRow};
 
-use super::nodes::{ClusterWorld, node_index};
+use super::nodes::{SimWorld, node_index};
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn zone_of(&self, node: usize) -> usize {
         node % self.scenario.zones
     }

@@ -18,7 +18,7 @@ use super::client::TextsByZone;
 use super::thieves::{HONEST, client_register_id, is_of_thief};
 use super::{ConnectionKey, invariants};
 use crate::owners::bolt::BoltPeer;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::pushes::write_push;
 use crate::owners::sockets::request_event;
 
@@ -90,7 +90,7 @@ impl SimConnection {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn connect_client(&mut self, client: usize, node: usize, core: u16) {
         let peer = BoltPeer {
             address: self.churn.clients[client].peer,

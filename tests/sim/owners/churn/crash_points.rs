@@ -15,7 +15,7 @@ use super::workload::ZoneName;
 use super::{WorldSize, invariants};
 use crate::disk::Survival;
 use crate::owners::TICK;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::scenario::{INTERVAL, SYNC_EVERY};
 
 const SEED: u64 = 1;
@@ -103,7 +103,7 @@ enum ScenarioAction {
 /// One run of the scenario, with its crashes and restarts.
 struct CrashTrial {
     setting: CrashScenario,
-    world: ClusterWorld,
+    world: SimWorld,
     /// The owner's versions after each tick since the last start, except those that a disk failure
     /// kept from being synced in time.
     past: Vec<(Instant, ServiceVersions)>,
@@ -226,7 +226,7 @@ fn operations(setting: CrashScenario) -> usize {
 impl CrashTrial {
     fn new(setting: CrashScenario) -> Self {
         let size = WorldSize { nodes: 1, cores: setting.cores };
-        let mut world = ClusterWorld::churning(SEED, size, setting.durability, Seed(SEED));
+        let mut world = SimWorld::churning(SEED, size, setting.durability, Seed(SEED));
         world.launch_on_empty_disks();
         for core in &mut world.process_mut(0).workers {
             core.disk.disk.is_steady = true;

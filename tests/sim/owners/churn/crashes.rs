@@ -14,7 +14,7 @@ use crate::disk::{SimDisk, Survival};
 use crate::owners::TICK;
 use crate::owners::cores::SimCore;
 use crate::owners::journals::{JournalDisk, SavedJournals};
-use crate::owners::nodes::{ClusterWorld, SERVICES};
+use crate::owners::nodes::{SERVICES, SimWorld};
 use crate::owners::scenario::INTERVAL;
 use crate::random::Random;
 
@@ -47,7 +47,7 @@ pub(crate) fn run_with(
     tables: Seed,
     durability: Durability,
 ) -> Result<u64, String> {
-    let mut world = ClusterWorld::churning(seed, size, durability, tables);
+    let mut world = SimWorld::churning(seed, size, durability, tables);
     world.planted = planted;
     world.launch_on_empty_disks();
     world.start_cores(0);
@@ -96,7 +96,7 @@ pub(crate) fn run_with(
     world.verdict().map(|()| world.trace)
 }
 
-impl ClusterWorld {
+impl SimWorld {
     fn act_without_client_faults(&mut self) {
         self.reconnect();
         for client in 0..self.churn.clients.len() {
@@ -211,7 +211,7 @@ pub(super) fn has_reached(had: &ServiceVersions, has: &ServiceVersions) -> bool 
 /// Checks that, across restarts, a push is not older than the subscriber's list and drops no live
 /// publisher from it.
 pub(super) fn check_push(
-    world: &ClusterWorld,
+    world: &SimWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
@@ -258,7 +258,7 @@ fn id_of(text: &str) -> &str {
     text.split(' ').next().unwrap_or(text)
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// The latest version of each service that was pushed on a connection that is still open.
     fn pushed_versions(&self) -> ServiceVersions {
         let mut shown = vec![None; self.ids.len()];

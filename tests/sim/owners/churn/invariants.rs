@@ -14,7 +14,7 @@ use super::connections::ReceivedPush;
 use super::crashes::{self, CrashKind};
 use super::thieves::client_register_id;
 use super::{ConnectionKey, script};
-use crate::owners::nodes::{ClusterWorld, SERVICES};
+use crate::owners::nodes::{SERVICES, SimWorld};
 
 /// The content of a service at one version: zone, text and client version, by registration id.
 pub(super) type ServiceContent = BTreeMap<String, (String, String, i64)>;
@@ -145,7 +145,7 @@ fn part(content: &ServiceContent, scope: &str, zone: &str) -> TextsByZone {
 
 /// Checks the invariants of a single push.
 pub(super) fn check_push(
-    world: &mut ClusterWorld,
+    world: &mut SimWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
@@ -158,7 +158,7 @@ pub(super) fn check_push(
 }
 
 /// Checks the invariants that hold after every tick.
-pub(super) fn check(world: &mut ClusterWorld) {
+pub(super) fn check(world: &mut SimWorld) {
     if world.scenario.is_standalone
         && let Err(what) = the_owner_has_what_was_acknowledged(world)
     {
@@ -167,14 +167,14 @@ pub(super) fn check(world: &mut ClusterWorld) {
 }
 
 /// Checks the invariants that hold once the world has been quiet for a while.
-pub(super) fn check_quiet(world: &ClusterWorld) -> Result<(), String> {
+pub(super) fn check_quiet(world: &SimWorld) -> Result<(), String> {
     the_owners_hold_what_living_clients_publish(world)?;
     every_subscriber_holds_the_newest(world)
 }
 
 /// A push reaches only the connection that subscribed.
 fn a_push_reaches_only_its_subscribers(
-    world: &ClusterWorld,
+    world: &SimWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
@@ -195,7 +195,7 @@ fn a_push_reaches_only_its_subscribers(
 
 /// A subscriber never sees a version go back.
 fn a_push_never_goes_back(
-    world: &mut ClusterWorld,
+    world: &mut SimWorld,
     key: ConnectionKey,
     push: &ReceivedPush,
 ) -> Result<(), String> {
@@ -215,7 +215,7 @@ fn a_push_never_goes_back(
 /// Each push has exactly the owner's content at its version, so none is partial and pushes of one
 /// version are equal.
 fn a_push_shows_what_the_owner_had_at_its_version(
-    world: &ClusterWorld,
+    world: &SimWorld,
     push: &ReceivedPush,
 ) -> Result<(), String> {
     let Some(content) = world.churn.history.history[push.service].get(&push.version) else {
@@ -233,7 +233,7 @@ fn a_push_shows_what_the_owner_had_at_its_version(
 
 /// An acknowledged publisher stays registered while its connection is open, and for the grace
 /// period if the server closed it.
-fn the_owner_has_what_was_acknowledged(world: &ClusterWorld) -> Result<(), String> {
+fn the_owner_has_what_was_acknowledged(world: &SimWorld) -> Result<(), String> {
     for client in &world.churn.clients {
         for one in client.publishers.iter().filter(|one| one.is_registered) {
             let Some((version, key)) = one.acknowledged else {
@@ -257,7 +257,7 @@ fn the_owner_has_what_was_acknowledged(world: &ClusterWorld) -> Result<(), Strin
 
 /// Whether the client closed a later connection. That removes what it registered again there and
 /// blocks older registrations.
-fn later_closed(world: &ClusterWorld, key: ConnectionKey) -> bool {
+fn later_closed(world: &SimWorld, key: ConnectionKey) -> bool {
     let Some(connection) = world.churn.connections.get(&key) else {
         return false;
     };
@@ -268,7 +268,7 @@ fn later_closed(world: &ClusterWorld, key: ConnectionKey) -> bool {
     })
 }
 
-fn is_protected(world: &ClusterWorld, key: ConnectionKey) -> bool {
+fn is_protected(world: &SimWorld, key: ConnectionKey) -> bool {
     let Some(connection) = world.churn.connections.get(&key) else {
         return false;
     };
@@ -284,7 +284,7 @@ fn is_protected(world: &ClusterWorld, key: ConnectionKey) -> bool {
 }
 
 /// The owners hold exactly what the live clients publish.
-fn the_owners_hold_what_living_clients_publish(world: &ClusterWorld) -> Result<(), String> {
+fn the_owners_hold_what_living_clients_publish(world: &SimWorld) -> Result<(), String> {
     for service in 0..world.ids.len() {
         let published: BTreeSet<(String, String)> = world
             .churn
@@ -312,7 +312,7 @@ fn the_owners_hold_what_living_clients_publish(world: &ClusterWorld) -> Result<(
 }
 
 /// Every subscriber holds the latest list.
-fn every_subscriber_holds_the_newest(world: &ClusterWorld) -> Result<(), String> {
+fn every_subscriber_holds_the_newest(world: &SimWorld) -> Result<(), String> {
     let living = world.churn.clients.iter().filter(|client| client.is_alive);
     for one in living.flat_map(|client| &client.subscribers) {
         let ClientSubscriber { service, zone, scope, .. } = *one;

@@ -18,7 +18,7 @@ use rollcall_core::session;
 
 use super::invariants::OwnerState;
 use super::planted::PlantedBug;
-use crate::owners::nodes::{ClusterWorld, SERVICES, node_index};
+use crate::owners::nodes::{SERVICES, SimWorld, node_index};
 use crate::random::Random;
 
 /// Marks a registration that a planted bug delivers again, so that it is not tampered with twice.
@@ -277,7 +277,7 @@ fn has_equal_version(data: &Data, id: &DataInfoId, publisher: &Publisher) -> boo
     })
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Gives every core an observer of the services that it owns.
     pub(super) fn observe_shards(&mut self) {
         for node in 0..self.scenario.nodes {

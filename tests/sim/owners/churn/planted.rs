@@ -11,7 +11,7 @@ use rollcall_core::worker::SiblingMessage;
 
 use super::ConnectionKey;
 use crate::owners::journals::JournalDisk;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(crate) enum PlantedBug {
     AnybodyUnregisters,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(in crate::owners) fn is_planted(&self, bug: PlantedBug) -> bool {
         self.planted == Some(bug)
     }

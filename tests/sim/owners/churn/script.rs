@@ -18,7 +18,7 @@ use super::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
 use super::workload::ZoneName;
 use super::{WorldSize, invariants};
 use crate::owners::TICK;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 /// Runs the script in this file and compares the trace with the recorded one.
 pub(crate) fn check(path: &Path) {
@@ -36,14 +36,14 @@ pub(crate) fn check(path: &Path) {
 }
 
 struct ScriptRun {
-    world: ClusterWorld,
+    world: SimWorld,
     text: String,
 }
 
 impl ScriptRun {
     fn new() -> Self {
         let mut world =
-            ClusterWorld::churning(1, WorldSize { nodes: 1, cores: 2 }, Durability::Off, Seed(1));
+            SimWorld::churning(1, WorldSize { nodes: 1, cores: 2 }, Durability::Off, Seed(1));
         world.start_nodes();
         world.churn.script_trace = Some(Vec::new());
         Self { world, text: String::new() }

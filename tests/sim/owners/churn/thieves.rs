@@ -12,7 +12,7 @@ use rollcall_core::session::response::ReplyTo;
 
 use super::client::declared;
 use super::planted::PlantedBug;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 /// A version that no client reaches on its own.
 const STOLEN: i64 = 1_000_000;
@@ -33,7 +33,7 @@ pub(super) fn client_register_id(register_id: &RegisterId) -> String {
     register_id.to_string().split_off(prefix)
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// The owner of regular registrations. `None` if the planted bug disables ownership.
     pub(super) fn owner_of_clients(&self) -> Option<RegistrationOwner> {
         // Each owner costs a SHA-256.

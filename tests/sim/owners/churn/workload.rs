@@ -15,7 +15,7 @@ use super::planted::PlantedBug;
 use super::thieves::HONEST;
 use super::{WorldSize, invariants};
 use crate::owners::TICK;
-use crate::owners::nodes::{ClusterWorld, SERVICES};
+use crate::owners::nodes::{SERVICES, SimWorld};
 
 const BUSY_TICKS: u32 = 1500;
 const SETTLING_TICKS: u32 = 200;
@@ -56,7 +56,7 @@ pub(crate) fn run_among_thieves(
     run_phases(world)
 }
 
-fn run_phases(mut world: ClusterWorld) -> Result<u64, String> {
+fn run_phases(mut world: SimWorld) -> Result<u64, String> {
     for _ in 0..BUSY_TICKS {
         world.act_with_client_faults();
         world.tick(TICK)?;
@@ -110,13 +110,8 @@ pub(crate) fn run_drain(
     world.verdict().map(|()| world.trace)
 }
 
-fn populated(
-    seed: u64,
-    size: WorldSize,
-    planted: Option<PlantedBug>,
-    tables: Seed,
-) -> ClusterWorld {
-    let mut world = ClusterWorld::churning(seed, size, Durability::Off, tables);
+fn populated(seed: u64, size: WorldSize, planted: Option<PlantedBug>, tables: Seed) -> SimWorld {
+    let mut world = SimWorld::churning(seed, size, Durability::Off, tables);
     world.planted = planted;
     world.start_nodes();
     world.calm = false;
@@ -124,7 +119,7 @@ fn populated(
     world
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// The latest version of each service at its owner.
     pub(super) fn owner_versions(&self) -> Vec<Option<i64>> {
         (0..SERVICES).map(|it| Some(self.owned_datum(it)?.version().wire())).collect()

@@ -23,7 +23,7 @@ use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, SDKS, SERVICES, Sdk, Target};
 use crate::owners::TICK;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::processes::SimProcess;
 
 /// The time within which a change reaches every cache. It covers one repeated call.
@@ -47,7 +47,7 @@ pub(super) struct FleetChecks {
     latest_in_history: BTreeMap<usize, (Option<i64>, bool)>,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(in crate::owners) fn note_fault(&mut self) {
         self.fleet.checks.disturbed_at = self.now.monotonic;
     }

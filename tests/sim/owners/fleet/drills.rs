@@ -9,7 +9,7 @@ use super::provider::Intent;
 use super::{FIRST_STEADY, OVERRIDDEN};
 use crate::owners::TICK;
 use crate::owners::network::Traffic;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 use crate::owners::scenario::Scenario;
 
@@ -18,7 +18,7 @@ const FAULT_INTERVAL: Duration = Duration::from_secs(100);
 
 pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
     let scenario = Scenario { has_fleet: true, is_drill: true, ..Scenario::three_nodes() };
-    let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
+    let mut world = SimWorld::of(scenario, seed, omitted, Seed(seed));
     // Until a link is up in both directions, a node does not know whether its peer sends causes.
     for _ in 0..200 {
         world.tick(TICK)?;
@@ -43,7 +43,7 @@ pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), 
     world.check_quiet()
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// Stops the applications that may stop, in the middle of a failover.
     fn deregister_all(&mut self) {
         for app in OVERRIDDEN + 1..FIRST_STEADY {

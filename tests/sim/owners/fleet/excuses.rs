@@ -17,12 +17,12 @@ use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
 use super::lists::InstanceList;
 use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
-use crate::owners::nodes::{ClusterWorld, node_index};
+use crate::owners::nodes::{SimWorld, node_index};
 
 /// Clocks that differ by less cannot make a refresh overtake the next change.
 const REFRESH_SKEW_MS_MIN: u64 = 8_000;
 
-impl ClusterWorld {
+impl SimWorld {
     /// Lets an instance be missing until it has registered again.
     pub(super) fn excuse(&mut self, app: usize) {
         let provider = &mut self.fleet.apps[app].provider;

@@ -29,7 +29,7 @@ use super::guests::{FLEET_KEY, GUEST_TICKET, GuestCall};
 use super::lists::InstanceList;
 use super::settings::{config_name, config_of};
 use super::{CallKind, Delivery, SDKS, Sdk, Target};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 
 #[derive(Debug)]
@@ -227,7 +227,7 @@ impl SimGateway {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn gateway(&mut self, node: usize, core: CoreId) -> &mut SimGateway {
         &mut self.core_mut(node, core).gateway
     }

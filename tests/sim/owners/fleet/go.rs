@@ -12,7 +12,7 @@ use super::gateway::Request;
 use super::grpc::GrpcState;
 use super::lists::InstanceList;
 use super::{CallKind, SDKS, SERVICES, Sdk};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 
 /// How often a call is sent while it gets `ErrorResponse`.
@@ -42,7 +42,7 @@ impl GoState {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn run_go(&mut self, app: usize) {
         let (now, state) = (self.now.monotonic, &mut self.fleet.apps[app].grpc.go);
         if let Some(&service) = state.remaining.front() {

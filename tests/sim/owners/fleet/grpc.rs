@@ -18,7 +18,7 @@ use super::go::GoState;
 use super::lists::InstanceList;
 use super::python::{self, PythonState};
 use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::random::Random;
 
 /// The timeout of a call and of a connect, and the period of Java's redo task.
@@ -75,7 +75,7 @@ impl GrpcState {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn run_grpc(&mut self, app: usize) {
         let now = self.now.monotonic;
         let storing = &mut self.fleet.apps[app].grpc.storing;

@@ -25,7 +25,7 @@ use super::gateway::{GatewayInput, GatewaySockets};
 use super::{Reach, Target};
 use crate::owners::bolt::BoltPeer;
 use crate::owners::clients::declared;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::sockets::request_event;
 
 pub(super) const FLEET_KEY: &str = "fleet";
@@ -95,7 +95,7 @@ impl GuestCall {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(in crate::owners) fn connection_limits(&self) -> ConnectionLimits {
         let of_guests =
             self.scenario.has_keys.then(|| (ADDRESS.ip().to_string().into(), LEASES_PER_NODE_MAX));

@@ -14,7 +14,7 @@ use super::gateway::{GatewayInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ struct Thread {
     blocked_for: Duration,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn run_http(&mut self, app: usize) {
         let one = &mut self.fleet.apps[app];
         let (state, provider) = (&mut one.http, &one.provider);

@@ -8,7 +8,7 @@ use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::SERVICES;
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct InstanceList {
@@ -84,7 +84,7 @@ impl InstanceList {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     /// A node cannot know that a new subscriber holds another list of the same millisecond.
     pub(super) fn forget_same_millisecond(&mut self, app: usize, list: &InstanceList) {
         let cached = &mut self.fleet.apps[app].consumer.cache[list.service];

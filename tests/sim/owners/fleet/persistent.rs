@@ -18,7 +18,7 @@ use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 use rollcall_core::worker::ProbeEvent;
 
 use super::{SERVICES, service};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 
 const PROBED_SERVICES: usize = 4;
@@ -74,7 +74,7 @@ impl ProbedServices {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(in crate::owners) fn send_probe_policy(&mut self, node: usize, core: CoreId) {
         let policy =
             ProbePolicy { networks: ProbeNetworks::default(), cluster: ClusterPorts::default() };

@@ -9,7 +9,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::protocol::nacos::failure::CallType;
 
 use super::{Reach, SDKS, Sdk};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 
 pub(super) const REDO_INTERVAL: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ pub(super) struct PythonState {
     pub(super) registrations: Vec<(u32, u64)>,
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn run_python(&mut self, app: usize) {
         self.note_stranded(app);
         let (now, one) = (self.now.monotonic, &mut self.fleet.apps[app]);

@@ -13,7 +13,7 @@ use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 
 use super::guests::{FLEET_KEY, principal};
 use super::{OVERRIDDEN, SDKS, Sdk, service};
-use crate::owners::nodes::ClusterWorld;
+use crate::owners::nodes::SimWorld;
 
 #[derive(Default)]
 pub(super) struct SettingsWriter {
@@ -50,7 +50,7 @@ impl SettingsWriter {
     }
 }
 
-impl ClusterWorld {
+impl SimWorld {
     pub(super) fn write_settings(&mut self) {
         let log = (self.meta.cluster, self.meta.state().generation());
         if self.fleet.settings.log != Some(log) {
