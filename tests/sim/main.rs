@@ -205,7 +205,7 @@ fn many_seeds() {
     }
 }
 
-/// Runs cluster worlds for a time or for a number of seeds: `ROLLCALL_SIM_MINUTES=60 cargo test
+/// Runs worlds for a time or for a number of seeds: `ROLLCALL_SIM_MINUTES=60 cargo test
 /// --workspace --test sim soak -- --nocapture`. Without either it runs only `ROLLCALL_SIM_SEED`.
 #[test]
 fn soak_of_several_nodes() {
@@ -413,6 +413,15 @@ fn moving_slots_extends_no_grace_period() {
 }
 
 #[test]
+fn a_removal_outlasts_all_copies_only_if_sessions_resync_it() {
+    for seed in 0..4 {
+        assert_eq!(owners::run_lost_removal(seed, None), Ok(()));
+        let ran = owners::run_lost_removal(seed, Some(OmittedRule::RemovalsResynced));
+        assert!(ran.is_err_and(|it| it.ends_with("after its deregistration")), "seed={seed}");
+    }
+}
+
+#[test]
 fn a_grace_period_ends_in_time_only_if_replicas_learn_its_deadline() {
     assert!((0..16).any(|seed| {
         owners::run_moves_in_grace(seed, Some(OmittedRule::DeadlinesReplicated))
@@ -556,7 +565,7 @@ fn may_need(rule: OmittedRule, world: Scenario) -> bool {
     }
 }
 
-/// Asserts that some cluster world fails without this rule, and holds with it. A change to the
+/// Asserts that some world fails without this rule, and holds with it. A change to the
 /// machines or the world shifts what a seed does, so the known seed is only the first one tried.
 fn is_needed(rule: OmittedRule, known_seed: u64) {
     const SEARCHED_MAX: usize = 10_000;
@@ -611,7 +620,7 @@ macro_rules! omitted {
 }
 
 omitted! {
-    replica_first: ReplicaFirst at 225,
+    replica_first: ReplicaFirst at 45,
     declared_by_all: ResyncedByAll at 2,
     interest_again: InterestAgain at 5,
     declare_again: ResyncAgain at 2,
@@ -620,29 +629,28 @@ omitted! {
     copied_again: ReplicatedAgain at 34,
     told_again: ResentAfterLink at 5,
     level_only: InSyncOnly at 199,
-    declared_anew: SessionRejoins at 2,
-    keepers_first: PreviousReplicasFirst at 53,
-    unsynced_journals_count: UnsyncedJournalsCount at 916,
-    keepers_asked: PreviousReplicasQueried at 9638,
-    shown_declared: CachedListsResynced at 52,
-    removed_declared: RemovalsResynced at 52,
+    declared_anew: SessionRejoins at 13,
+    keepers_first: PreviousReplicasFirst at 85,
+    unsynced_journals_count: UnsyncedJournalsCount at 1130,
+    keepers_asked: PreviousReplicasQueried at 65382,
+    shown_declared: CachedListsResynced at 38,
     sessions_fenced_by_life: SessionsFencedByIncarnation at 103,
-    former_owner_silent: FormerOwnerSilent at 263,
-    numbered_anew: NewIncarnation at 15,
-    whole_alone: OnlyFirstReplicaIsWhole at 20,
-    grace_of_the_dead: GraceForDeadSessions at 2,
+    former_owner_silent: FormerOwnerSilent at 101,
+    numbered_anew: NewIncarnation at 4,
+    whole_alone: OnlyFirstReplicaIsWhole at 2,
+    grace_of_the_dead: GraceForDeadSessions at 8,
     taken_back_at_once: UnregisteredAtOnce at 4,
     claims_held: ClaimsHeld at 2,
     followed_again: FollowedAgain at 11,
     cores_probed: CoresProbed at 6,
     links_probed: LinksProbed at 1,
     follows_over_links: FollowsOverLinks at 130,
-    clients_moved: ClientsMoved at 102,
-    degraded_mode: DegradedMode at 54,
+    clients_moved: ClientsMoved at 1906,
+    degraded_mode: DegradedMode at 92,
     success_awaits_owner: SuccessAwaitsOwner at 16,
     foreign_cluster_reported: ForeignClusterReported at 19,
     copies_recorded: CopiesRecorded at 67,
-    resumed_at_same_point: ResumedAtSamePoint at 949,
+    resumed_at_same_point: ResumedAtSamePoint at 45,
     leaves_last: LeavesLast at 269,
 }
 

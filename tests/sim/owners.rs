@@ -27,6 +27,7 @@ mod invariants;
 mod journals;
 mod links;
 mod load;
+mod lost_removals;
 mod memory;
 mod meta;
 mod network;
@@ -59,6 +60,7 @@ use nodes::SimWorld;
 
 pub(crate) use fleet::run_drills;
 pub(crate) use graces::{run_moves_in_grace, run_silent_loss};
+pub(crate) use lost_removals::run_lost_removal;
 pub(crate) use omissions::OmittedRule;
 pub(crate) use overload::{OverloadFault, OverloadPlan, run_overload};
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};

@@ -1,4 +1,4 @@
-//! The soak test: runs cluster worlds with consecutive seeds, and reports the rate and every failing
+//! The soak test: runs worlds with consecutive seeds, and reports the rate and every failing
 //! seed.
 
 use std::panic;

@@ -6,6 +6,15 @@
 
 mod client;
 mod connections;
+pub(crate) mod crash_points;
+pub(crate) mod crashes;
+mod invariants;
+mod observer;
+mod planted;
+pub(crate) mod script;
+mod thieves;
+pub(crate) mod workload;
+
 use std::collections::BTreeMap;
 
 use rollcall_core::cluster::slots::SlotCount;
@@ -20,15 +29,6 @@ use super::{NODES_MAX, TICK};
 use client::SimClient;
 use connections::SimConnection;
 use invariants::OwnerHistory;
-
-pub(crate) mod crash_points;
-pub(crate) mod crashes;
-mod invariants;
-mod observer;
-mod planted;
-pub(crate) mod script;
-mod thieves;
-pub(crate) mod workload;
 
 pub(super) use crash_points::{CrashTrigger, OperationStage};
 pub(super) use observer::ShardObserver;

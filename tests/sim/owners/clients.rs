@@ -1,4 +1,4 @@
-//! The clients of a cluster world: publishers that move between nodes and unregister, and one
+//! The clients of a world: publishers that move between nodes and unregister, and one
 //! subscriber per node that watches every service.
 
 use std::collections::BTreeMap;

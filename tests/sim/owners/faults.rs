@@ -121,7 +121,7 @@ impl SimWorld {
 
     /// Crashes two nodes and erases their disks. Their subscribers may have seen lists and versions
     /// that no node remembers.
-    fn lose_two(&mut self, one: usize, other: usize) {
+    pub(super) fn lose_two(&mut self, one: usize, other: usize) {
         self.log(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
         let is_lost = |node| [one, other].contains(&node_index(node));
         let slots =

@@ -476,6 +476,13 @@ impl SimWorld {
         }
     }
 
+    /// Drops all messages that are on their way from one node to another.
+    pub(super) fn lose_in_flight(&mut self, from: usize, to: usize) {
+        for core in CORES {
+            self.links.get(from, core, to).in_flight.clear();
+        }
+    }
+
     /// Ends the links of a process that has exited. Its last messages are still in flight, and some
     /// arrive after those of its next incarnation.
     pub(super) fn end_links(&mut self, node: usize) {
