@@ -41,7 +41,7 @@ pub(crate) struct OverloadPlan {
 /// What happens to the last node in the overload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OverloadFault {
-    /// It returns after the recovery.
+    /// Its port refuses connections, so it is removed at once. It returns after the recovery.
     Killed,
     /// It hangs, and is killed once the cluster has removed it.
     Frozen,
@@ -167,7 +167,9 @@ impl OverloadRun {
             if fault == OverloadFault::Frozen {
                 self.freeze(node, offered)?;
             }
-            self.world.crash(node).restarts_at = NEVER;
+            let down = self.world.crash(node);
+            down.restarts_at = NEVER;
+            down.is_host_up = true;
             self.world.move_load(|wire| wire.node == node);
             // Each survivor gets a half of the load instead of a third.
             capacity = capacity * 2 / 3;
