@@ -40,12 +40,14 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let survey = ConnectionsQuery(filter.clone());
     let results =
         survey_cluster(context.node, survey, local_connections(context.node, &filter)).await;
-    let (mut all, mut count) = (FirstRows::new(), 0_u64);
+    let mut all: FirstRows<_, Vec<_>> = FirstRows::new();
+    let mut count = 0_u64;
     for (name, connected) in results.by_node {
         count = count.saturating_add(connected.count);
         for (address, row) in connected.first.rows {
             if let Some(entry) = all.entry(address) {
-                entry.or_insert((name.clone(), row));
+                // A host can use one source port for its connections to several nodes.
+                entry.or_default().push((name.clone(), row));
             }
         }
     }
@@ -71,8 +73,10 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
                     @if is_clustered { th scope="col" { "Node" } }
                     @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
                 } }
-                tbody { @for (address, (node, connection)) in &rows {
-                    (row(context, *address, connection, is_clustered.then_some(&**node)))
+                tbody { @for (address, connections) in &rows {
+                    @for (node, connection) in connections {
+                        (row(context, *address, connection, is_clustered.then_some(&**node)))
+                    }
                 } }
             } }
         }

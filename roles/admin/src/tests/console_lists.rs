@@ -202,3 +202,12 @@ fn services_and_config_offer_namespaces_by_the_same_names() {
         assert!(!page.contains(">DEFAULT_INSTANCE_ID"), "{page}");
     }
 }
+
+#[test]
+fn connections_from_one_source_port_to_two_nodes_are_both_listed() {
+    let [own, _peer] = cluster();
+
+    let page = TestPort::of(&own, SESSION).get("/console/connections").body;
+
+    assert_eq!(page.matches(&format!("\"row\">{CLIENT}")).count(), 2, "{page}");
+}
