@@ -5,6 +5,7 @@
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,6 +27,19 @@ const OTHER_EXECUTORS: u64 = 2;
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for another node of this user to create its rings.
 const START_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Examined only once, before the first executor starts: the check lowers the limit of the whole
+/// process for a moment, and an executor that started then would fail.
+static LIMIT: LazyLock<Limit> = LazyLock::new(|| {
+    let bytes = sys::locked_memory_limit();
+    Limit { bytes, applies_to_rings: bytes != u64::MAX && are_rings_charged(bytes) }
+});
+
+#[derive(Clone, Copy)]
+struct Limit {
+    bytes: u64,
+    applies_to_rings: bool,
+}
 
 /// The number of entries in a node's rings. Smaller rings cost more system calls in a burst, and lose nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,13 +98,14 @@ pub(crate) struct Shortage {
 
 /// Finds ring sizes for a node with `cores` data cores.
 pub(crate) fn fit(cores: usize) -> Result<Fit, Shortage> {
-    let (limit_bytes, page_bytes) = (sys::locked_memory_limit(), sys::page_bytes());
+    let Limit { bytes: limit_bytes, applies_to_rings } = *LIMIT;
+    let page_bytes = sys::page_bytes();
     let needed_bytes = RingSizes::SMALLEST.node_bytes(cores, page_bytes);
     let shortage = Shortage { limit_bytes, needed_bytes };
     if limit_bytes < LIMIT_BYTES_MIN {
         return Err(shortage);
     }
-    if limit_bytes == u64::MAX || !are_rings_charged(limit_bytes) {
+    if !applies_to_rings {
         return Ok(Fit { sizes: RingSizes::FULL, _start_lock: None });
     }
     if limit_bytes < needed_bytes {

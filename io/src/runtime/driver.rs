@@ -205,7 +205,7 @@ mod tests {
         #[test]
         #[ignore = "process tier: needs io_uring"]
         fn an_executor_is_never_preempted_and_ends_beside_a_busy_task() {
-            let is_preempted = run("test", None, RingSizes::FULL, || async {
+            let is_preempted = crate::probe::selected().run("test", None, || async {
                 drop(spawn(poll_fn(|context| {
                     context.waker().wake_by_ref();
                     Poll::<()>::Pending
@@ -215,7 +215,7 @@ mod tests {
                 glommio::executor().need_preempt()
             });
 
-            assert_eq!(is_preempted.ok(), Some(false));
+            assert!(!is_preempted.expect("an executor"));
         }
     }
 }
