@@ -30,7 +30,7 @@ const EVENTS_MAX: usize = 512;
 /// socket.
 const READ_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 /// Connections per source address, well below the number of available ports.
-const CONNECTIONS_PER_SOURCE: usize = 10_000;
+pub(crate) const CONNECTIONS_PER_SOURCE: usize = 10_000;
 
 /// Handles received bytes, for any protocol.
 pub(crate) trait ByteHandler {

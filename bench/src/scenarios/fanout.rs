@@ -205,9 +205,9 @@ pub(crate) struct FanoutBench {
 /// The result of one round.
 pub(crate) struct FanoutRound {
     /// When each change was published, and how long it took to reach all subscribers.
-    changes: Vec<(Instant, Duration)>,
+    pub(crate) changes: Vec<(Instant, Duration)>,
     /// The latency of each delivery.
-    deliveries: Histogram<u64>,
+    pub(crate) deliveries: Histogram<u64>,
     pub(crate) window: Window,
 }
 
@@ -215,6 +215,11 @@ impl FanoutRound {
     /// The median time for a change to reach all subscribers.
     pub(crate) fn p50_ms(&self) -> f64 {
         median(self.changes.iter().map(|(_, latency)| ms(*latency)))
+    }
+
+    /// When each change was published, and the time until it had reached all subscribers.
+    pub(crate) fn latencies_ms(&self) -> Vec<(Instant, f64)> {
+        self.changes.iter().map(|&(at, latency)| (at, ms(latency))).collect()
     }
 
     /// A lower bound of the median, as if the server had never waited for its clients: it cannot be
