@@ -115,7 +115,7 @@ pub(crate) struct Clients {
     /// Scratch buffer for decrypted input.
     plaintext: Vec<u8>,
     source: Ipv4Addr,
-    pub(crate) retries: Retries,
+    retries: Retries,
 }
 
 struct Connection {
@@ -218,12 +218,11 @@ impl Clients {
         Ok(())
     }
 
-    /// Pauses or resumes reading from a connection.
-    pub(crate) fn set_reading(&mut self, connection: usize, on: bool) -> io::Result<()> {
-        let flags = if on { READ_INTEREST } else { EventFlags::empty() };
+    /// Stops reading from a connection, but keeps it open.
+    pub(crate) fn stop_reading(&mut self, connection: usize) -> io::Result<()> {
         let stream = self.connections[connection].stream.as_ref();
         stream.map_or(Ok(()), |stream| {
-            Ok(epoll::modify(&self.epoll, stream, event_data(connection), flags)?)
+            Ok(epoll::modify(&self.epoll, stream, event_data(connection), EventFlags::empty())?)
         })
     }
 

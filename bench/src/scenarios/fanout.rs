@@ -286,7 +286,7 @@ impl FanoutBench {
     /// list without its value. Returns false on timeout.
     pub(crate) fn freeze_publisher(&mut self, within: Duration) -> io::Result<bool> {
         self.change(1)?;
-        self.clients.set_reading(PUBLISHER, false)?;
+        self.clients.stop_reading(PUBLISHER)?;
         let deadline = Instant::now() + within;
         while self.subscribers.wrong == 0 {
             if Instant::now() > deadline {
@@ -356,18 +356,6 @@ impl FanoutBench {
             );
         }
         Ok(self.subscribers.published_at.elapsed())
-    }
-
-    /// Makes `count` subscribers stop reading. Only the others are measured.
-    pub(crate) fn stop_reading(&mut self, count: usize) -> io::Result<()> {
-        let subscribers = self.subscribers.versions.len();
-        for number in 0..count.min(subscribers) {
-            // Spread them evenly over the server's subscriber list.
-            let subscriber = number * subscribers / count;
-            self.subscribers.is_not_reading[subscriber] = true;
-            self.clients.set_reading(subscriber + 1, false)?;
-        }
-        Ok(())
     }
 
     /// Deliveries since the server started, including the warm-up.
@@ -459,8 +447,6 @@ struct Subscribers {
     published_at: Instant,
     /// The last version received by each subscriber, indexed by connection minus 1.
     versions: Vec<i64>,
-    /// Whether each subscriber has stopped reading. No deliveries are expected for those.
-    is_not_reading: Vec<bool>,
     missing: usize,
     /// The publisher's unanswered pings.
     pings: usize,
@@ -476,7 +462,6 @@ impl Subscribers {
             protocol: peers::protocol_for(kind, subscribers),
             published_at: Instant::now(),
             versions: vec![0; subscribers],
-            is_not_reading: vec![false; subscribers],
             missing: 0,
             pings: 0,
             wrong: 0,
@@ -491,13 +476,8 @@ impl Subscribers {
         (self.wrong, self.stale, self.closed) = (0, 0, 0);
     }
 
-    fn is_not_reading(&self, connection: usize) -> bool {
-        connection != PUBLISHER && self.is_not_reading[connection - 1]
-    }
-
     fn expect(&mut self) {
-        self.missing =
-            self.is_not_reading.iter().filter(|is_not_reading| !**is_not_reading).count();
+        self.missing = self.versions.len();
         self.published_at = Instant::now();
     }
 
@@ -527,9 +507,6 @@ impl ByteHandler for Subscribers {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> io::Result<usize> {
-        if self.is_not_reading(connection) {
-            return Ok(bytes.len());
-        }
         let mut consumed = 0;
         while let Some((received, len)) =
             self.protocol.parse_message(connection, &bytes[consumed..], out)?
@@ -540,8 +517,7 @@ impl ByteHandler for Subscribers {
         Ok(consumed)
     }
 
-    fn on_close(&mut self, connection: usize) {
-        // A server may close a connection that is never read.
-        self.closed += u64::from(!self.is_not_reading(connection));
+    fn on_close(&mut self, _: usize) {
+        self.closed += 1;
     }
 }
