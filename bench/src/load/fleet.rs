@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The same in a storm, whose CPU shares are measured until the wait ends.
+/// A storm polls more often, because idle time at its end would lower the measured CPU shares.
 const STORM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// After this many failed attempts per client without any connection, the address is taken to be wrong.
 const UNREACHABLE_FROM: u64 = 3;
