@@ -7,24 +7,24 @@
 //! | Scan | Reads | If a node is silent |
 //! |---|---|---|
 //! | [`NodeScan`] | Every node | Names it, and returns the other rows. Operators need them most during an outage |
-//! | [`SlotScan`] | One whole copy of each slot | Reads another copy, or fails. A client takes a missing service for a removed one |
+//! | [`ServiceScan`] | One whole copy of each slot | Reads another copy, or fails. A client takes a missing service for a removed one |
 //!
-//! [`NameScan`] gives the names that a [`SlotScan`] would find, from a sorted index if it can.
+//! [`NameScan`] gives the names that a [`ServiceScan`] would find, from a sorted index if it can.
 
 mod address;
 mod budget;
 pub(crate) mod directory;
 mod names;
-mod nodes;
 mod page;
 pub(crate) mod registration;
 pub(crate) mod rows;
-mod slots;
+mod search;
+mod services;
 pub(crate) mod stored;
 
 pub(crate) use address::AddressSearch;
 pub(crate) use budget::{Pacer, ResultBudget, core_failure, unavailable};
 pub(crate) use names::{NameScan, ServiceKind, created};
-pub(crate) use nodes::NodeScan;
 pub(crate) use rows::ScanRow;
-pub(crate) use slots::{SlotScan, has_all_slots, listed, remote_publishers};
+pub(crate) use search::NodeScan;
+pub(crate) use services::{ServiceScan, has_all_slots, listed, remote_publishers};

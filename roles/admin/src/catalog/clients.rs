@@ -18,7 +18,7 @@ use crate::gather::{self, deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{CatalogPeerQuery, ScanFilter};
 use crate::peers::{PeerQuery, ask_all, peer_queries};
-use crate::scan::{self, SlotScan, core_failure, unavailable};
+use crate::scan::{self, ServiceScan, core_failure, unavailable};
 
 use super::context::{Context, Pieces};
 
@@ -66,7 +66,7 @@ pub(super) async fn subscribers(
 
 /// The counts of `/ns/operator/metrics`. Only a caller that sees everything gets those of clients.
 pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
-    let scan = SlotScan {
+    let scan = ServiceScan {
         pacer: &context.pacer,
         filter: ScanFilter::default(),
         is_wanted: &|id| context.sees_service(id),

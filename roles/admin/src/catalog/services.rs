@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::overrides;
 use crate::peer_query::ScanFilter;
-use crate::scan::{NameScan, ServiceKind, SlotScan, listed};
+use crate::scan::{NameScan, ServiceKind, ServiceScan, listed};
 
 use super::context::{Context, Pieces};
 
@@ -194,7 +194,7 @@ pub(super) async fn targets(
         let ids = Vec::from_iter(found.names.into_keys().map(|it| it.0));
         return context.list(reduce_each(context, &ids, reduce).await?).await;
     }
-    let scan = SlotScan {
+    let scan = ServiceScan {
         pacer: &context.pacer,
         filter: ScanFilter {
             instance_id: names.instance_id.map(str::to_owned),
@@ -243,7 +243,7 @@ async fn reduce_each<T>(
         wanted.insert(id);
         context.pace().await?;
     }
-    let scan = SlotScan {
+    let scan = ServiceScan {
         pacer: &context.pacer,
         filter: ScanFilter {
             instance_id: Some(first.instance_id().to_owned()),

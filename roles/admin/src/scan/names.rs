@@ -9,7 +9,7 @@ use rollcall_core::query::names::{ByName, NameQuery, ServiceContent};
 
 use super::budget::Pacer;
 use super::directory::{self, FirstNames};
-use super::slots::SlotScan;
+use super::services::ServiceScan;
 use crate::node::AdminNode;
 use crate::peer_query::ScanFilter;
 
@@ -82,7 +82,7 @@ impl NameScan<'_> {
             ServiceKind::PublishedOrCreated | ServiceKind::Published => None,
             ServiceKind::WithInstance(visibility) => Some(visibility),
         };
-        let scan = SlotScan {
+        let scan = ServiceScan {
             pacer,
             filter: ScanFilter { instance_id: self.instance_id.map(str::to_owned), data_id: None },
             is_wanted: &|id| self.matches(id),

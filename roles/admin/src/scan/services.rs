@@ -32,7 +32,7 @@ peer_queries! {
 }
 
 /// A pass over the services that have publishers.
-pub(crate) struct SlotScan<'a, F> {
+pub(crate) struct ServiceScan<'a, F> {
     pub(crate) pacer: &'a Pacer<'a>,
     pub(crate) filter: ScanFilter,
     pub(crate) is_wanted: &'a dyn Fn(&DataInfoId) -> bool,
@@ -49,7 +49,7 @@ struct SourceResult<T> {
     lost: BTreeSet<Slot>,
 }
 
-impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> SlotScan<'_, F> {
+impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> ServiceScan<'_, F> {
     pub(crate) async fn run(self) -> Result<BTreeMap<ByName, T>, Refusal> {
         let node = self.pacer.node;
         let own = OwnPublishers::read(node, Selection::All).await.map_err(core_failure)?;
