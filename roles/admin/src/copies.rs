@@ -8,6 +8,8 @@ mod unconfirmed;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::task::Poll;
 
 use rollcall_core::cluster::slots::{Slot, SlotRow, SlotTable};
 use rollcall_core::limits;
@@ -109,9 +111,14 @@ impl<'a> CopySources<'a> {
         let attempt = self.timeouts.borrow().get(&peer).copied().unwrap_or_default();
         let timeout = limits::READ_ATTEMPT_TIMEOUTS.get(attempt).copied().unwrap_or_default();
         let deadline = self.node.monotonic() + timeout;
-        let response = ask(self.node, peer, query);
+        let mut response = ask(self.node, peer, query);
         async move {
-            let response = rt::timeout(deadline.since(self.node.monotonic()), response).await;
+            // A response that has arrived while the caller read other nodes needs no timer.
+            let arrived = poll_fn(|context| Poll::Ready(response.as_mut().poll(context))).await;
+            let response = match arrived {
+                Poll::Ready(response) => Some(response),
+                Poll::Pending => rt::timeout(deadline.since(self.node.monotonic()), response).await,
+            };
             if let None | Some(Err(PeerError::TimedOut)) = response {
                 self.timeouts.borrow_mut().insert(peer, attempt + 1);
                 self.node.late_peers().insert(self.node.monotonic(), peer);

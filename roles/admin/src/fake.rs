@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rollcall_base::process::release::Release;
 use rollcall_core::cluster::link::Advertised;
-use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
@@ -76,6 +76,7 @@ pub(super) struct FakeNode {
     pub(super) late_peers: LatePeers,
     /// Its cluster; `None` for a single node.
     pub(super) cluster: RefCell<Option<ClusterFacts>>,
+    pub(super) slot_table: Option<SlotTable>,
     /// What other nodes have committed, and this one applies before its next proposal.
     pub(super) unapplied: RefCell<Vec<MetaCommand>>,
     /// What its peers answer, in the order of the queries; after that they do not respond.
@@ -187,6 +188,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         large_response_permit: LargeResponsePermit::default(),
         late_peers: LatePeers::default(),
         cluster: RefCell::default(),
+        slot_table: None,
         unapplied: RefCell::default(),
         versions: RefCell::default(),
         peer_answers: RefCell::default(),
@@ -278,7 +280,7 @@ impl FakeNode {
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) => unreachable!("the admin ports list no names by page"),
-            Query::LackingSlots => QueryResult::LackingSlots(None),
+            Query::LackingSlots => QueryResult::LackingSlots(Some(Default::default())),
             Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers { selection: services, after }
@@ -504,6 +506,10 @@ impl AdminNode for Rc<FakeNode> {
 
     fn slot_of(&self, _: &DataInfoId) -> Option<(Slot, SlotRow)> {
         None
+    }
+
+    fn slot_table(&self) -> Option<SlotTable> {
+        self.slot_table.clone()
     }
 
     fn counts_of(&self, _: NodeId) -> Pending<Option<CoreCounts>> {

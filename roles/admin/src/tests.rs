@@ -139,7 +139,7 @@ impl TestPort {
 }
 
 /// Runs a future that is immediately ready.
-fn run_ready<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn run_ready<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
         Poll::Pending => panic!("the fake node answers at once"),

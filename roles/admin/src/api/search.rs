@@ -20,7 +20,7 @@ use super::{ApiCall, json as shape};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
 use crate::scan::registration::RegistrationList;
-use crate::scan::{NodeScan, ResultBudget, ScanRow};
+use crate::scan::{ClusterScan, ResultBudget, ScanRow, search_rows};
 use crate::survey::listing::{ServiceListing, ServiceSearch};
 
 /// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
@@ -54,7 +54,8 @@ pub(crate) async fn registrations(
 ) -> Result<HttpResponse, ApiError> {
     let filter =
         RowFilter { named: String::new(), address: call.params.required("address")?.to_owned() };
-    let (mut scan, mut budget) = (NodeScan::new(node, filter), ResultBudget::new(node));
+    let mut scan = ClusterScan::new(node);
+    let mut budget = ResultBudget::new(node);
     let mut found = BTreeMap::new();
     // The lists also have the publishers whose clients or nodes are gone.
     for table in
@@ -78,7 +79,7 @@ pub(crate) async fn registrations(
             }
             Ok(())
         };
-        scan.read(table, each).await?;
+        search_rows(&mut scan, table, &filter, each).await?;
     }
     Ok(reply::json(&RegistrationList {
         registrations: found.into_values().collect(),
@@ -100,7 +101,7 @@ pub(crate) async fn clients(
     RowResponse::respond(node, async move |out| {
         let node = Rc::clone(&out.node);
         let filter = RowFilter { named: String::new(), address };
-        let mut scan = NodeScan::new(&*node, filter);
+        let mut scan = ClusterScan::new(&*node);
         let mut separator = "";
         out.raw("{\"clients\":[").await;
         let each = async |name: Name, row: ScanRow| {
@@ -109,7 +110,7 @@ pub(crate) async fn clients(
             };
             write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await
         };
-        scan.read(ScanTable::Connections, each).await?;
+        search_rows(&mut scan, ScanTable::Connections, &filter, each).await?;
         out.raw("]").await;
         end(out, &scan.into_silent()).await;
         Ok(())

@@ -1,24 +1,45 @@
 //! Reads sorted service names from the directories of the nodes that have the slots.
 //!
 //! Each node answers for all the slots that it is asked for or for none. If that leaves a slot
-//! unread, the caller scans, which also follows slots that move.
+//! unread, the caller reads all services instead, and waits for slots that move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::query::names::{ByName, NamePage, NameQuery};
 use rollcall_core::query::{Query, QueryResult};
 
-use crate::copies::{CopySources, lacking_slots};
-use crate::node::AdminNode;
-use crate::peer_query::{CatalogPeerQuery, PeerError};
+use super::cluster::{ClusterScan, Coverage, Part, ScanError};
+use super::page::{Page, PagedQuery};
+use crate::copies::lacking_slots;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{CatalogPeerQuery, ScanPosition};
 use crate::peers::peer_queries;
 
 peer_queries! {
     Names(query: NameQuery) -> bincode(NamePage) = Catalog(CatalogPeerQuery::Names(query));
+}
+
+/// A node's response is a single row. The next names start where the merged responses end, so they
+/// need another read.
+impl PagedQuery for Names {
+    type Row = NamePage;
+
+    fn for_page(&self, slots: Option<BTreeSet<Slot>>, _: ScanPosition) -> Self {
+        Self(NameQuery { slots, ..self.0.clone() })
+    }
+
+    async fn read_local(self, node: &dyn AdminNode) -> Result<Option<NamePage>, QueryError> {
+        Ok(read_local(node, self.0).await)
+    }
+
+    fn into_page(response: NamePage) -> Page<NamePage> {
+        Page { rows: vec![response], next: None, lost: BTreeSet::new() }
+    }
 }
 
 /// The first services of a namespace or group.
@@ -42,10 +63,14 @@ pub(super) async fn first_names(
         query.names_max = usize::MAX;
     }
     let mut names = BTreeMap::from_iter(created.into_iter().map(|id| (ByName(id), false)));
-    let mut sources = CopySources::new(node);
+    let mut scan = ClusterScan::new(node);
     let until = node.monotonic() + limits::CATALOG_TIMEOUT;
     while node.monotonic() < until {
-        let page = read_cluster(node, &mut sources, &query).await?;
+        // The directories lack what an isolated node has accepted.
+        if node.facts().is_isolated && node.cluster().is_some() {
+            return None;
+        }
+        let page = read_merged(&mut scan, query.clone()).await.ok()?;
         query.names_max = query.names_max.saturating_sub(page.names.len());
         names.extend(page.names.into_iter().map(|name| (name, true)));
         let count = match page.end {
@@ -64,55 +89,15 @@ pub(super) async fn first_names(
     None
 }
 
-async fn read_cluster(
-    node: &dyn AdminNode,
-    sources: &mut CopySources<'_>,
-    query: &NameQuery,
-) -> Option<NamePage> {
-    if node.cluster().is_none() {
-        return read_local(node, query.clone()).await;
-    }
-    // The directories lack what an isolated node has accepted.
-    let table = node.slot_table().filter(|_| !node.facts().is_isolated)?;
-    let mut pending = Vec::from_iter(table.count().slots());
-    let mut page = NamePage::default();
-    while !pending.is_empty() {
-        let assigned = sources.assign(&node.slot_table()?, std::mem::take(&mut pending))?;
-        let results = read_each(node, sources, query, &assigned).await;
-        for ((source, slots), result) in assigned.into_iter().zip(results) {
-            match result {
-                Ok(of_source) => page.merge(of_source),
-                Err(PeerError::TimedOut) => pending.extend(slots),
-                Err(_) => {
-                    pending.extend(&slots);
-                    sources.exclude(source, slots);
-                }
-            }
-        }
-    }
-    Some(page)
-}
-
-/// Asks all nodes at once, and returns their results in the same order.
-async fn read_each(
-    node: &dyn AdminNode,
-    sources: &CopySources<'_>,
-    query: &NameQuery,
-    assigned: &BTreeMap<NodeId, BTreeSet<Slot>>,
-) -> Vec<Result<NamePage, PeerError>> {
-    let of = |slots: &BTreeSet<Slot>| NameQuery { slots: Some(slots.clone()), ..query.clone() };
-    let mut asked = Vec::new();
-    for (&source, slots) in assigned {
-        asked.push((!sources.is_local(source)).then(|| sources.ask(source, Names(of(slots)))));
-    }
-    let mut results = Vec::new();
-    for (response, slots) in asked.into_iter().zip(assigned.values()) {
-        results.push(match response {
-            Some(response) => response.await,
-            None => read_local(node, of(slots)).await.ok_or(PeerError::Declined),
-        });
-    }
-    results
+async fn read_merged(scan: &mut ClusterScan<'_>, query: NameQuery) -> Result<NamePage, ScanError> {
+    let mut merged = NamePage::default();
+    let on_page = async |_: &mut Part<()>, responses: Vec<NamePage>| {
+        responses.into_iter().for_each(|it| merged.merge(it));
+        Ok::<_, ScanError>(())
+    };
+    let coverage = Coverage::Slots { only: None, move_timeout: Duration::ZERO };
+    scan.read(&Names(query), coverage, on_page).await?;
+    Ok(merged)
 }
 
 /// Merges the pages of this node's cores. Returns `None` unless it has had the slots all the while.

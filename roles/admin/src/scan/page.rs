@@ -1,4 +1,4 @@
-//! Fills one page of any table from this node's cores.
+//! A page of any table: how a scan requests it, and how a node fills it from its cores.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,20 @@ use serde::{Deserialize, Serialize};
 use crate::gather::unexpected_answer;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::ScanPosition;
+use crate::peers::PeerQuery;
+
+/// A query that a scan repeats for each node and page.
+pub(super) trait PagedQuery: PeerQuery {
+    type Row: 'static;
+
+    /// The same query for the page at `from`. Without `slots`, it selects all rows of a node.
+    fn for_page(&self, slots: Option<BTreeSet<Slot>>, from: ScanPosition) -> Self;
+
+    /// This node's response. With `None`, the scan turns to another copy; an error ends it.
+    async fn read_local(self, node: &dyn AdminNode) -> Result<Option<Self::Response>, QueryError>;
+
+    fn into_page(response: Self::Response) -> Page<Self::Row>;
+}
 
 /// The selected rows of a table of which every core has a part.
 pub(super) trait Table {

@@ -15,7 +15,7 @@ use super::health::{self, HealthFilter, cluster_health};
 use super::services::ServiceSummary;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{RowFilter, ScanTable};
-use crate::scan::{AddressSearch, NodeScan, ResultBudget, ScanRow};
+use crate::scan::{AddressSearch, ClusterScan, ResultBudget, ScanRow, search_rows};
 
 /// The number of matching providers that are kept for each service.
 const PROVIDERS_MAX: usize = 3;
@@ -208,13 +208,13 @@ impl<'a> ServiceListing<'a> {
             named: named.cloned().unwrap_or_default(),
             address: search.address.clone(),
         };
-        let mut scan = NodeScan::new(node, filter);
+        let mut scan = ClusterScan::new(node);
         let mut found = Matches::new();
         let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
         let by_address = address.as_ref().map(|_| ScanTable::Listed);
         for table in by_address.into_iter().chain([ScanTable::Datums, ScanTable::Subscribed]) {
             let each = async |_: Name, row: ScanRow| self.merge(&mut found, address.as_ref(), row);
-            scan.read(table, each).await?;
+            search_rows(&mut scan, table, &filter, each).await?;
         }
         self.silent = scan.into_silent();
         Ok(found)

@@ -15,7 +15,7 @@ use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
 use crate::console::paths::INSTANCE;
 use crate::console::{PageContext, figures, parts};
 use crate::overrides;
-use crate::scan::{ResultBudget, remote_publishers};
+use crate::scan::{ResultBudget, paged_publishers};
 
 /// The number of metadata entries in a row.
 const METADATA_ENTRIES_MAX: usize = 8;
@@ -105,7 +105,7 @@ async fn find(
     let node = context.node;
     let publishers = match overrides::publishers(node, service, None).await {
         Err(refusal) if refusal.kind == RefusalKind::TooLarge => {
-            remote_publishers(node, service).await?
+            paged_publishers(node, service).await?
         }
         publishers => publishers?,
     };
