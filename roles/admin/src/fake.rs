@@ -9,6 +9,7 @@ use std::time::Duration;
 use rollcall_base::process::release::Release;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
+use rollcall_core::history::{Cause, Change, HistoryEntry};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
@@ -266,6 +267,25 @@ pub(super) fn connection(text: &str) -> ConnectionRow {
         publishers: 1,
         subscribers: 1,
         configurators: 1,
+    }
+}
+
+/// The registration of the instance with this number, as its owner records it.
+pub(super) fn history_entry(number: u32, at_ms: u64) -> HistoryEntry {
+    HistoryEntry {
+        at_ms,
+        service: id("shop"),
+        address: format!("host-{number}:80"),
+        app: String::new(),
+        client: None,
+        node: None,
+        node_name: None,
+        version: Some(number.into()),
+        change: Change::Added,
+        cause: Cause::Registered,
+        by: None,
+        detail: None,
+        is_copy: false,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The history of changes as a timeline: on its own page, and on the page of a service.
 
+mod cursor;
+
 use maud::{Markup, html};
 use rollcall_base::http::history::parse_filter;
 use rollcall_base::http::reply::ApiError;
@@ -10,10 +12,9 @@ use rollcall_core::model::names::DataInfoId;
 use super::namespaces::Namespace;
 use super::{PageContext, figures, link, parts};
 use crate::history::{self, node_name};
+use cursor::HistoryCursor;
 
 pub(super) const PATH: &str = "/console/history";
-/// The rows of the history page.
-const PAGE_ROWS: usize = 200;
 /// The rows on the page of a service.
 const RECENT_ROWS: usize = 20;
 /// How far back that page looks. It refreshes itself, so it reads only the newest files.
@@ -26,17 +27,15 @@ const FIELDS: [(&str, &str, &str); 5] = [
     ("since", "Since", "2h"),
     ("until", "Until (UTC)", "2026-03-01 03:15"),
 ];
-/// The parameters that the form shows only if they are set.
-const SCOPE: [&str; 2] = ["group", "instanceId"];
+/// The other parameters that select changes.
+const SCOPE: [&str; 3] = ["group", "instanceId", "namespace"];
 
 /// `/console/history`, with the parameters of `/api/history`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
-    let filter = parse_filter(context.params, context.now_ms);
-    let results = match filter {
-        Ok(filter) => {
-            let limit = PAGE_ROWS;
-            results(context, HistoryFilter { limit, ..filter }, true).await
-        }
+    let search = parse_filter(context.params, context.now_ms)
+        .and_then(|filter| Ok((HistoryCursor::parse(context.params, &filter)?, filter)));
+    let results = match search {
+        Ok((cursor, filter)) => results(context, cursor.widen(filter), Some(cursor)).await,
         Err(error) => problem(&error),
     };
     let value = |name| context.value(name).unwrap_or_default();
@@ -61,7 +60,7 @@ pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> M
         limit: RECENT_ROWS,
         ..HistoryFilter::default()
     };
-    let results = results(context, filter.with_service(service), false).await;
+    let results = results(context, filter.with_service(service), None).await;
     let scope = [
         ("service", service.data_id()),
         ("group", service.group()),
@@ -78,14 +77,20 @@ fn problem(error: &ApiError) -> Markup {
     html! { p.notice role="alert" { (error) } }
 }
 
-/// The matching entries, newest first. `is_page` adds their services and a link to older ones.
-async fn results(context: &PageContext<'_>, filter: HistoryFilter, is_page: bool) -> Markup {
+/// The matching entries, newest first. With a cursor, they are one page of the full history, with
+/// their services and a link to older ones.
+async fn results(
+    context: &PageContext<'_>,
+    filter: HistoryFilter,
+    cursor: Option<HistoryCursor>,
+) -> Markup {
     let history = match history::search(context.node, filter).await {
         Ok(history) => history,
         Err(why) => return html! { p.none { "Not available: " (why) "." } },
     };
-    let entries = &history.page.entries;
-    let oldest = entries.first().filter(|_| is_page && history.page.is_truncated);
+    let page = cursor.map(|it| it.cut(&history.page));
+    let is_page = page.is_some();
+    let entries = page.as_ref().map_or(&*history.page.entries, |it| it.entries);
     html! {
         @if !history.unanswered.is_empty() {
             p.notice { "Changes may be missing: no history from " (history.unanswered.join(", ")) "." }
@@ -101,27 +106,24 @@ async fn results(context: &PageContext<'_>, filter: HistoryFilter, is_page: bool
             } }
         }
         @if !is_page && history.page.is_truncated { p.soft { "Showing the latest " (entries.len()) "." } }
-        @if let Some(oldest) = oldest {
-            @if entries.iter().all(|it| it.at_ms == oldest.at_ms) {
-                p.notice { "This millisecond may have more changes than a page holds. Search by service or address to see them." }
-            }
-            nav.pages aria-label="Pagination" { a rel="next" href=(older_link(context, oldest, entries)) { "Older changes" } }
+        @if page.as_ref().is_some_and(|it| it.has_gap) {
+            p.notice { "This millisecond may have more changes than a page holds. Search by service or address to see them." }
+        }
+        @if let Some(older) = page.as_ref().and_then(|it| it.older) {
+            nav.pages aria-label="Pagination" { a rel="next" href=(page_link(context, older)) { "Older changes" } }
         }
     }
 }
 
-/// The next page repeats the millisecond at which this one was cut, unless that fills the page.
-fn older_link(
-    context: &PageContext<'_>,
-    oldest: &HistoryEntry,
-    entries: &[HistoryEntry],
-) -> String {
-    let is_one_moment = entries.iter().all(|it| it.at_ms == oldest.at_ms);
-    let until = utc(oldest.at_ms.saturating_sub(is_one_moment.into()));
-    let kept = context.params.pairs().filter(|(name, _)| {
+/// A link to another page of the same search.
+fn page_link(context: &PageContext<'_>, cursor: HistoryCursor) -> String {
+    let position = cursor.params();
+    let mut given: Vec<_> = context.params.pairs().collect();
+    given.retain(|(name, _)| {
         *name != "until" && (SCOPE.contains(name) || FIELDS.iter().any(|it| it.0 == *name))
     });
-    link(PATH, &kept.chain([("until", &*until)]).collect::<Vec<_>>())
+    given.extend(position.iter().map(|(name, value)| (*name, value.as_str())));
+    link(PATH, &given)
 }
 
 fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> Markup {

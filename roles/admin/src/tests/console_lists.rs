@@ -211,3 +211,16 @@ fn connections_from_one_source_port_to_two_nodes_are_both_listed() {
 
     assert_eq!(page.matches(&format!("\"row\">{CLIENT}")).count(), 2, "{page}");
 }
+
+#[test]
+fn the_history_continues_within_the_millisecond_at_which_a_page_ends() {
+    let entries = (0..450).map(|n| fake::history_entry(n, 1_795_364_000_000 + u64::from(n / 7)));
+    let answer = json!({ "entries": entries.collect::<Vec<_>>(), "is_truncated": false });
+    let node = golden();
+    node.cluster.replace(Some(fake::two_nodes()));
+    node.peer_answers.replace(vec![answer.to_string(); 3]);
+    let port = TestPort::of(&node, SESSION);
+
+    assert_eq!(numbers(&port, "/console/history", ">host-"), Vec::from_iter((0..450).rev()));
+    assert!(port.get("/console/history?skip=x").body.contains("must be a number"));
+}
