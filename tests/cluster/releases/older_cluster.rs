@@ -174,6 +174,9 @@ fn a_stray_old_node_prevents_neither_a_restart_nor_a_join() {
 
     assert_eq!(dial_as_old_node(addresses[2], addresses[0]), None);
     eventually("the refused link names the release to pass through", || {
-        nodes[0].log().iter().any(|line| line.contains("to Rollcall 0.5.0 first"))
+        nodes[0]
+            .log()
+            .iter()
+            .any(|line| line.contains("to Rollcall 0.5.0 first") && line.contains("roll it back"))
     });
 }
