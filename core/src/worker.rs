@@ -157,7 +157,7 @@ impl<R> WorkerMachine<R> {
         if let Some(length) = turn.stall {
             // A stall of the core does not count against its clients' timers.
             host.perform(WorkerEffect::Stalled(length));
-            host.update_table(|table, _| table.on_stall());
+            host.update_table(|table, _| table.on_stall(length));
         }
         let mut worked = match turn.kind {
             TurnKind::Normal | TurnKind::SharedCpu => self.read_all(host),

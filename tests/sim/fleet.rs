@@ -254,3 +254,8 @@ fn bolt_clients_get_the_time_to_notice_a_silent_node() {
 fn python_registers_again_after_leaving_a_wiped_cluster() {
     seeds_hold(&[7_400_678]);
 }
+
+#[test]
+fn a_registration_that_a_stalled_core_reads_late_does_not_hide_a_later_one() {
+    assert_eq!(owners::run(31_000_678, None).map(drop), Ok(()));
+}

@@ -89,6 +89,8 @@ pub(super) struct Connection<P> {
     pub(super) probed_at: Option<Instant>,
     /// When a client that was sent to another node is disconnected.
     pub(super) redirect_deadline: Option<Instant>,
+    /// It is a socket that was open during the core's last stall.
+    pub(super) predates_stall: bool,
     /// It takes no more requests.
     pub(super) is_closing: bool,
     pub(super) events: VecDeque<QueuedEvent>,
@@ -140,6 +142,7 @@ impl<P> Connections<P> {
             traffic: ClientTraffic::default(),
             active_at: now.monotonic,
             probed_at: None,
+            predates_stall: false,
             redirect_deadline: None,
             is_closing: false,
             events: VecDeque::new(),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::gateway::leases::LeaseEvent;
 use crate::gateway::{Refusal, RefusalKind};
 use crate::limits;
-use crate::machine::Instant;
+use crate::machine::{Instant, Now};
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::names::ConnectId;
 
@@ -20,6 +20,7 @@ use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable};
 #[derive(Debug, Default)]
 pub(super) struct NodeCondition {
     pub(super) stalled_at: Option<Instant>,
+    stall_length: Duration,
     grpc_input_lag: Duration,
     asked_to_move_at: Option<Instant>,
     /// The node is isolated, and other session nodes may be up.
@@ -31,6 +32,16 @@ impl NodeCondition {
     /// Whether a client that disconnects now may have timed out because of a stall.
     pub(super) fn has_stalled(&self, now: Instant) -> bool {
         self.stalled_at.is_some_and(|at| now < at + limits::CATCH_UP_MAX)
+    }
+
+    /// The date of a request that is read at `now`, which orders it among the registrations of its instance.
+    ///
+    /// A request may have waited in its socket for a whole stall, while its client registered other values
+    /// at another node. It must not outrank those.
+    pub(super) fn date_request(&self, now: Now, predates_stall: bool) -> i64 {
+        let may_have_waited = predates_stall && self.has_stalled(now.monotonic);
+        let waited_ms = if may_have_waited { self.stall_length.as_millis() as u64 } else { 0 };
+        i64::try_from(now.wall_ms.saturating_sub(waited_ms)).unwrap_or(i64::MAX)
     }
 
     fn moving_since(&self, now: Instant) -> Option<Instant> {
@@ -85,10 +96,14 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Restarts all idle timers after a stall, during which this core could not read from its clients.
-    pub fn on_stall(&mut self) {
+    pub fn on_stall(&mut self, length: Duration) {
+        self.condition.stall_length = length;
         self.condition.stalled_at = Some(self.now.monotonic);
         for id in Vec::from_iter(self.connection_ids()) {
             self.mark_active(id);
+            if let Some(connection) = self.connections.get_mut(id) {
+                connection.predates_stall = connection.kind == ClientKind::Grpc;
+            }
         }
         self.on_lease_event(LeaseEvent::Stalled);
     }

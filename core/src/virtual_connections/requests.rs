@@ -264,7 +264,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             register_id,
             // These protocols have no versions. The last write wins, from whichever connection.
             version: 1,
-            timestamp: i64::try_from(self.now.wall_ms).unwrap_or(i64::MAX),
+            timestamp: self.condition.date_request(self.now, connection.predates_stall),
             zone: zone.unwrap_or_else(|| Name::clone(&self.options.zone)),
             app: Name::clone(&connection.app),
         });

@@ -405,7 +405,7 @@ fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
 fn after_a_stall_a_query_waits_only_in_a_cluster() {
     let mut node = Node::new();
     let id = node.provider("x");
-    node.table.on_stall();
+    node.table.on_stall(limits::STALL_THRESHOLD);
     node.table.query(id, &read("a"), all(), "alone");
     assert_eq!(node.run(50), ["alone [x]"]);
 
@@ -424,4 +424,26 @@ fn after_a_stall_a_query_waits_only_in_a_cluster() {
 
     assert!(node.run(900).is_empty());
     assert_eq!(node.run(400), ["member [x]"]);
+}
+
+#[test]
+fn a_registration_that_may_have_waited_for_a_stall_is_dated_before_it() {
+    let mut node = Node::new();
+    let earlier = node.provider("x");
+    let backdated_ms = |node: &mut Node, id, service| {
+        let read_ms = node.engine.now().wall_ms.cast_signed();
+        let grant = grant(Permission::Publish, service);
+        node.table.set_instances(id, &grant, &[instance("x")], "set");
+        assert_eq!(node.run(50), ["set Done"]);
+        let datum = node.engine.data().datum(grant.service()).unwrap();
+        read_ms - datum.publishers().iter().next().unwrap().precedence.timestamp
+    };
+
+    node.table.on_stall(Duration::from_secs(30));
+    let later = node.table.open_grpc(PEER, PEER);
+
+    assert_eq!(backdated_ms(&mut node, earlier, "b"), 30_000);
+    assert_eq!(backdated_ms(&mut node, later, "c"), 0);
+    node.run(limits::CATCH_UP_MAX.as_millis() as u64);
+    assert_eq!(backdated_ms(&mut node, earlier, "d"), 0);
 }

@@ -392,6 +392,7 @@ impl SimWorld {
         let call = OpenCall { app, kind, service, target, connection, sent_at };
         self.log(|| format!("a{app} sends {request:?} as {call:?}"));
         self.fleet.calls.insert(ticket, call);
+        self.note_registration_time(call);
 
         let service = self.fleet.services[service].clone();
         self.send_to(target, GatewayInput::Call { ticket, app, connection, service, request });

@@ -130,9 +130,8 @@ impl SimWorld {
         }
     }
 
-    /// Whether an earlier revision of Python's instance is listed because its node has dated it later: that
-    /// node has read it late, or its clock is ahead. This ends with the grace period of its connection, which
-    /// is longer than for other SDKs.
+    /// Whether an earlier revision of Python's instance is listed because its node's clock was ahead.
+    /// This ends with the grace period of its connection, which is longer than for other SDKs.
     pub(super) fn is_outranked_by(
         &self,
         app: usize,

@@ -268,7 +268,6 @@ impl SimWorld {
         match input {
             GatewayInput::Call { ticket, app, connection, service, request } => {
                 gateway.on_call(ticket, app, connection, &service, request);
-                self.note_registration_time(self.fleet.calls[&ticket]);
             }
             GatewayInput::HealthCheck(id) => gateway.table.mark_active(id),
             GatewayInput::Close(id) => gateway.table.close(id, SocketEndedBy::Peer),
