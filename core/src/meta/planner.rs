@@ -4,7 +4,7 @@
 //! Every node that may become leader tracks all tables, so a new leader also knows which nodes are
 //! missing and since when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,12 @@ pub struct Planner {
     zones: NodeZones,
     conditions: BTreeMap<NodeId, NodeCondition>,
     has_stopping_node: bool,
+    /// The node that plans.
+    leader: Option<NodeId>,
+    /// The owners whose last replicas the last plan has kept, until they renew their leases.
+    awaited_owners: BTreeSet<NodeId>,
+    /// Those that have done so since.
+    live_owners: BTreeSet<NodeId>,
     last: Option<LastPlan>,
 }
 
@@ -85,6 +91,21 @@ impl Planner {
         self.has_stopping_node = has_stopping_node;
     }
 
+    /// Sets the node that plans. It has no lease, and is known to be alive.
+    pub fn set_leader(&mut self, leader: NodeId) {
+        self.leader = Some(leader);
+    }
+
+    /// Notes that a node is alive. Returns whether a change has waited for that.
+    pub fn on_lease_renewed(&mut self, node: NodeId) -> bool {
+        let was_awaited = self.awaited_owners.remove(&node);
+        if was_awaited {
+            self.live_owners.insert(node);
+            self.last = None;
+        }
+        was_awaited
+    }
+
     /// Returns the changes that the leader should propose for this replica count: once per table,
     /// and again if they had no effect. While rebalancing is paused, slots stay where they are.
     pub fn next(
@@ -115,6 +136,9 @@ impl Planner {
             changes = plan::balance_first_replicas(batch, table, &self.zones);
         }
         changes.retain_mut(|change| self.keep_linked_handoffs(table, change));
+        self.awaited_owners.clear();
+        changes.retain_mut(|change| self.keep_safe_releases(table, change));
+        self.live_owners.clear();
         self.last = Some(LastPlan {
             table_version: table.version(),
             refill,
@@ -139,6 +163,26 @@ impl Planner {
         };
         let is_linked = |node| self.conditions.get(&node).is_none_or(|it| it.is_linked);
         slots.retain(|&slot| table.row(slot).first_replica.is_some_and(is_linked));
+        !slots.is_empty()
+    }
+
+    /// A slot gives up its first replica only right after its owner has renewed its lease. The owner may
+    /// otherwise have failed unnoticed, and then that replica is the last copy. Returns whether anything is
+    /// left of the change.
+    fn keep_safe_releases(&mut self, table: &SlotTable, change: &mut TableChange) -> bool {
+        let TableChange::Release { node, slots } = change else {
+            return true;
+        };
+        slots.retain(|&slot| {
+            let row = table.row(slot);
+            let is_safe = row.first_replica != Some(*node)
+                || self.leader == Some(row.owner)
+                || self.live_owners.contains(&row.owner);
+            if !is_safe {
+                self.awaited_owners.insert(row.owner);
+            }
+            is_safe
+        });
         !slots.is_empty()
     }
 
@@ -254,6 +298,9 @@ mod tests {
         let mut planned = Vec::new();
         let (mut now, end) = (START, START + limits::MEMBERSHIP_STABLE_AFTER);
         while now <= end {
+            for id in 1..=4 {
+                planner.on_lease_renewed(NodeId(id));
+            }
             planned = planner.next(now, &back, 1, false);
             for change in &planned {
                 let version = back.version().next();
@@ -288,6 +335,26 @@ mod tests {
 
         assert_eq!(unlinked, []);
         assert!(matches!(linked[..], [TableChange::Move(_)]), "{linked:?}");
+    }
+
+    #[test]
+    fn the_last_replica_is_released_only_when_its_owner_is_known_to_be_alive() {
+        let row = crate::cluster::slots::SlotRow {
+            first_replica: Some(NodeId(2)),
+            ..crate::cluster::slots::SlotRow::owned_by(NodeId(1))
+        };
+        let nodes = vec![node(1), SlotTableNode { state: NodeState::Leaving, ..node(2) }];
+        let table = SlotTable::new(TableVersion::default(), nodes, Vec::new(), vec![row; 2]);
+        let mut planner = Planner::default();
+
+        // The first renewal comes before the drain.
+        let [before, of_another, of_owner] = [1, 2, 1].map(|id| {
+            planner.on_lease_renewed(NodeId(id));
+            planner.next(START, &table, 2, false)
+        });
+
+        assert!(before.is_empty() && of_another.is_empty());
+        assert!(matches!(of_owner[..], [TableChange::Release { .. }]), "{of_owner:?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use rollcall_core::cluster::slots::{NodeState, TableChange};
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch, drained};
 
-use super::nodes::{SimWorld, node_index};
+use super::nodes::SimWorld;
 
 const COPIES_MAX: u64 = 3;
 
@@ -26,10 +26,7 @@ impl SimWorld {
             0..5 => self.set_state(node, NodeState::Working),
             5 => {
                 let copies = 1 + self.random.below(COPIES_MAX);
-                // A single copy on a node that has just lost its disk is no copy at all.
-                if copies > 1 || !self.has_undetected_crash() {
-                    self.set_copies(copies);
-                }
+                self.set_copies(copies);
             }
             6 => self.set_moves(false),
             _ => self.set_moves(true),
@@ -73,15 +70,6 @@ impl SimWorld {
             NodeState::Join | NodeState::Working => MetaCommand::Remove { data_info_id, version },
         }));
         self.commit_command(ClusterCommand::Slots(TableChange::State { node, state }));
-    }
-
-    /// Whether the cluster still lists a process that has crashed.
-    fn has_undetected_crash(&self) -> bool {
-        let is_running = |id| {
-            let process = self.processes[node_index(id)].as_ref();
-            process.is_some_and(|it| self.meta.incarnation(id) == Some(it.incarnation()))
-        };
-        self.meta.state().nodes().any(|node| !is_running(node.id))
     }
 
     fn set_copies(&mut self, copies: u64) {

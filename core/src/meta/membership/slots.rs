@@ -90,6 +90,11 @@ impl SlotDriver {
         self.reports.add(report);
     }
 
+    /// Returns whether a plan has waited for this sign of life.
+    pub(super) fn on_lease_renewed(&mut self, node: NodeId) -> bool {
+        self.planner.on_lease_renewed(node)
+    }
+
     /// Stops waiting for a lost node, because another has replaced it.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.planner.forget(node);
@@ -174,6 +179,7 @@ impl SlotDriver {
             let is_paused = settings.is_rebalancing_paused();
             let has_data = |node| table.node(node).is_some_and(|it| it.roles.data);
             let is_stopping = drained::stopping_nodes(settings, table).any(has_data);
+            self.planner.set_leader(turn.me.id);
             self.planner.set_has_stopping_node(is_stopping);
             let conditions = state.nodes().filter_map(|it| Some((it.id, board.of(it)?.condition?)));
             self.planner.set_conditions(conditions.collect());
