@@ -81,6 +81,12 @@ impl HealthBoard {
         first.is_some_and(|at| time.since(*at) < limits::LINK_UNREADY_TIMEOUT)
     }
 
+    /// Whether a node may just have resumed after a pause that no leader has seen. Its peers then still report
+    /// it as silent, until their next probe and report.
+    fn may_have_resumed(&self, time: SteadyTime, node: NodeId) -> bool {
+        self.first_reported_at.get(&node).is_some_and(|&at| is_recent(time, at))
+    }
+
     /// The recent reports, in id order.
     pub(super) fn recent(&self, time: SteadyTime) -> impl Iterator<Item = (NodeId, &HealthReport)> {
         let recent = self.reports.iter().filter(move |(_, (_, at))| is_recent(time, *at));
@@ -116,7 +122,9 @@ impl HealthBoard {
             for peer in report.silent_peers.iter().filter(|it| is_listed(it.node, it.incarnation)) {
                 broken.entry(node).or_default().insert(peer.node);
                 broken.entry(peer.node).or_default().insert(node);
-                if peer.silent_for >= limits::LINK_FAULT_TIMEOUT {
+                if peer.silent_for >= limits::LINK_FAULT_TIMEOUT
+                    && !self.may_have_resumed(time, peer.node)
+                {
                     overdue.extend([node, peer.node]);
                 }
             }

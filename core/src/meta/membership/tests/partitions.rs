@@ -38,3 +38,22 @@ fn a_node_is_behind_until_it_has_what_it_missed_and_not_only_a_leader() {
     cluster.run(500);
     assert!(!cluster.nodes[2].is_behind);
 }
+
+#[test]
+fn a_new_leader_removes_nobody_for_a_silence_that_ends_right_after_its_election() {
+    for (heals_after_ms, members) in [(800, 3), (4_000, 2)] {
+        let mut cluster = TestCluster::of_three();
+        cluster.broken.insert((0, 1));
+        cluster.run(6_400);
+
+        cluster.leader = Some(2);
+        cluster.run(heals_after_ms);
+        cluster.broken.clear();
+
+        let fewest = (0..20).map(|_| {
+            cluster.run(100);
+            cluster.state.nodes().count()
+        });
+        assert_eq!(fewest.min(), Some(members));
+    }
+}
