@@ -278,12 +278,18 @@ impl<T: Topology> PersistentWriter<'_, T> {
         has_changed
     }
 
-    /// Removes all claims to an instance, including those of its earlier homes. Returns whether
+    /// Removes the claims to an instance, including those of its earlier homes. Returns whether
     /// there was one.
     fn unlist(&mut self, now: Now, service: &DataInfoId, id: &RegisterId, cause: Cause) -> bool {
-        let datum = self.0.state.datums.get(service).into_iter();
-        let claims = datum.flat_map(|it| it.claims_to(id));
-        let holders = Vec::from_iter(claims.filter(|it| is_persistent(it)).map(|it| it.holder));
+        let Some(datum) = self.0.state.datums.get(service) else {
+            return false;
+        };
+        let spared = home_that_is_ahead(datum, id);
+        let holders: Vec<_> = datum
+            .claims_to(id)
+            .filter(|it| is_persistent(it) && Some(it.holder) != spared)
+            .map(|it| it.holder)
+            .collect();
         // The listed claim goes last, so that no hidden one takes its place.
         for &holder in holders.iter().rev() {
             let removal = Removal {
@@ -354,6 +360,15 @@ fn claim_for(id: &RegisterId, registered: &RegisteredInstance, is_healthy: bool)
 fn newest_claim<'a>(datum: &'a Datum, id: &RegisterId) -> Option<&'a Arc<Publisher>> {
     let claims = datum.claims_to(id).filter(|it| is_persistent(it));
     claims.max_by_key(|it| (it.precedence, it.holder))
+}
+
+/// The earlier home that has published other values than this owner knows. It may have applied a removal and
+/// a new registration before the owner applies that removal, so it decides itself when its claim ends.
+fn home_that_is_ahead(datum: &Datum, id: &RegisterId) -> Option<Holder> {
+    let own = datum.claims_to(id).find(|it| it.holder == Holder::OWNER)?;
+    newest_claim(datum, id)
+        .filter(|it| !it.awaits_client() && it.boxes != own.boxes)
+        .map(|it| it.holder)
 }
 
 /// A journal does not record holders, and an earlier home publishes through its session.
