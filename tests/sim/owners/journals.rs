@@ -132,7 +132,7 @@ impl SimWorld {
             .with_protection(limits::LIST_PROTECTION_PERIOD);
         // As with and without a Nacos port.
         let number = if is_churning { core.index() } else { node };
-        if number.is_multiple_of(2) {
+        if self.scenario.has_fleet || number.is_multiple_of(2) {
             data.keep_versions_punctual();
         }
         let is_here =

@@ -26,7 +26,9 @@ pub(super) struct PythonState {
     /// When the SDK last had something to repeat, and when it last had nothing.
     incomplete_at: Instant,
     complete_at: Instant,
-    /// Its last complete redo went to a cluster that has been replaced, and when that was last so.
+    /// A node that was not isolated has confirmed its instance.
+    has_reached_cluster: bool,
+    /// Only an isolated node or a cluster that has been replaced has its instance, and when that was last so.
     is_stranded: bool,
     stranded_at: Option<Instant>,
     /// Each revision that it has registered, with the wall clock of the node that got it.
@@ -55,15 +57,19 @@ impl SimWorld {
         let is_complete = one.grpc.is_complete(one.provider.revision);
         let state = &mut one.grpc.python;
         let process = state.node.and_then(|it| self.processes[it].as_ref());
+        let is_confirmed = one.grpc.wire.is_some() && one.grpc.confirmed > 0;
+        state.has_reached_cluster |=
+            is_confirmed && process.is_some_and(|it| it.ready_since.is_some());
         state.is_stranded = process.is_some_and(|it| it.cluster != self.meta.cluster)
+            || is_confirmed && !state.has_reached_cluster
             || state.is_stranded && !is_complete;
         if state.is_stranded {
             state.stranded_at = Some(self.now.monotonic);
         }
     }
 
-    /// Whether the SDK has come from a wiped cluster, and its next redo has yet to reach the caches. The new
-    /// cluster never had the instance, and no response makes the SDK repeat it before its timer.
+    /// Whether the SDK has come from a wiped cluster or an isolated node, and its next redo has yet to reach the
+    /// caches. The cluster never had the instance, and no response makes the SDK repeat it before its timer.
     pub(super) fn is_python_new_to_cluster(&self, app: usize, settle_time: Duration) -> bool {
         let stranded_at = self.fleet.apps[app].grpc.python.stranded_at;
         stranded_at.is_some_and(|at| self.now.monotonic.since(at) < settle_time)
