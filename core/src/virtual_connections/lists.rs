@@ -269,8 +269,16 @@ impl<H: GatewayHost> GatewayTable<H> {
                     call: Some(call),
                     format: ListFormat::Instances(filter),
                     grant,
+                    kind,
                     ..
                 }) => {
+                    if kind == ListCallKind::Subscribe
+                        && let Some(connection) = self.connections.get_mut(id)
+                    {
+                        connection
+                            .repeats
+                            .on_unknown_response(self.now.monotonic, subscription.clone());
+                    }
                     self.query(id, &grant, filter, call);
                 }
                 Some(ListCall { call: Some(call), .. }) => self.respond(call, Ok(Reply::Done)),

@@ -51,6 +51,12 @@ impl PushRepeats {
         }
     }
 
+    /// Records a response that a query will give, because its subscription has ended. If the client
+    /// subscribes again, that response can overwrite any list of the new subscription.
+    pub(super) fn on_unknown_response(&mut self, now: Instant, id: SubscriptionId) {
+        self.on_list(now, id, DatumVersion::new(0), true);
+    }
+
     /// Records a response whose list is pushed a little later.
     pub(super) fn on_response_without_push(
         &mut self,

@@ -228,6 +228,19 @@ fn a_subscription_is_answered_although_an_overlapping_call_unsubscribes() {
 }
 
 #[test]
+fn a_push_follows_the_response_to_a_subscription_that_was_ended_and_repeated() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+
+    node.table.subscribe(id, &read("a"), all(), "first");
+    node.table.unsubscribe(id, read("a").service(), "");
+    node.table.subscribe(id, &read("a"), all(), "second");
+
+    assert_eq!(node.run(100), ["first [x]", "push [x]", "second [x]"]);
+    assert_eq!(node.run(5_000), ["push [x]", "push [x]"]);
+}
+
+#[test]
 fn a_client_that_is_behind_with_its_pushes_gets_its_responses() {
     let mut node = Node::new();
     let id = node.provider("x");
