@@ -26,7 +26,7 @@ pub(super) struct PythonState {
     /// When the SDK last had something to repeat, and when it last had nothing.
     incomplete_at: Instant,
     complete_at: Instant,
-    /// A node that was not isolated has confirmed its instance.
+    /// The list of an owner has had its instance.
     has_reached_cluster: bool,
     /// Only an isolated node or a cluster that has been replaced has its instance, and when that was last so.
     is_stranded: bool,
@@ -53,13 +53,19 @@ impl SimWorld {
     }
 
     fn note_stranded(&mut self, app: usize) {
+        let service = self.fleet.apps[app].provider.service;
+        let is_listed = self
+            .fleet
+            .apps
+            .iter()
+            .filter_map(|it| it.consumer.newest[service].as_ref())
+            .any(|list| list.instances.contains_key(&app));
         let one = &mut self.fleet.apps[app];
         let is_complete = one.grpc.is_complete(one.provider.revision);
         let state = &mut one.grpc.python;
         let process = state.node.and_then(|it| self.processes[it].as_ref());
         let is_confirmed = one.grpc.wire.is_some() && one.grpc.confirmed > 0;
-        state.has_reached_cluster |=
-            is_confirmed && process.is_some_and(|it| it.ready_since.is_some());
+        state.has_reached_cluster |= is_listed;
         state.is_stranded = process.is_some_and(|it| it.cluster != self.meta.cluster)
             || is_confirmed && !state.has_reached_cluster
             || state.is_stranded && !is_complete;
