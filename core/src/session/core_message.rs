@@ -128,6 +128,8 @@ pub struct ListLookup {
     pub peer: SocketAddr,
     /// The client's application.
     pub app: Name,
+    /// Whether the response gets a higher `lastRefTime` for the time since the last change.
+    pub is_refresh: bool,
 }
 
 /// The home core's response to a barrier.

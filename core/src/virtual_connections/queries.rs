@@ -40,6 +40,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             projection: Projection::Instances(query.filter.clone()),
             peer: connection.peer,
             app: Name::clone(&connection.app),
+            is_refresh: answers::redates_lists(connection.sdk),
         };
         self.barriers.push(Barrier {
             number,

@@ -113,6 +113,9 @@ impl ServiceHandler<'_> {
                     let floor = self.floor(&service, Some(it));
                     self.side.interests.look_up(now, core, &service, &lookup.projection, floor)
                 });
+                if lookup.is_refresh && list.is_some() {
+                    self.side.interests.on_refresh(&service, self.now.wall_ms);
+                }
                 let result = BarrierResult::LookedUp(list);
                 return self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
             }

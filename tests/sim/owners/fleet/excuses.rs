@@ -149,20 +149,20 @@ impl SimWorld {
             && dates_of(shown).any(|ms| ms >= current_ms)
     }
 
-    /// A node whose clock is far ahead of the owner's can date a refreshed list after the next change.
-    /// The SDK then drops that change, and gets it with its next refresh.
+    /// A node whose clock is far ahead of the owner's can date a refreshed list after the next change. The
+    /// client's next node does not know that, so the SDK drops lists until the clocks have passed that date.
     pub(super) fn note_if_hidden_by_refresh(&mut self, app: usize, list: &InstanceList) {
-        let App { consumer, grpc, .. } = &self.fleet.apps[app];
-        let (Some(cached), Some((target, _))) = (&consumer.cache[list.service], grpc.wire) else {
-            return;
-        };
-        let is_hidden = cached.encoded_time < list.encoded_time && list.ref_time <= cached.ref_time;
+        let App { consumer, grpc, .. } = &mut self.fleet.apps[app];
+        let skew_ms = self.scenario.clock_skew_ms_max();
+        let is_hidden = consumer.cache[list.service].as_ref().is_some_and(|cached| {
+            cached.encoded_time < list.encoded_time && list.ref_time <= cached.ref_time
+        });
         if is_hidden
             && SDKS[app] == Sdk::Go
-            && let Some((owner, _)) = self.owner_of(&self.fleet.services[list.service])
-            && self.now_at(target.node).wall_ms >= self.now_at(owner).wall_ms + REFRESH_SKEW_MS_MIN
+            && skew_ms >= REFRESH_SKEW_MS_MIN
+            && !grpc.go.has_stored_refresh[list.service]
         {
-            self.fleet.apps[app].consumer.stale_until[list.service] =
+            consumer.stale_until[list.service] =
                 self.now.monotonic + REFRESH_INTERVAL + SETTLE_TIME;
         }
     }

@@ -27,6 +27,8 @@ pub(super) struct GoState {
     is_waiting: bool,
     failed_tries: u32,
     refreshes_at: Instant,
+    /// The services whose cached list has got its date from this connection.
+    pub(super) has_stored_refresh: [bool; SERVICES],
 }
 
 impl GoState {
@@ -84,12 +86,14 @@ impl SimWorld {
     pub(super) fn on_refreshed(&mut self, app: usize, list: InstanceList) {
         let consumer = &self.fleet.apps[app].consumer;
         let cached = consumer.cache[list.service].as_ref().filter(|it| it.ref_time > 0);
+        let is_stored = cached.is_none_or(|it| it.ref_time < list.ref_time);
         if let Some(cached) = cached
             && list.encoded_time < cached.encoded_time
             && list.ref_time > cached.ref_time
         {
             self.report(format!("a refresh replaces {cached:?} with the older {list:?}"));
         }
+        self.fleet.apps[app].grpc.go.has_stored_refresh[list.service] |= is_stored;
         self.store_list(app, list);
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Versions of one millisecond have the same one, and some clients would drop the second list. So
 //! that list is held back. If no further change follows, the owner gives it a later version.
+//! The same applies to a list that is not later than a refreshed one, because this node's clock is ahead.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::machine::Instant;
 use crate::meta::{MetaState, time_scale};
 use crate::model::names::DataInfoId;
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::ref_time::TimeScale;
+use crate::protocol::nacos::ref_time::{self, TimeScale};
 use crate::query::topic::Projection;
 
 use super::InterestAction;
@@ -21,6 +22,8 @@ use super::InterestAction;
 pub(super) struct RefTimes {
     /// The version of the last one that was encoded.
     encoded: DatumVersion,
+    /// The highest `lastRefTime` that a refresh has given a list.
+    refreshed: u64,
     /// When the owner is next asked for a later version, while a list is held back.
     asks_at: Option<Instant>,
 }
@@ -59,7 +62,7 @@ impl Hold {
 
 impl RefTimes {
     pub(super) fn new() -> Self {
-        Self { encoded: DatumVersion::UNKNOWN, asks_at: None }
+        Self { encoded: DatumVersion::UNKNOWN, refreshed: 0, asks_at: None }
     }
 
     /// Whether a list was encoded for Nacos clients.
@@ -77,6 +80,15 @@ impl RefTimes {
         }
     }
 
+    /// Notes that a client's core is about to date the current list by its clock.
+    pub(super) fn on_refresh(&mut self, wall_ms: u64) {
+        /// That core reads the clock a little later.
+        const MARGIN_MS: u64 = 1_000;
+        if let Some(time) = self.encoded.issued_ms() {
+            self.refreshed = self.refreshed.max(ref_time::refreshed(time, wall_ms + MARGIN_MS));
+        }
+    }
+
     /// Decides whether the list with this version must wait.
     pub(super) fn hold(
         &mut self,
@@ -84,7 +96,7 @@ impl RefTimes {
         version: DatumVersion,
         meta: &MetaState,
     ) -> Option<Hold> {
-        let time = TimeScale::Milliseconds.ref_time(self.encoded);
+        let time = TimeScale::Milliseconds.ref_time(self.encoded).max(self.refreshed);
         if version <= self.encoded
             || TimeScale::Milliseconds.ref_time(version) > time
             || time_scale::current(meta) == TimeScale::Legacy
@@ -139,6 +151,19 @@ mod tests {
         assert_eq!(requests, [None, Some(later), None, Some(later)]);
         assert_eq!(times.hold(asked.until, later, &meta), None);
         assert!(!times.is_holding());
+    }
+
+    #[test]
+    fn a_list_waits_until_it_is_later_than_a_refresh_by_a_clock_that_was_ahead() {
+        let (mut times, meta) = after_one_list(TimeScale::Milliseconds);
+        times.on_refresh(SENT_MS + 80_000);
+        times.on_refresh(SENT_MS);
+        let [changed, later] = [SENT_MS + 3, SENT_MS + 11].map(DatumVersion::first_at);
+
+        let held = times.hold(Instant(0), changed, &meta).expect("held");
+
+        assert_eq!(times.hold(held.until, changed, &meta).and_then(|it| it.request), Some(later));
+        assert_eq!(times.hold(held.until, later, &meta), None);
     }
 
     #[test]

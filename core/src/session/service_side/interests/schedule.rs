@@ -53,6 +53,13 @@ impl Interests {
         watched.bodies.get(projection)?.bytes_of(version)
     }
 
+    /// Notes that a looked-up list gets a `lastRefTime` by this clock. The next list must exceed that.
+    pub(in crate::session::service_side) fn on_refresh(&mut self, id: &DataInfoId, wall_ms: u64) {
+        if let Some(watched) = self.watched.get_mut(id) {
+            watched.ref_times.on_refresh(wall_ms);
+        }
+    }
+
     /// Lets a read bypass the pacing of a list. A long poll waits for the next push, if its barrier lasts that long.
     pub(in crate::session::service_side) fn on_read(
         &mut self,
