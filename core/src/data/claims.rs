@@ -156,6 +156,19 @@ impl Claims {
         is_forbidden.then(|| tombstone.unwrap_or(precedence))
     }
 
+    /// Like [`Self::put`], for a claim of a connection that its client had left before the restart. The awaited
+    /// publisher stays.
+    pub(super) fn put_outdated(
+        &mut self,
+        publisher: Arc<Publisher>,
+        tombstone: Option<Precedence>,
+    ) -> Option<Precedence> {
+        let awaited: Vec<_> = self.0.extract_if(.., |claim| claim.awaits_client()).collect();
+        let refused = self.put(publisher, tombstone);
+        self.0.extend(awaited);
+        refused
+    }
+
     /// Whether an earlier incarnation of a node has an active claim, and the client has no versions.
     fn continues_active(&self, claim: &Publisher) -> bool {
         let mut active = self.0.iter().filter(|it| it.is_active()).map(|it| &it.publisher);

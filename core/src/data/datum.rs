@@ -225,6 +225,27 @@ impl Datum {
         (list_change, None)
     }
 
+    /// Like [`Self::put`], for a claim that a session sends again. It does not replace a later version that
+    /// awaits its client.
+    pub(super) fn put_resynced(
+        &mut self,
+        publisher: Arc<Publisher>,
+        tombstone: Option<Precedence>,
+    ) -> (ListChange, Option<Precedence>) {
+        let register_id = publisher.register_id.clone();
+        let is_outdated = self.find(&register_id).is_some_and(|it| {
+            it.awaits_client() && it.precedence.is_later_version_of(publisher.precedence)
+        });
+        if !is_outdated {
+            return self.put(publisher, tombstone);
+        }
+        let mut refused = None;
+        let list_change = self.update_claims(&register_id, |claims| {
+            refused = claims.put_outdated(publisher, tombstone);
+        });
+        (list_change, refused)
+    }
+
     /// Removes a session's claim, or holds it if `is_held`. Returns the effect on the list, and the
     /// tombstone that hides the successor, if one does.
     pub(super) fn remove(

@@ -176,7 +176,11 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             self.state.release_if_unused(now.monotonic, &data_info_id);
             return Some(Denial::NoRoom(bound));
         }
-        let (change, refused) = datum.put(Arc::clone(&publisher), tombstone);
+        let (change, refused) = if T::IS_CLUSTER && !check_capacity {
+            datum.put_resynced(Arc::clone(&publisher), tombstone)
+        } else {
+            datum.put(Arc::clone(&publisher), tombstone)
+        };
         let predecessor = match change {
             ListChange::Put { old: None, .. } if datum.awaited_count > 0 => {
                 datum.remove_predecessor(&publisher)

@@ -56,13 +56,6 @@ impl<'a> Reconciler<'a> {
             if datum.is_some_and(|datum| datum.has_claim(&publisher)) {
                 continue;
             }
-            let listed = datum.and_then(|datum| datum.find(&publisher.register_id));
-            if let Some(restored) = listed.filter(|it| {
-                it.awaits_client() && it.precedence.is_later_version_of(publisher.precedence)
-            }) && let Some(reports) = writer.topology.reports_mut(slot)
-            {
-                reports.displaced.push((data_info_id.clone(), Arc::new(restored.clone())));
-            }
             let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), false);
             if let Some(Denial::Removed(tombstone)) = refused
                 && !tombstone.supersedes_version_of(publisher.precedence)
@@ -107,13 +100,10 @@ impl<'a> Reconciler<'a> {
     pub(super) fn apply_reports(
         &mut self,
         now: Now,
-        mut reports: SurvivorReports,
+        reports: SurvivorReports,
         inherited: &BTreeMap<DataInfoId, DatumVersion>,
         own_copy: OwnCopy,
     ) {
-        for (data_info_id, restored) in std::mem::take(&mut reports.displaced) {
-            self.adopt_publisher(now, &data_info_id, restored);
-        }
         let conclusions = reports.conclude();
         for (data_info_id, publisher) in &conclusions.admitted {
             self.admit(now, data_info_id, publisher);

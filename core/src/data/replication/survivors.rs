@@ -17,8 +17,6 @@ pub(super) type Departure = (DataInfoId, RegisterId, Precedence);
 /// that are watched or stored, and by the claims and tombstones of the sessions.
 #[derive(Debug, Default)]
 pub(super) struct SurvivorReports {
-    /// The publishers from the journal that the claim of an earlier connection has replaced.
-    pub(super) displaced: Vec<(DataInfoId, Arc<Publisher>)>,
     lists: BTreeMap<DataInfoId, ReportedList>,
     /// The claims that a session saw leave a list.
     departed: BTreeSet<Departure>,

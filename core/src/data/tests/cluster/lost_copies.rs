@@ -213,3 +213,22 @@ fn a_response_does_not_overtake_a_removal_that_waits_for_the_journal() {
     let are_notices: Vec<_> = to_c.map(|(.., message)| message.is_notice()).collect();
     assert_eq!(are_notices, [true, false, true]);
 }
+
+#[test]
+fn an_older_version_that_is_resynced_after_the_takeover_does_not_replace_a_recovered_one() {
+    let mut nodes = TestDataNodes::new();
+    *nodes.data_mut(B) = replayed(2);
+    nodes.row = SlotRow { is_clean_takeover: false, is_complete: false, ..SlotRow::owned_by(B) };
+    nodes.incarnations.retain(|(node, _)| *node != A);
+    nodes.join(B, INCARNATION);
+    for session in [B, C] {
+        nodes.send(session, B, PeerPayload::Resync(Resync::default()));
+    }
+    nodes.deliver();
+    assert!(nodes.data(B).is_complete(&id("s")));
+
+    nodes.send(C, B, PeerPayload::Resync(claiming(&published(C, "p", 1))));
+    nodes.deliver();
+
+    assert_eq!(versions(&nodes), [2]);
+}
