@@ -15,6 +15,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::Ending;
 use rollcall_core::model::names::CoreId;
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::guests::is_guest;
@@ -168,6 +169,10 @@ impl SimWorld {
         }
         if self.is_spared_by_drill(from.node) {
             self.check_ended(list);
+        }
+        // A cached list comes without its version, and so cannot be ordered.
+        if list.version == DatumVersion::UNKNOWN {
+            return;
         }
         let newest = &mut self.fleet.apps[app].consumer.newest[list.service];
         if newest.as_ref().is_some_and(|it| it.version >= list.version) {

@@ -68,7 +68,7 @@ impl SimWorld {
         state.has_reached_cluster |= is_listed;
         state.is_stranded = process.is_some_and(|it| it.cluster != self.meta.cluster)
             || is_confirmed && !state.has_reached_cluster
-            || state.is_stranded && !is_complete;
+            || state.is_stranded && (!is_complete || process.is_none());
         if state.is_stranded {
             state.stranded_at = Some(self.now.monotonic);
         }
