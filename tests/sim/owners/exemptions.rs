@@ -15,6 +15,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 
 use super::NODES_MAX;
+use super::clients::ClusterConnection;
 use super::invariants::PublisherId;
 use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
@@ -42,9 +43,13 @@ pub(super) struct Exemptions {
     unwritten_until: [Option<Instant>; NODES_MAX],
     /// When a node with a copy of each service last exited.
     copy_exited_at: [Instant; SERVICES],
-    /// When the leader last removed the only copy of each service, after a second fault. The next owner
+    /// When the only copy of each service last failed or was removed, in a second fault. The next owner
     /// waits for that copy.
     pub(super) only_copy_removed_at: [Instant; SERVICES],
+    /// The subscriptions whose session had the last list of a lost slot: subscriber, service and connection.
+    pub(super) last_witnesses: Vec<(usize, usize, Option<ClusterConnection>)>,
+    /// The slots that have had an owner on both sides of a partition, since the cluster was last stable.
+    split_slots: Vec<Slot>,
     /// When each node was last reachable.
     seen_at: [Instant; NODES_MAX],
     /// The times in which a listed node was silent.
@@ -217,6 +222,53 @@ impl SimWorld {
         } else if now.since(seen_at) > SILENCE_MAX {
             self.note_silence(seen_at..now);
         }
+    }
+
+    /// Forgets the lists that the next owner of a slot cannot know. Called at every tick.
+    pub(super) fn review_lost_slots(&mut self) {
+        self.note_split_slots();
+        if self.exemptions.split_slots.is_empty() && self.exemptions.last_witnesses.is_empty() {
+            return;
+        }
+        if !self.exemptions.split_slots.is_empty() {
+            self.forget_history(&self.exemptions.split_slots.clone());
+        }
+        // A session drops a list with its last subscriber.
+        self.exemptions.last_witnesses.retain(|&(subscriber, service, connection)| {
+            let subscriber = &mut self.subscribers[subscriber];
+            let has_stayed = subscriber.connection == connection;
+            if !has_stayed {
+                subscriber.forget(service);
+            }
+            has_stayed
+        });
+        if self.is_stable() {
+            self.exemptions.split_slots.clear();
+            self.exemptions.last_witnesses.clear();
+        }
+    }
+
+    /// An owner and its first replica go on serving if the leader has removed both, but cannot tell them.
+    fn note_split_slots(&mut self) {
+        let is_cut_off = |node: usize| {
+            !self.network.is_heard(node)
+                && self.is_running(node)
+                && self.meta.incarnation(self.node_ids[node]).is_none()
+        };
+        let mut split = Vec::new();
+        for node in (0..self.processes.len()).filter(|&it| is_cut_off(it)) {
+            for (slot, row) in
+                self.process(node).installed.iter().flat_map(|(table, _)| table.rows())
+            {
+                if row.owner == self.node_ids[node]
+                    && row.first_replica.map(node_index).is_some_and(is_cut_off)
+                    && !self.exemptions.split_slots.contains(&slot)
+                {
+                    split.push(slot);
+                }
+            }
+        }
+        self.exemptions.split_slots.extend(split);
     }
 
     /// Ends the exemptions whose faults are repaired, and counts the takeovers. Called once a second.

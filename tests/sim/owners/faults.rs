@@ -20,6 +20,7 @@ impl SimWorld {
             self.crash_all();
         }
         self.run_slow_path();
+        self.review_lost_slots();
         for node in 0..self.processes.len() {
             self.note_if_silent(node);
             let Some(down) = &mut self.down[node] else {
@@ -129,10 +130,12 @@ impl SimWorld {
         self.forget_fleet_history(&slots);
         for service in self.services_in(&slots) {
             self.forget_confirmations(service);
-            for subscriber in &mut self.subscribers {
+            for (index, subscriber) in self.subscribers.iter_mut().enumerate() {
                 if subscriber.connection.is_some_and(|wire| [one, other].contains(&wire.node)) {
                     subscriber.pushed.remove(&service);
                     subscriber.forget(service);
+                } else {
+                    self.exemptions.last_witnesses.push((index, service, subscriber.connection));
                 }
             }
             for client in &mut self.clients {

@@ -19,6 +19,7 @@ use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::membership::{Action, Event};
 use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId, RegisterId};
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::response::{ClientResponse, RegistrationKind, ReplyTo};
 use rollcall_core::session::{self, Session};
 use rollcall_core::worker::{ChannelInput, ClusterTopology, PeerArrival, SiblingMessage, ToCore};
@@ -142,6 +143,8 @@ pub(super) struct CoreObserver {
     pub(super) snapshot_entries: usize,
     /// The number of publishers in all messages that the core has received from other nodes.
     pub(super) received_publishers: usize,
+    /// The versions of the lists that replicas have sent in place of a silent owner.
+    pub(super) copied_versions: Vec<DatumVersion>,
     /// The takeovers without a session that the world has counted.
     pub(super) hasty_takeovers: u64,
     /// The last point that an owner has sent for each slot.
@@ -155,6 +158,9 @@ impl Observer for CoreObserver {
         self.trace(now, "session receives", event);
         if let session::Event::FromNode { message, .. } = event {
             self.received_publishers += publishers_in(&message.content);
+            if let PeerPayload::CopyResponse(list) = &message.content {
+                self.copied_versions.push(list.version);
+            }
         }
         if self.omitted == Some(OmittedRule::SessionRejoins)
             && let session::Event::Table(_) = event

@@ -93,7 +93,9 @@ impl SimWorld {
         }
         if fault != SecondFault::OtherFrozen {
             self.strand_clients_if_removed(node);
-            self.forget_fleet_history(&self.only_copies_at(self.node_ids[node]));
+            let slots = self.only_copies_at(self.node_ids[node]);
+            self.forget_fleet_history(&slots);
+            self.note_loss_of_only_copy(&slots);
         }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
@@ -132,15 +134,19 @@ impl SimWorld {
         self.slots_where(|row| row.owner == node && row.first_replica.is_none())
     }
 
+    fn note_loss_of_only_copy(&mut self, slots: &[Slot]) {
+        for service in self.services_in(slots) {
+            self.exemptions.only_copy_removed_at[service] = self.now.monotonic;
+        }
+    }
+
     /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
     pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
         if !self.outage.second.has_struck {
             return;
         }
         let slots = self.only_copies_at(removed);
-        for service in self.services_in(&slots) {
-            self.exemptions.only_copy_removed_at[service] = self.now.monotonic;
-        }
+        self.note_loss_of_only_copy(&slots);
         if self.node_ids.iter().any(|&it| it != removed && !self.only_copies_at(it).is_empty()) {
             self.forget_history(&slots);
         }

@@ -123,6 +123,9 @@ impl SimWorld {
     pub(super) fn note_success(&mut self, call: OpenCall) {
         let is_healthy = self.is_spared_by_drill(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
+        if let CallKind::Write(revision) = call.kind {
+            provider.acknowledged = provider.acknowledged.max(revision);
+        }
         let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
         let is_write = matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat);
         if is_write && !is_end && self.outage.alone_since(call.target.node).is_some() {
@@ -186,6 +189,7 @@ impl SimWorld {
             let must_stay = provider.is_wanted()
                 && previous.healthy(other) >= Some(provider.wanted_from)
                 && provider.overridden_at.is_none()
+                && !self.is_unconfirmed_in_copy(other, &previous)
                 && provider.excused_until < self.now.monotonic;
             if must_stay && list.healthy(other).is_none() {
                 self.report(format!("a living {:?} instance is dropped: a{other} for a{app}, {previous:?} to {list:?}", SDKS[other]));

@@ -50,6 +50,13 @@ impl SimWorld {
 
     /// Notes a response that confirms a lease.
     pub(super) fn note_confirmation(&mut self, call: OpenCall, result: &CallResult) {
+        // The cluster that replaces a wiped one learns of the lease at its next renewal.
+        let process = self.processes[call.target.node].as_ref();
+        if matches!(result, Ok(Reply::Lease(_)))
+            && process.is_some_and(|it| it.cluster != self.meta.cluster)
+        {
+            return self.excuse(call.app);
+        }
         let provider = &mut self.fleet.apps[call.app].provider;
         let confirms = matches!(
             result,
@@ -121,6 +128,15 @@ impl SimWorld {
                 .place(&subject)
                 .is_home
         })
+    }
+
+    /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.
+    pub(super) fn is_unconfirmed_in_copy(&self, app: usize, list: &InstanceList) -> bool {
+        let provider = &self.fleet.apps[app].provider;
+        let mut cores = self.processes.iter().flatten().flat_map(|it| &it.workers);
+        SDKS[app] != Sdk::Persistent
+            && provider.acknowledged < provider.wanted_from
+            && cores.any(|it| it.engine.observer.copied_versions.contains(&list.version))
     }
 
     pub(super) fn note_registration_time(&mut self, call: OpenCall) {

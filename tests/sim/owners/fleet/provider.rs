@@ -24,6 +24,8 @@ pub(super) struct Provider {
     pub(super) revision: u32,
     /// The instance has been wanted without a break since this revision.
     pub(super) wanted_from: u32,
+    /// The highest revision that a node has answered with success.
+    pub(super) acknowledged: u32,
     pub(super) changed_at: Instant,
     /// The application's call has returned.
     pub(super) is_written: bool,
@@ -51,6 +53,7 @@ impl Provider {
             intent: Intent::Registered,
             revision: 1,
             wanted_from: 1,
+            acknowledged: 0,
             changed_at: now,
             is_written: false,
             is_offline: false,
