@@ -13,6 +13,8 @@ pub(super) struct HealthBoard {
     reports: BTreeMap<NodeId, (HealthReport, SteadyTime)>,
     /// When each node's current incarnation first reported.
     first_reported_at: BTreeMap<NodeId, SteadyTime>,
+    /// The same, or when the node last became ready.
+    resumed_at: BTreeMap<NodeId, SteadyTime>,
     /// The broken links that a removal has ended, as the end that stayed and the removed one.
     severed: BTreeMap<(NodeId, NodeId), SteadyTime>,
     /// A report has changed something that the summary shows.
@@ -38,8 +40,12 @@ impl HealthBoard {
             reason.truncate(reason.floor_char_boundary(limits::HEALTH_REASON_BYTES_MAX));
         }
         let is_news = !previous.is_some_and(|it| it.has_same_verdict(&report));
-        if previous.is_none_or(|it| it.incarnation != report.incarnation) {
+        let previous = previous.filter(|it| it.incarnation == report.incarnation);
+        if previous.is_none() {
             self.first_reported_at.insert(node, time);
+        }
+        if previous.is_none_or(|it| !it.is_ready && report.is_ready) {
+            self.resumed_at.insert(node, time);
         }
         self.reports.insert(node, (report, time));
         self.has_news |= is_news;
@@ -59,6 +65,7 @@ impl HealthBoard {
     pub(super) fn expire(&mut self, time: SteadyTime, state: &ClusterState) {
         self.reports.retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
         self.first_reported_at.retain(|node, _| self.reports.contains_key(node));
+        self.resumed_at.retain(|node, _| self.reports.contains_key(node));
         self.severed.retain(|_, at| time.since(*at) < limits::REJOIN_BACKOFF_MAX);
     }
 
@@ -81,10 +88,10 @@ impl HealthBoard {
         first.is_some_and(|at| time.since(*at) < limits::LINK_UNREADY_TIMEOUT)
     }
 
-    /// Whether a node may just have resumed after a pause that no leader has seen. Its peers then still report
-    /// it as silent, until their next probe and report.
+    /// Whether a node may just have resumed after a stall, or a pause that no leader has seen. Its peers then
+    /// still report it as silent, until their next probe and report.
     fn may_have_resumed(&self, time: SteadyTime, node: NodeId) -> bool {
-        self.first_reported_at.get(&node).is_some_and(|&at| is_recent(time, at))
+        self.resumed_at.get(&node).is_some_and(|&at| is_recent(time, at))
     }
 
     /// The recent reports, in id order.
