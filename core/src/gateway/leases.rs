@@ -218,7 +218,7 @@ impl Leases {
         {
             self.resend_end(now, home.node, write.clone(), limits::LEASE_END_RESENDS_MAX, out);
         }
-        if let Some((node, stamp)) = self.table.copy_ahead_of(&write) {
+        if let Some((node, stamp)) = self.table.offer_ahead_of(&write) {
             self.resend_end(
                 now,
                 node,

@@ -346,14 +346,15 @@ impl LeaseTable {
         out.extend(check.flatten());
     }
 
-    /// The node with the copy of a deregistered lease, and the lease's stamp, if an offer can outrank the deregistration there.
-    pub(super) fn copy_ahead_of(&self, write: &LeaseWrite) -> Option<(NodeId, u64)> {
+    /// The node to which a deregistered lease is offered, and the lease's stamp, if an offer can outrank the deregistration there.
+    pub(super) fn offer_ahead_of(&self, write: &LeaseWrite) -> Option<(NodeId, u64)> {
         if write.request.action != LeaseAction::End || write.is_resent {
             return None;
         }
         let lease = self.store.get(self.resolve(write, true).last()?)?;
-        let is_ahead =
-            lease.placement.is_home && lease.terms.needs_copy() && lease.stamp > write.stamp;
+        let is_offered =
+            lease.placement.is_home && lease.terms.needs_copy() || lease.is_misplaced();
+        let is_ahead = is_offered && lease.stamp > write.stamp;
         is_ahead.then_some((lease.placement.partner?.node, lease.stamp))
     }
 

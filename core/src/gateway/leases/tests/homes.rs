@@ -455,3 +455,23 @@ fn a_change_through_a_node_with_an_earlier_clock_takes_effect() {
     assert!(matches!(reply, LeaseReply::Registered { .. }), "{reply:?}");
     assert_eq!(cluster.texts(), ["two"]);
 }
+
+#[test]
+fn a_deregistration_with_an_earlier_clock_ends_a_lease_that_is_on_its_way_to_its_home() {
+    let home = with_provider().1;
+    let mut cluster = TestCluster::new(3);
+    cluster.unlinked = vec![home];
+    cluster.send(other_than(home), put("one", 300));
+    cluster.silent = std::mem::take(&mut cluster.unlinked);
+    cluster.wait(200);
+    cluster.now.wall_ms -= 500;
+
+    cluster.request(home.0, &caller(None), delete());
+    cluster.silent.clear();
+    for (at, message) in std::mem::take(&mut cluster.undelivered) {
+        cluster.handle(at, LeaseEvent::Message(message));
+    }
+    cluster.wait(5_000);
+
+    assert_eq!(cluster.texts(), [""; 0]);
+}
