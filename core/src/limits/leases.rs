@@ -41,6 +41,9 @@ pub const LEASE_OFFERS_MAX: usize = 1_024;
 pub const LEASE_OFFER_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Maximum delay before a lease is offered again.
 pub const LEASE_OFFER_RETRY_MAX: Duration = Duration::from_secs(5);
+/// The same if its home has stored it, and has yet to publish it. It is shorter than a heartbeat interval,
+/// because each offer makes a Nacos 1.x client register again, which delays the next one's success.
+pub const LEASE_HANDOVER_RETRY_MAX: Duration = Duration::from_secs(2);
 /// How long a home's publish answers the repeats of an offer: two at the longest delay, with their
 /// timeouts.
 pub const LEASE_HANDOVER_TIME: Duration = Duration::from_secs(12);

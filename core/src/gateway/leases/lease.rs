@@ -1,6 +1,7 @@
 //! The state of one lease on one node, and what is due for it next.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::gateway::Caller;
 use crate::gateway::homes::{HomeCandidate, Placement};
@@ -51,9 +52,9 @@ pub(super) struct Sharing {
 
 impl Sharing {
     /// Delays the next offer, twice as long each time.
-    fn back_off(&mut self, now: Instant) {
+    fn back_off(&mut self, now: Instant, delay_max: Duration) {
         let delay = limits::LEASE_OFFER_RETRY_MIN * (1 << self.attempts.min(16));
-        self.retry_at = now + delay.min(limits::LEASE_OFFER_RETRY_MAX);
+        self.retry_at = now + delay.min(delay_max);
         self.attempts = self.attempts.saturating_add(1);
     }
 
@@ -324,8 +325,10 @@ impl Lease {
         }
         if is_stored && !self.is_misplaced() {
             self.sharing.reset_backoff();
+        } else if is_stored {
+            self.sharing.back_off(now, limits::LEASE_HANDOVER_RETRY_MAX);
         } else {
-            self.sharing.back_off(now);
+            self.sharing.back_off(now, limits::LEASE_OFFER_RETRY_MAX);
         }
         is_handed_over
     }

@@ -475,3 +475,22 @@ fn a_deregistration_with_an_earlier_clock_ends_a_lease_that_is_on_its_way_to_its
 
     assert_eq!(cluster.texts(), [""; 0]);
 }
+
+#[test]
+fn a_handover_ends_soon_after_the_home_has_answered_again() {
+    let home = with_provider().1;
+    let mut cluster = TestCluster::new(3);
+    cluster.unlinked = vec![home];
+    cluster.send(other_than(home), put("one", 300));
+    cluster.wait(20_000);
+    cluster.unlinked.clear();
+    let is_published_twice = (0..60).any(|_| {
+        cluster.wait(100);
+        cluster.texts().len() == 2
+    });
+    assert!(is_published_twice);
+
+    cluster.wait(2_100);
+
+    assert_eq!(cluster.holder(), home);
+}
