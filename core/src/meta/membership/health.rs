@@ -129,6 +129,13 @@ impl Health {
         self.are_links_verified && self.links.have_all_dialed(time)
     }
 
+    /// Whether this node is a member, and takes clients, although its links to another keep failing.
+    pub(super) fn delays_registrations(&self, turn: &Turn<'_>) -> bool {
+        turn.is_member()
+            && matches!(self.problem, Some(Problem::LinksDown(_)))
+            && !self.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER).is_empty()
+    }
+
     pub(super) fn status(&self) -> &LocalStatus {
         &self.status
     }

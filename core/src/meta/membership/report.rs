@@ -238,7 +238,10 @@ impl Reporter {
             },
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
-            load: turn.load.own(),
+            load: turn.load.own().union(LoadSigns {
+                delays_registrations: health.delays_registrations(turn),
+                ..LoadSigns::default()
+            }),
             condition: Some(NodeCondition {
                 stored: self.stored(),
                 is_linked: health.is_linked(turn.time),

@@ -57,3 +57,19 @@ fn a_new_leader_removes_nobody_for_a_silence_that_ends_right_after_its_election(
         assert_eq!(fewest.min(), Some(members));
     }
 }
+
+#[test]
+fn grace_periods_wait_for_the_clients_of_a_node_that_rejoins_with_broken_links() {
+    let mut cluster = TestCluster::of_three();
+    let is_waiting = |it: &TestCluster| it.nodes[1].machine.cluster_load().delays_registrations;
+    cluster.broken.extend([(0, 2), (1, 2)]);
+    cluster.run(9_000);
+    assert!(!cluster.is_member(2) && !is_waiting(&cluster));
+
+    cluster.run(11_000);
+    assert!(is_waiting(&cluster));
+
+    cluster.broken.clear();
+    cluster.run(40_000);
+    assert!(!is_waiting(&cluster));
+}
