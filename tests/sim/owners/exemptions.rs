@@ -50,6 +50,8 @@ pub(super) struct Exemptions {
     pub(super) last_witnesses: Vec<(usize, usize, Option<ClusterConnection>)>,
     /// The slots that have had an owner on both sides of a partition, since the cluster was last stable.
     split_slots: Vec<Slot>,
+    /// The last offer of the lease with the longest TTL has not arrived.
+    pub(super) is_lease_copy_missing: bool,
     /// When each node was last reachable.
     seen_at: [Instant; NODES_MAX],
     /// The times in which a listed node was silent.

@@ -131,7 +131,9 @@ impl SimWorld {
         for service in self.services_in(&slots) {
             self.forget_confirmations(service);
             for (index, subscriber) in self.subscribers.iter_mut().enumerate() {
-                if subscriber.connection.is_some_and(|wire| [one, other].contains(&wire.node)) {
+                if subscriber.connection.is_some_and(|wire| [one, other].contains(&wire.node))
+                    || !subscriber.pushed.contains_key(&service)
+                {
                     subscriber.pushed.remove(&service);
                     subscriber.forget(service);
                 } else {

@@ -271,6 +271,7 @@ impl SimWorld {
         to: NodeId,
         message: &LeaseMessage,
     ) -> bool {
+        self.note_lease_message(message, false);
         let link = self.links.get(from, core, node_index(to));
         let is_up = link.is_up() && link.target.is_some_and(|(id, _)| id == to);
         let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
@@ -383,6 +384,7 @@ impl SimWorld {
         let core = process.core_for(sending_core);
         if let Some(message) = item.lease {
             self.log(|| format!("n{} leases receive {message:?}", node + 1));
+            self.note_lease_message(&message, true);
             return self.hand_to_core(node, core, PeerArrival::Lease(message));
         }
         if let Some(mut message) = item.message {

@@ -10,7 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
-use super::nodes::{SERVICES, SimWorld};
+use super::nodes::{SERVICES, SimWorld, node_index};
 use super::scenario::OutageKind;
 use crate::model_log::ModelConsensus;
 use crate::random::Random;
@@ -142,6 +142,14 @@ impl SimWorld {
 
     /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
     pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
+        // The other current copy may also have failed so recently that the leader does not know.
+        let is_lost = |node| node == removed || self.processes[node_index(node)].is_none();
+        let lost =
+            self.slots_where(|row| is_lost(row.owner) && row.first_replica.is_some_and(is_lost));
+        if !lost.is_empty() {
+            self.note_loss_of_only_copy(&lost);
+            self.forget_history(&lost);
+        }
         if !self.outage.second.has_struck {
             return;
         }

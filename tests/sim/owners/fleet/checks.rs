@@ -121,6 +121,7 @@ impl SimWorld {
     }
 
     pub(super) fn note_success(&mut self, call: OpenCall) {
+        let is_removed = self.meta.incarnation(self.node_ids[call.target.node]).is_none();
         let is_healthy = self.is_spared_by_drill(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
         if let CallKind::Write(revision) = call.kind {
@@ -130,6 +131,8 @@ impl SimWorld {
         let is_write = matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat);
         if is_write && !is_end && self.outage.alone_since(call.target.node).is_some() {
             provider.split_at = Some(call.sent_at);
+        } else if is_write && !is_end && is_removed {
+            provider.split_at = Some(self.now.monotonic);
         }
         // Only clocks order two requests on different sides of a partition. Within their skew, both orders
         // look the same to all nodes.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
-use rollcall_core::gateway::leases::LeaseReply;
+use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, NodeCore};
@@ -104,13 +104,28 @@ impl SimWorld {
                 .is_some_and(|at| self.now.monotonic.since(at) < limits::LEASE_ABSENT_NODE_TIME)
     }
 
+    /// Notes that a message about a lease is sent, or has arrived.
+    pub(in crate::owners) fn note_lease_message(
+        &mut self,
+        message: &LeaseMessage,
+        has_arrived: bool,
+    ) {
+        // Its fields are private.
+        let text = format!("{message:?}");
+        if text.contains("Offer(") && text.contains("removed_after: 90s") {
+            self.exemptions.is_lease_copy_missing = !has_arrived;
+        }
+    }
+
     /// Whether a lease whose next renewal may come after the grace period has just lost its home, and
-    /// another node that may have had its copy.
+    /// another node that may have had its copy, or the link for making that copy.
     fn may_lose_lease(&self, app: usize) -> bool {
-        if SDKS[app] != Sdk::V1(90)
-            || self.exited_at + self.step < self.now.monotonic
-            || self.down.iter().flatten().count() < self.processes.len().min(2)
-        {
+        if SDKS[app] != Sdk::V1(90) || self.exited_at + self.step < self.now.monotonic {
+            return false;
+        }
+        let may_lack_copy = self.down.iter().flatten().count() >= self.processes.len().min(2)
+            || self.exemptions.is_lease_copy_missing;
+        if !may_lack_copy {
             return false;
         }
         let provider = &self.fleet.apps[app].provider;
