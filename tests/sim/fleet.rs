@@ -143,6 +143,12 @@ fn a_node_that_is_behind_takes_a_listener_back() {
     cut_off_nodes_find(OmittedRule::ListenersSpared, 900, "goes back");
 }
 
+fn soak_seeds_hold(seeds: &[u64]) {
+    for &seed in seeds {
+        assert_eq!(owners::run(seed, None).map(drop), Ok(()));
+    }
+}
+
 fn seeds_hold(seeds: &[u64]) {
     for &seed in seeds {
         assert_eq!(owners::run_basic(seed, None).map(drop), Ok(()));
@@ -257,5 +263,25 @@ fn python_registers_again_after_leaving_a_wiped_cluster() {
 
 #[test]
 fn a_registration_that_a_stalled_core_reads_late_does_not_hide_a_later_one() {
-    assert_eq!(owners::run(31_000_678, None).map(drop), Ok(()));
+    soak_seeds_hold(&[31_000_678]);
+}
+
+#[test]
+fn a_stopping_home_withdraws_a_persistent_instance_that_is_removed() {
+    soak_seeds_hold(&[37_036_152]);
+}
+
+#[test]
+fn no_healthy_node_is_removed_for_a_peer_that_has_just_resumed() {
+    soak_seeds_hold(&[33_001_607, 37_009_604, 37_018_678]);
+}
+
+#[test]
+fn a_provider_stays_listed_while_its_next_node_has_broken_links() {
+    soak_seeds_hold(&[37_017_814, 37_021_917]);
+}
+
+#[test]
+fn go_takes_a_change_after_a_refresh_by_a_clock_that_was_ahead() {
+    soak_seeds_hold(&[36_016_692]);
 }

@@ -41,6 +41,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
     }
 
+    /// Whether a connection publishes the instances of the home.
+    pub(crate) fn publishes_stored(&self, id: ConnectId) -> bool {
+        self.stored.connection == Some(id)
+    }
+
     /// The open connection. It can be closed like any client's; its successor publishes everything.
     fn stored_connection(&mut self, home: &mut HomePublisher) -> Option<ConnectId> {
         if self.stored.connection.is_some_and(|id| !self.is_open(id)) {
