@@ -97,7 +97,11 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Restarts all idle timers after a stall, during which this core could not read from its clients.
     pub fn on_stall(&mut self, length: Duration) {
-        self.condition.stall_length = length;
+        // Input from the previous stall may still be unread.
+        let follows_stall = self.condition.has_stalled(self.now.monotonic - length);
+        let earlier = if follows_stall { self.condition.stall_length } else { Duration::ZERO };
+        self.condition.stall_length =
+            length.max((earlier + length).min(limits::INPUT_LAG_EXTENSION_MAX));
         self.condition.stalled_at = Some(self.now.monotonic);
         for id in Vec::from_iter(self.connection_ids()) {
             self.mark_active(id);

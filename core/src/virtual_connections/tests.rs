@@ -452,7 +452,8 @@ fn a_registration_that_may_have_waited_for_a_stall_is_dated_before_it() {
         read_ms - datum.publishers().iter().next().unwrap().precedence.timestamp
     };
 
-    node.table.on_stall(Duration::from_secs(30));
+    node.table.on_stall(Duration::from_secs(28));
+    node.table.on_stall(Duration::from_secs(2));
     let later = node.table.open_grpc(PEER, PEER);
 
     assert_eq!(backdated_ms(&mut node, earlier, "b"), 30_000);

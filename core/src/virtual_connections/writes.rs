@@ -135,6 +135,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         // that must not undo an overlapping call that has changed or removed the instance.
         let connection = self.connections.get(id);
         if connection.is_none_or(|it| it.grants.latest_request(&grant, &name) == Some(number)) {
+            if let Some(connection) = self.connections.get_mut(id) {
+                // With a date from before the stall, it would lose again.
+                connection.predates_stall = false;
+            }
             let request = self.publish(id, &grant, &name, &text);
             self.add_part(id, call, request, None);
         }
