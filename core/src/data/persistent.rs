@@ -12,7 +12,7 @@ use crate::cluster::exchange::{OwnerLimit, Removal};
 use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
 use crate::history::Cause;
 use crate::machine::Now;
-use crate::model::names::{DataInfoId, Name, RegisterId};
+use crate::model::names::{DataInfoId, Name, NodeCore, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
 use crate::protocol::nacos::Instance;
 
@@ -284,7 +284,10 @@ impl<T: Topology> PersistentWriter<'_, T> {
         let Some(datum) = self.0.state.datums.get(service) else {
             return false;
         };
-        let spared = home_that_is_ahead(datum, id);
+        let spared = home_that_is_ahead(datum, id).filter(|&home| {
+            let sender = NodeCore { node: home.node, core: home.connect_id.core };
+            self.0.topology.session_of(home, sender).is_some()
+        });
         let holders: Vec<_> = datum
             .claims_to(id)
             .filter(|it| is_persistent(it) && Some(it.holder) != spared)
@@ -366,8 +369,10 @@ fn newest_claim<'a>(datum: &'a Datum, id: &RegisterId) -> Option<&'a Arc<Publish
 /// a new registration before the owner applies that removal, so it decides itself when its claim ends.
 fn home_that_is_ahead(datum: &Datum, id: &RegisterId) -> Option<Holder> {
     let own = datum.claims_to(id).find(|it| it.holder == Holder::OWNER)?;
+    let values_of =
+        |claim: &Publisher| instance_of(claim).map(|it| Instance { healthy: true, ..it });
     newest_claim(datum, id)
-        .filter(|it| !it.awaits_client() && it.boxes != own.boxes)
+        .filter(|it| !it.awaits_client() && values_of(it) != values_of(own))
         .map(|it| it.holder)
 }
 
