@@ -440,7 +440,9 @@ impl Machine for Membership {
             }
             Event::LeaseRenewed { node, incarnation } => {
                 self.leader.leases.renew(now.monotonic, node, incarnation);
-                is_news = self.slots.on_lease_renewed(node);
+                let is_listed =
+                    self.state().node(node).is_some_and(|it| it.incarnation == incarnation);
+                is_news = is_listed && self.slots.on_lease_renewed(node);
             }
             Event::Report(node, report) => is_news = self.leader.board.record(time, node, report),
             Event::Summary(node, summary) if self.leader() == Some(node) => {

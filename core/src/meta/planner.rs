@@ -166,8 +166,8 @@ impl Planner {
         !slots.is_empty()
     }
 
-    /// A slot gives up its first replica only right after its owner has renewed its lease. The owner may
-    /// otherwise have failed unnoticed, and then that replica is the last copy. Returns whether anything is
+    /// A slot gives up its last replicas only right after its owner has renewed its lease. The owner may
+    /// otherwise have failed unnoticed, and then they are the only copies. Returns whether anything is
     /// left of the change.
     fn keep_safe_releases(&mut self, table: &SlotTable, change: &mut TableChange) -> bool {
         let TableChange::Release { node, slots } = change else {
@@ -175,7 +175,7 @@ impl Planner {
         };
         slots.retain(|&slot| {
             let row = table.row(slot);
-            let is_safe = row.first_replica != Some(*node)
+            let is_safe = row.first_replica.is_some_and(|it| it != *node)
                 || self.leader == Some(row.owner)
                 || self.live_owners.contains(&row.owner);
             if !is_safe {

@@ -132,6 +132,7 @@ impl Health {
     /// Whether this node is a member, and takes clients, although its links to another keep failing.
     pub(super) fn delays_registrations(&self, turn: &Turn<'_>) -> bool {
         turn.is_member()
+            && turn.me.roles.session
             && matches!(self.problem, Some(Problem::LinksDown(_)))
             && !self.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER).is_empty()
     }
