@@ -650,7 +650,7 @@ omitted! {
     success_awaits_owner: SuccessAwaitsOwner at 16,
     foreign_cluster_reported: ForeignClusterReported at 19,
     copies_recorded: CopiesRecorded at 67,
-    resumed_at_same_point: ResumedAtSamePoint at 45,
+    resumed_at_same_point: ResumedAtSamePoint at 1040,
     leaves_last: LeavesLast at 269,
 }
 

@@ -144,8 +144,11 @@ impl SimWorld {
     pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
         // The other current copy may also have failed so recently that the leader does not know.
         let is_lost = |node| node == removed || self.processes[node_index(node)].is_none();
-        let lost =
-            self.slots_where(|row| is_lost(row.owner) && row.first_replica.is_some_and(is_lost));
+        let lost = self.slots_where(|row| {
+            is_lost(row.owner)
+                && row.first_replica.is_some_and(is_lost)
+                && (row.owner == removed || row.first_replica == Some(removed))
+        });
         if !lost.is_empty() {
             self.note_loss_of_only_copy(&lost);
             self.forget_history(&lost);

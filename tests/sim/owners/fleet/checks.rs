@@ -192,7 +192,7 @@ impl SimWorld {
             let must_stay = provider.is_wanted()
                 && previous.healthy(other) >= Some(provider.wanted_from)
                 && provider.overridden_at.is_none()
-                && !self.is_unconfirmed_in_copy(other, &previous)
+                && !self.is_unconfirmed_in_copy(other, &previous, list)
                 && provider.excused_until < self.now.monotonic;
             if must_stay && list.healthy(other).is_none() {
                 self.report(format!("a living {:?} instance is dropped: a{other} for a{app}, {previous:?} to {list:?}", SDKS[other]));

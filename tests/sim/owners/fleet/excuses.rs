@@ -146,10 +146,18 @@ impl SimWorld {
     }
 
     /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.
-    pub(super) fn is_unconfirmed_in_copy(&self, app: usize, list: &InstanceList) -> bool {
+    pub(super) fn is_unconfirmed_in_copy(
+        &self,
+        app: usize,
+        list: &InstanceList,
+        next: &InstanceList,
+    ) -> bool {
+        // The lowest bits of a version are those of its owner's epoch.
+        let has_new_owner = list.version.number() % 8 != next.version.number() % 8;
         let provider = &self.fleet.apps[app].provider;
         let mut cores = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        SDKS[app] != Sdk::Persistent
+        has_new_owner
+            && SDKS[app] != Sdk::Persistent
             && provider.acknowledged < provider.wanted_from
             && cores.any(|it| it.engine.observer.copied_versions.contains(&list.version))
     }

@@ -67,7 +67,9 @@ impl SimWorld {
         let is_confirmed = one.grpc.wire.is_some() && one.grpc.confirmed > 0;
         state.has_reached_cluster |= is_listed;
         state.is_stranded = process.is_some_and(|it| it.cluster != self.meta.cluster)
-            || is_confirmed && !state.has_reached_cluster
+            || is_confirmed
+                && !state.has_reached_cluster
+                && process.is_some_and(|it| it.degraded.is_some())
             || state.is_stranded && (!is_complete || process.is_none());
         if state.is_stranded {
             state.stranded_at = Some(self.now.monotonic);
