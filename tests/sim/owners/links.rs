@@ -271,7 +271,6 @@ impl SimWorld {
         to: NodeId,
         message: &LeaseMessage,
     ) -> bool {
-        self.note_lease_message(message, false);
         let link = self.links.get(from, core, node_index(to));
         let is_up = link.is_up() && link.target.is_some_and(|(id, _)| id == to);
         let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
@@ -286,6 +285,9 @@ impl SimWorld {
                 lease: Some(Box::new(decoded)),
             };
             self.links.push((from, core, node_index(to)), item);
+        }
+        if !is_dropped {
+            self.note_lease_message(message, false);
         }
         is_up
     }
