@@ -285,3 +285,8 @@ fn a_provider_stays_listed_while_its_next_node_has_broken_links() {
 fn go_takes_a_change_after_a_refresh_by_a_clock_that_was_ahead() {
     soak_seeds_hold(&[36_016_692]);
 }
+
+#[test]
+fn a_restarted_leader_keeps_the_number_of_copies_while_a_meta_node_is_absent() {
+    soak_seeds_hold(&[38_007_896]);
+}

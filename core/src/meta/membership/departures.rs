@@ -191,9 +191,17 @@ impl Departures {
         }
     }
 
-    /// The nodes that have left recently and may return.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.recent.values().map(|departure| &departure.node)
+    /// The nodes that have left recently and may return. A process that has started from a snapshot
+    /// knows them only from the stored value.
+    pub(super) fn nodes(&self, wall_ms: u64) -> impl Iterator<Item = &NodeRecord> {
+        let stored = self
+            .absent
+            .iter()
+            .filter(move |it| {
+                Duration::from_millis(wall_ms.saturating_sub(it.since_ms)) < limits::REFILL_AFTER
+            })
+            .map(|it| &it.node);
+        self.recent.values().map(|departure| &departure.node).chain(stored)
     }
 
     /// The stored nodes that are expected back.

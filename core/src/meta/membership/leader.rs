@@ -184,7 +184,7 @@ impl Leader {
             let (highest, recorded) =
                 (values.iter().max().copied(), setting.recorded(state.settings()));
             let is_agreed = values.iter().all(|value| Some(*value) == highest)
-                && !departures.nodes().any(|node| setting.concerns(node.roles));
+                && !departures.nodes(turn.wall_ms).any(|node| setting.concerns(node.roles));
             let agreement = self.agreements.entry(setting).or_default();
             agreement.update(turn.time, is_agreed && highest.is_some() && highest != recorded);
             if recorded.is_none() || agreement.has_lasted(turn.time, limits::SETTING_CHANGE_DELAY) {
