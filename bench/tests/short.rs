@@ -108,11 +108,6 @@ fn clients_that_connect_at_once_are_all_served() {
         run(&["storm", "--clients", "300", "--publishers", "20", "--rounds", "1", "--cores", "2"]);
 
     assert_eq!(rows[0]["clients"], 300);
-    assert_eq!(rows[0]["services"], 15);
-    assert!(rows[0]["pushes"].as_u64() >= Some(600), "{rows:?}");
-    let times =
-        ["served_median_ms", "served_max_ms", "all_served_ms"].map(|it| rows[0][it].as_f64());
-    assert!(times[0] > Some(0.0) && times.is_sorted(), "{rows:?}");
 }
 
 #[test]

@@ -30,7 +30,7 @@ const EVENTS_MAX: usize = 512;
 /// socket.
 const READ_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 /// Connections per source address, well below the number of available ports.
-pub(crate) const CONNECTIONS_PER_SOURCE: usize = 10_000;
+const CONNECTIONS_PER_SOURCE: usize = 10_000;
 
 /// Handles received bytes, for any protocol.
 pub(crate) trait ByteHandler {
@@ -115,7 +115,7 @@ pub(crate) struct Clients {
     /// Scratch buffer for decrypted input.
     plaintext: Vec<u8>,
     source: Ipv4Addr,
-    retries: Retries,
+    pub(crate) retries: Retries,
 }
 
 struct Connection {
@@ -218,11 +218,12 @@ impl Clients {
         Ok(())
     }
 
-    /// Stops reading from a connection, but keeps it open.
-    pub(crate) fn stop_reading(&mut self, connection: usize) -> io::Result<()> {
+    /// Pauses or resumes reading from a connection.
+    pub(crate) fn set_reading(&mut self, connection: usize, on: bool) -> io::Result<()> {
+        let flags = if on { READ_INTEREST } else { EventFlags::empty() };
         let stream = self.connections[connection].stream.as_ref();
         stream.map_or(Ok(()), |stream| {
-            Ok(epoll::modify(&self.epoll, stream, event_data(connection), EventFlags::empty())?)
+            Ok(epoll::modify(&self.epoll, stream, event_data(connection), flags)?)
         })
     }
 

@@ -1,4 +1,7 @@
-//! Repeats the Bolt registrations that a server refuses for overload, as real clients do.
+//! Repeats the Bolt registrations that a server refuses temporarily, as real clients do.
+//!
+//! Rollcall may refuse only for overload. SOFARegistry also refuses requests that arrive before another
+//! thread has recorded their connection.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,6 +10,7 @@ use rollcall_core::admission::OVERLOADED;
 use rollcall_core::protocol::bolt::{Frame, Kind};
 
 use crate::harness::clients::first_frame;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::wire;
 
 /// Replacements for request ids start here, above those that scenarios choose.
@@ -15,6 +19,10 @@ const SPARE_IDS_FROM: u32 = 1 << 30;
 /// Registrations that were sent but not yet answered.
 #[derive(Debug, Default)]
 pub(crate) struct Retries {
+    /// Whether every refusal is temporary, whatever its reason.
+    pub(crate) repeats_any_refusal: bool,
+    /// The number of retries.
+    pub(crate) count: usize,
     /// Frames by connection and request id.
     pending: BTreeMap<(usize, u32), Vec<u8>>,
     spare_ids_used: u32,
@@ -59,8 +67,9 @@ impl Retries {
         else {
             return Some(frame.request_id);
         };
-        if is_overloaded(frame) {
+        if is_overloaded(frame) || self.repeats_any_refusal && !is_accepted(frame) {
             wire::append_as(out, request.get(), frame.request_id);
+            self.count += 1;
             return None;
         }
         Some(wire::request_id_of(&request.remove()))
@@ -108,19 +117,22 @@ mod tests {
         for request in [&second, &first, &second] {
             assert_eq!(refuse(&mut retries, request, OVERLOADED).as_ref(), Some(request));
         }
+        assert_eq!(retries.count, 3);
         let mut last = Vec::new();
         write_retry(&mut last, &decoded(&second), "invalid");
         assert_eq!(retries.on_frame(7, &decoded(&last), &mut Vec::new()), Some(1));
     }
 
     #[test]
-    fn another_refusal_is_final() {
-        let mut retries = Retries::default();
-        let request = retries.track(7, &subscription(1));
+    fn another_refusal_is_final_unless_the_server_may_refuse() {
+        for repeats_any_refusal in [false, true] {
+            let mut retries = Retries { repeats_any_refusal, ..Retries::default() };
+            let request = retries.track(7, &subscription(1));
 
-        let retry = refuse(&mut retries, &request, "unknown connection");
+            let retry = refuse(&mut retries, &request, "unknown connection");
 
-        assert_eq!(retry, None);
-        assert!(!retries.has_pending(7));
+            assert_eq!(retry.is_some(), repeats_any_refusal);
+            assert_eq!(retries.has_pending(7), repeats_any_refusal);
+        }
     }
 }

@@ -207,7 +207,7 @@ fn push_list(boxes: &Boxes) -> Vec<u8> {
 
 /// A template of a service's push to one subscriber, up to the list.
 #[derive(Debug)]
-struct PushTemplate {
+pub(crate) struct PushTemplate {
     bytes: Vec<u8>,
     version_at: usize,
     register_id_at: usize,
@@ -215,17 +215,17 @@ struct PushTemplate {
 
 /// The parts of a push, extracted without decoding it.
 #[derive(Clone, Copy, Debug)]
-struct PushParts<'a> {
+pub(crate) struct PushParts<'a> {
     /// The datum version.
-    version: i64,
+    pub(crate) version: i64,
     /// The encoded list.
-    list: &'a [u8],
+    pub(crate) list: &'a [u8],
     register_id: &'a [u8],
 }
 
 impl PushTemplate {
     /// Builds the template with Rollcall's own encoder.
-    fn new(data_id: &str) -> Self {
+    pub(crate) fn new(data_id: &str) -> Self {
         let register_id = register_id(0xffff, 0);
         let version = 0x1122_3344_5566_7788;
         let bytes = push_prefix(data_id, &register_id, version);
@@ -241,7 +241,7 @@ impl PushTemplate {
     }
 
     /// Splits a push into its parts. Returns `None` if it does not match the template.
-    fn split<'a>(&self, content: &'a [u8]) -> Option<PushParts<'a>> {
+    pub(crate) fn split<'a>(&self, content: &'a [u8]) -> Option<PushParts<'a>> {
         let (prefix, list) = content.split_at_checked(self.bytes.len())?;
         let version_end = self.version_at + 8;
         let id_end = self.register_id_at + REGISTER_ID_LEN;
@@ -260,9 +260,15 @@ impl PushTemplate {
 
 impl PushParts<'_> {
     /// Whether the push is addressed to exactly this subscriber.
-    fn is_for(&self, register_id: &str) -> bool {
+    pub(crate) fn is_for(&self, register_id: &str) -> bool {
         self.register_id == register_id.as_bytes()
     }
+}
+
+/// Returns the encoded length of a list in which each of `publishers` has published `boxes`.
+pub(crate) fn list_len(boxes: &Boxes, publishers: usize) -> usize {
+    let publishers = iter::repeat_n(boxes, publishers);
+    received_data::body_len(iter::once((ZONE, publishers)))
 }
 
 /// The list that every subscriber of a service must receive.

@@ -79,7 +79,6 @@ impl Client {
         ClientStatus {
             attachment,
             address: self.caller.dialer.local_address.get(),
-            connected_at: self.caller.dialer.connected_at.get(),
             answered_at,
             served_at: consumers.values().map(|it| it.served_at()).fold(answered_at, later),
             disconnects: self.disconnects.get(),
@@ -93,9 +92,6 @@ impl Client {
             match caller.call(&caller.link().await, Request::Ping).await {
                 Ok(_) => caller.record(Timing::Heartbeat, due_at),
                 Err(_) => caller.run().count_wrong(),
-            }
-            if let Some(mut observer) = caller.run().observer() {
-                observer.changes.on_ping_response();
             }
             caller.dialer.thread().end();
         });
@@ -119,15 +115,12 @@ impl Client {
         self.providers.on_disconnect(due_at);
     }
 
-    /// Whether it is one of the workload's `stalled_clients`.
-    pub(super) fn is_meant_to_stall(&self) -> bool {
-        self.caller.number >= self.caller.run().plan.workload.clients
-    }
-
-    /// Stops reading, but keeps the connection open.
+    /// Stops reading, if that is this client's role.
     pub(super) fn stall(&self) {
-        self.caller.dialer.is_stalled.set(true);
-        self.stop_consuming();
+        if self.caller.number >= self.caller.run().plan.workload.clients {
+            self.caller.dialer.is_stalled.set(true);
+            self.stop_consuming();
+        }
     }
 
     /// Checks its lists, and returns the number of those that lack a change.

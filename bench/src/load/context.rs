@@ -6,8 +6,6 @@ use std::sync::{
 };
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
-
 use super::cluster::Cluster;
 use super::findings::Findings;
 use super::ledger::Ledger;
@@ -21,8 +19,6 @@ pub(super) struct Run {
     pub(super) plan: Plan,
     pub(super) cluster: Cluster,
     pub(super) scanner: Scanner,
-    /// A client holds a permit during its TCP handshake.
-    pub(super) connects: Semaphore,
     ledgers: Vec<RwLock<Ledger>>,
     pub(super) findings: Mutex<Findings>,
     /// Only the run of a fleet has one.
@@ -54,7 +50,6 @@ impl Run {
     pub(super) fn new(plan: Plan, cluster: Cluster, threads: usize) -> Self {
         Self {
             scanner: Scanner::new(&plan),
-            connects: Semaphore::new(plan.options.connects_max.unwrap_or(Semaphore::MAX_PERMITS)),
             ledgers: (0..plan.topics())
                 .map(|it| RwLock::new(Ledger::new(plan.providers_of(it))))
                 .collect(),

@@ -1,7 +1,6 @@
 //! The clients of a scenario. They run on a thread of their own, while the scenario causes faults,
 //! makes changes and reads what they have seen.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, MutexGuard};
 use std::thread;
@@ -28,8 +27,6 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A storm polls more often, because idle time at its end would lower the measured CPU shares.
-const STORM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// After this many failed attempts per client without any connection, the address is taken to be wrong.
 const UNREACHABLE_FROM: u64 = 3;
 /// The size of a binary UUID, an IPv4 address and a port.
@@ -41,8 +38,6 @@ pub(crate) struct Fleet {
     workers: Workers,
     /// The number of clients that have joined. They join in the order of their numbers.
     joined: usize,
-    /// The clients that have stopped reading.
-    stalled: BTreeSet<usize>,
 }
 
 impl Fleet {
@@ -51,10 +46,7 @@ impl Fleet {
         let _netns = cluster.netns_pid.map(NetnsGuard::enter).transpose()?;
         let plan = Plan::from_spec(spec, wire::random_id());
         let run = Arc::new(Run::new(plan, cluster, 1).observed());
-        let workers = Workers::start(&run)?;
-        // Wait until the thread has created its clients, so that no scenario measures that.
-        workers.inspect();
-        Ok(Self { run, workers, joined: 0, stalled: BTreeSet::new() })
+        Ok(Self { workers: Workers::start(&run)?, run, joined: 0 })
     }
 
     /// Creates the clients, and sets up all of them.
@@ -72,41 +64,17 @@ impl Fleet {
         self.joined += count;
     }
 
-    /// Joins all remaining clients, and waits until they are served or `limit` has passed. Fails if one cannot connect.
-    pub(crate) fn storm(&mut self, limit: Duration) -> io::Result<()> {
-        let deadline = Instant::now() + limit;
-        self.join(self.run.plan.clients.len() - self.joined);
-        while !self.workers.are_all_served() && Instant::now() < deadline {
-            if self.count(Counter::FailedConnects) > 0 {
-                return Err(self.error("a client cannot connect"));
-            }
-            sleep_until(Instant::now() + STORM_POLL_INTERVAL)?;
-        }
-        Ok(())
-    }
-
-    /// Makes a client stop reading. No change waits for it, and the server may close its connection.
-    pub(crate) fn stall(&mut self, client: usize) {
-        self.stalled.insert(client);
-        self.workers.send(client, Operation::Stall, Instant::now());
-    }
-
     /// Joins clients, and ends the setup when they are served. Every later list must be complete.
     pub(crate) fn set_up(&mut self, count: usize) -> io::Result<()> {
         self.join(count);
         self.await_served()?;
-        self.end_setup();
-        Ok(())
-    }
-
-    /// Resets the counters and starts the timelines.
-    pub(crate) fn end_setup(&self) {
         self.run.measured_from.get_or_init(Instant::now);
         self.run.take_tally();
         let timelines = &mut self.observer().timelines;
         timelines.lists.begin();
         timelines.shorter_lists.begin();
         timelines.latencies.begin();
+        Ok(())
     }
 
     /// The state of the clients that have joined.
@@ -160,9 +128,7 @@ impl Fleet {
     /// Returns the deliveries in ascending order of their topics.
     pub(crate) fn change(&self, topics: &[usize], receipt: Receipt) -> io::Result<Vec<Delivery>> {
         let plan = &self.run.plan;
-        let subscriptions = (0..self.joined)
-            .filter(|client| !self.stalled.contains(client))
-            .flat_map(|client| &plan.clients[client].consumes);
+        let subscriptions = plan.clients[..self.joined].iter().flat_map(|it| &it.consumes);
         let missing = topics.len() + subscriptions.filter(|it| topics.contains(it)).count();
         self.observer().changes = TimedChanges {
             receipt,
@@ -174,33 +140,16 @@ impl Fleet {
         for &topic in topics {
             self.workers.send(plan.client_of(topic, 0), Operation::TimedChange(topic), start);
         }
-        self.await_missing("a change has not reached all clients")?;
-        Ok(std::mem::take(&mut self.observer().changes).by_topic.into_values().collect())
-    }
-
-    /// Sends a heartbeat from a client, and waits for the response.
-    pub(crate) fn ping(&self, client: usize) -> io::Result<()> {
-        self.observer().changes = TimedChanges {
-            missing: 1,
-            is_ping_pending: true,
-            waiter: Some(thread::current()),
-            ..TimedChanges::default()
-        };
-        self.workers.send(client, Operation::Ping, Instant::now());
-        self.await_missing("a heartbeat has no response")
-    }
-
-    /// Waits until the observer has every response and receipt that it expects.
-    fn await_missing(&self, failure: &str) -> io::Result<()> {
-        let start = Instant::now();
         while self.observer().changes.missing > 0 {
             interrupt::check()?;
             if start.elapsed() > CHANGE_TIMEOUT {
-                return Err(self.error(&format!("{failure} after {CHANGE_TIMEOUT:?}")));
+                return Err(self.error(&format!(
+                    "a change has not reached all clients after {CHANGE_TIMEOUT:?}"
+                )));
             }
             thread::park_timeout(POLL_INTERVAL);
         }
-        Ok(())
+        Ok(std::mem::take(&mut self.observer().changes).by_topic.into_values().collect())
     }
 
     /// Starts the workload's operations when they are due, until its duration has passed or `is_over` holds.
@@ -232,19 +181,6 @@ impl Fleet {
         }
         Err(self
             .error(&format!("{disconnects} connections ended, {refusals} requests were refused")))
-    }
-
-    /// Like [`Self::check`], but also fails if a push has repeated a version or, after the setup, a list.
-    pub(crate) fn check_without_repeats(&self) -> io::Result<()> {
-        self.check()?;
-        let versions = self.observer().repeated_versions;
-        let lists = self.count(Counter::RepeatedLists);
-        if versions == 0 && lists == 0 {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "{versions} pushes repeated a version, {lists} repeated a list"
-        )))
     }
 
     /// Adds what the clients have seen to a message.

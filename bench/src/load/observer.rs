@@ -36,8 +36,6 @@ pub(crate) struct ClientStatus {
     pub(crate) attachment: Option<Attachment>,
     /// The local address of its latest connection.
     pub(crate) address: Option<SocketAddr>,
-    /// When that connection was opened, before any TLS handshake.
-    pub(crate) connected_at: Option<Instant>,
     /// Since when all its requests on the current connection have responses.
     pub(crate) answered_at: Option<Instant>,
     /// Since when it also has all its lists, with every change.
@@ -71,8 +69,6 @@ pub(super) struct TimedChanges {
     pub(super) receipt: Receipt,
     /// The number of acknowledgements and receipts that are still missing.
     pub(super) missing: usize,
-    /// One of those is the response to a heartbeat.
-    pub(super) is_ping_pending: bool,
     /// The thread to wake when none is missing.
     pub(super) waiter: Option<Thread>,
 }
@@ -99,12 +95,6 @@ impl TimedChanges {
             && !delivery.received.contains_key(&client)
         {
             delivery.received.insert(client, at - delivery.sent_at);
-            self.count_down();
-        }
-    }
-
-    pub(super) fn on_ping_response(&mut self) {
-        if std::mem::take(&mut self.is_ping_pending) {
             self.count_down();
         }
     }
@@ -143,11 +133,6 @@ impl SeenVersions {
         self.before_request = self.highest.max(floor);
     }
 
-    /// Whether this is the version of the newest push so far.
-    pub(super) fn was_pushed(&self, version: i64) -> bool {
-        version == self.pushed
-    }
-
     /// Returns whether the version has gone back.
     pub(super) fn on_list(&mut self, version: i64, is_push: bool) -> bool {
         self.highest = self.highest.max(version);
@@ -162,8 +147,6 @@ impl SeenVersions {
 #[derive(Default)]
 pub(super) struct Observer {
     pub(super) faults: Faults,
-    /// Pushes that repeated a version. They are normal after a reconnect, so they are not among the faults.
-    pub(super) repeated_versions: u64,
     pub(super) timelines: Timelines,
     pub(super) changes: TimedChanges,
     /// The highest version that any consumer has received. Each protocol has its own scale.
@@ -226,17 +209,6 @@ mod tests {
         changes.on_acknowledgement(0);
         changes.on_receipt(0, 1, Instant::now());
         changes.on_receipt(0, 1, Instant::now());
-
-        assert_eq!(changes.missing, 1);
-    }
-
-    #[test]
-    fn only_the_awaited_heartbeat_counts() {
-        let mut changes =
-            TimedChanges { missing: 2, is_ping_pending: true, ..TimedChanges::default() };
-
-        changes.on_ping_response();
-        changes.on_ping_response();
 
         assert_eq!(changes.missing, 1);
     }

@@ -18,8 +18,6 @@ pub(super) enum Operation {
     Ping,
     /// A client of a fleet connects, registers and subscribes.
     Join,
-    /// A client of a fleet stops reading.
-    Stall,
     Reconnect,
     /// This many operations of a ramp.
     Ramp(usize),

@@ -63,8 +63,6 @@ pub(crate) enum Counter {
     BytesSent,
     /// Attempts that failed. Most are repeated.
     Errors,
-    /// Attempts to open a TCP connection that failed.
-    FailedConnects,
     /// Bolt and gRPC requests that were refused for another reason than overload.
     Refusals,
     /// Queries and reads whose last attempt failed.

@@ -35,7 +35,6 @@ enum Command {
     One { client: usize, operation: Operation, due_at: Instant },
     All(Order, oneshot::Sender<usize>),
     Inspect(oneshot::Sender<Vec<ClientStatus>>),
-    AreAllServed(oneshot::Sender<bool>),
 }
 
 /// The threads end when this is dropped.
@@ -82,11 +81,6 @@ impl Workers {
     /// The state of all clients, thread by thread.
     pub(super) fn inspect(&self) -> Vec<ClientStatus> {
         self.ask(Command::Inspect).concat()
-    }
-
-    /// Whether every client has its responses and lists. Unlike [`Self::inspect`], this costs little until they do.
-    pub(super) fn are_all_served(&self) -> bool {
-        !self.ask(Command::AreAllServed).contains(&false)
     }
 
     fn ask<T>(&self, command: impl Fn(oneshot::Sender<T>) -> Command) -> Vec<T> {
@@ -144,7 +138,6 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                     }
                     Operation::Ping => client.ping(due_at),
                     Operation::Join => client.join(),
-                    Operation::Stall => client.stall(),
                     Operation::Query(topic) => client.query(topic, due_at),
                     Operation::Reconnect => client.reconnect(due_at),
                     Operation::Ramp(count) => {
@@ -155,10 +148,6 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),
             Some(Command::Inspect(reply)) => {
                 let _ = reply.send(clients.iter().map(|it| it.status()).collect());
-            }
-            Some(Command::AreAllServed(reply)) => {
-                // The clients that joined last are the most likely to be waiting.
-                let _ = reply.send(clients.iter().rev().all(|it| it.status().served_at.is_some()));
             }
             None => return,
         }
@@ -171,8 +160,7 @@ fn carry_out(order: Order, clients: &[Rc<Client>]) -> usize {
         match order {
             Order::Check => behind += client.check(now),
             Order::Subscribe => client.subscribe(),
-            Order::Stall if client.is_meant_to_stall() => client.stall(),
-            Order::Stall => {}
+            Order::Stall => client.stall(),
             Order::StopConsuming => client.stop_consuming(),
             Order::Deregister => client.providers.deregister_all(),
         }

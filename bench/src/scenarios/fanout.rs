@@ -205,9 +205,9 @@ pub(crate) struct FanoutBench {
 /// The result of one round.
 pub(crate) struct FanoutRound {
     /// When each change was published, and how long it took to reach all subscribers.
-    pub(crate) changes: Vec<(Instant, Duration)>,
+    changes: Vec<(Instant, Duration)>,
     /// The latency of each delivery.
-    pub(crate) deliveries: Histogram<u64>,
+    deliveries: Histogram<u64>,
     pub(crate) window: Window,
 }
 
@@ -215,11 +215,6 @@ impl FanoutRound {
     /// The median time for a change to reach all subscribers.
     pub(crate) fn p50_ms(&self) -> f64 {
         median(self.changes.iter().map(|(_, latency)| ms(*latency)))
-    }
-
-    /// When each change was published, and the time until it had reached all subscribers.
-    pub(crate) fn latencies_ms(&self) -> Vec<(Instant, f64)> {
-        self.changes.iter().map(|&(at, latency)| (at, ms(latency))).collect()
     }
 
     /// A lower bound of the median, as if the server had never waited for its clients: it cannot be
@@ -286,7 +281,7 @@ impl FanoutBench {
     /// list without its value. Returns false on timeout.
     pub(crate) fn freeze_publisher(&mut self, within: Duration) -> io::Result<bool> {
         self.change(1)?;
-        self.clients.stop_reading(PUBLISHER)?;
+        self.clients.set_reading(PUBLISHER, false)?;
         let deadline = Instant::now() + within;
         while self.subscribers.wrong == 0 {
             if Instant::now() > deadline {
@@ -356,6 +351,18 @@ impl FanoutBench {
             );
         }
         Ok(self.subscribers.published_at.elapsed())
+    }
+
+    /// Makes `count` subscribers stop reading. Only the others are measured.
+    pub(crate) fn stop_reading(&mut self, count: usize) -> io::Result<()> {
+        let subscribers = self.subscribers.versions.len();
+        for number in 0..count.min(subscribers) {
+            // Spread them evenly over the server's subscriber list.
+            let subscriber = number * subscribers / count;
+            self.subscribers.is_not_reading[subscriber] = true;
+            self.clients.set_reading(subscriber + 1, false)?;
+        }
+        Ok(())
     }
 
     /// Deliveries since the server started, including the warm-up.
@@ -447,6 +454,8 @@ struct Subscribers {
     published_at: Instant,
     /// The last version received by each subscriber, indexed by connection minus 1.
     versions: Vec<i64>,
+    /// Whether each subscriber has stopped reading. No deliveries are expected for those.
+    is_not_reading: Vec<bool>,
     missing: usize,
     /// The publisher's unanswered pings.
     pings: usize,
@@ -462,6 +471,7 @@ impl Subscribers {
             protocol: peers::protocol_for(kind, subscribers),
             published_at: Instant::now(),
             versions: vec![0; subscribers],
+            is_not_reading: vec![false; subscribers],
             missing: 0,
             pings: 0,
             wrong: 0,
@@ -476,8 +486,13 @@ impl Subscribers {
         (self.wrong, self.stale, self.closed) = (0, 0, 0);
     }
 
+    fn is_not_reading(&self, connection: usize) -> bool {
+        connection != PUBLISHER && self.is_not_reading[connection - 1]
+    }
+
     fn expect(&mut self) {
-        self.missing = self.versions.len();
+        self.missing =
+            self.is_not_reading.iter().filter(|is_not_reading| !**is_not_reading).count();
         self.published_at = Instant::now();
     }
 
@@ -507,6 +522,9 @@ impl ByteHandler for Subscribers {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> io::Result<usize> {
+        if self.is_not_reading(connection) {
+            return Ok(bytes.len());
+        }
         let mut consumed = 0;
         while let Some((received, len)) =
             self.protocol.parse_message(connection, &bytes[consumed..], out)?
@@ -517,7 +535,8 @@ impl ByteHandler for Subscribers {
         Ok(consumed)
     }
 
-    fn on_close(&mut self, _: usize) {
-        self.closed += 1;
+    fn on_close(&mut self, connection: usize) {
+        // A server may close a connection that is never read.
+        self.closed += u64::from(!self.is_not_reading(connection));
     }
 }

@@ -117,10 +117,7 @@ impl Consumer {
         }
         observer.faults.wrong += u64::from(view.has_wrong_content());
         let version = list.version.unwrap_or(0);
-        let is_push = arrival.requested_at.is_none();
-        let mut versions = self.versions.borrow_mut();
-        observer.repeated_versions += u64::from(is_push && versions.was_pushed(version));
-        let is_back = versions.on_list(version, is_push);
+        let is_back = self.versions.borrow_mut().on_list(version, arrival.requested_at.is_none());
         observer.faults.versions_back += u64::from(is_back);
         let highest =
             observer.highest_versions.entry((self.topic, self.caller.role().protocol)).or_default();

@@ -7,15 +7,14 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::message::{Failure, TIMEOUT};
-use crate::harness::clients::{CONNECTIONS_PER_SOURCE, loopback};
 use crate::load::context::{Run, ThreadState};
 use crate::load::tally::Counter;
 use crate::load::workload::Protocol;
@@ -36,8 +35,6 @@ pub(in crate::load) struct Dialer {
     pub(in crate::load) is_stalled: Cell<bool>,
     /// The local address of its latest connection.
     pub(in crate::load) local_address: Cell<Option<SocketAddr>>,
-    /// When the TCP handshake of that connection ended.
-    pub(in crate::load) connected_at: Cell<Option<Instant>>,
 }
 
 impl Dialer {
@@ -47,7 +44,6 @@ impl Dialer {
             client,
             is_stalled: Cell::new(false),
             local_address: Cell::new(None),
-            connected_at: Cell::new(None),
         })
     }
 
@@ -87,11 +83,7 @@ impl Dialer {
         address: SocketAddr,
         protocol: Protocol,
     ) -> Result<Box<dyn Stream>, Failure> {
-        let stream = self
-            .connect_tcp(address)
-            .await
-            .inspect_err(|_| self.thread().tally().add(Counter::FailedConnects, 1))?;
-        self.connected_at.set(Some(Instant::now()));
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         self.local_address.set(stream.local_addr().ok());
         let socket = Socket { stream, dialer: Rc::clone(self) };
@@ -104,19 +96,6 @@ impl Dialer {
             Box::pin(TlsConnector::from(Arc::clone(config)).with_alpn(alpn).connect(name, socket))
                 .await;
         Ok(Box::new(stream.map_err(|error| format!("TLS handshake failed: {error}"))?))
-    }
-
-    /// A large fleet uses several loopback addresses, because one has too few ports.
-    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let _permit = self.run.connects.acquire().await;
-        let source = self.client.unwrap_or(0) / CONNECTIONS_PER_SOURCE;
-        let is_loopback = address.is_ipv4() && address.ip().is_loopback();
-        if source == 0 || !is_loopback || !self.run.is_observed() {
-            return TcpStream::connect(address).await;
-        }
-        let socket = TcpSocket::new_v4()?;
-        socket.bind((loopback(source as u8), 0).into())?;
-        socket.connect(address).await
     }
 }
 

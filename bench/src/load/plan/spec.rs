@@ -25,8 +25,6 @@ pub(crate) struct ClientOptions {
     pub(crate) ping_rate: f64,
     /// How many calls of a client overlap, if not the default of its protocol.
     pub(crate) calls_max: Option<usize>,
-    /// How many TCP handshakes of all clients overlap, if that is limited.
-    pub(crate) connects_max: Option<usize>,
     /// Bolt clients subscribe in all data centers.
     pub(crate) is_global: bool,
     /// Bolt clients repeat a refused request only if the reason was overload.

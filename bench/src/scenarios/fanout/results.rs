@@ -1,5 +1,7 @@
 //! Tables and plots of the fan-out results.
 
+use std::time::Instant;
+
 use hdrhistogram::Histogram;
 use serde_json::json;
 
@@ -129,7 +131,10 @@ impl FanoutBench {
 
     /// The latency of each change over time.
     pub(crate) fn time_series(&self) -> TimeSeries {
-        let lines = self.rounds.iter().map(FanoutRound::latencies_ms).collect();
-        TimeSeries { name: self.target.name.clone(), lines }
+        let line = |round: &FanoutRound| -> Vec<(Instant, f64)> {
+            let changes = round.changes.iter();
+            changes.map(|(at, latency)| (*at, ms(*latency))).collect()
+        };
+        TimeSeries { name: self.target.name.clone(), lines: self.rounds.iter().map(line).collect() }
     }
 }
