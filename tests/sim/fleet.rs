@@ -290,3 +290,8 @@ fn go_takes_a_change_after_a_refresh_by_a_clock_that_was_ahead() {
 fn a_restarted_leader_keeps_the_number_of_copies_while_a_meta_node_is_absent() {
     soak_seeds_hold(&[38_007_896]);
 }
+
+#[test]
+fn the_successor_of_a_deposed_owner_keeps_all_lists_right() {
+    soak_seeds_hold(&[36_008_181, 37_005_755, 39_000_729, 39_010_585]);
+}

@@ -16,6 +16,7 @@ pub(crate) mod churn;
 mod clients;
 mod control;
 mod cores;
+mod deposed;
 mod exemptions;
 mod faults;
 mod fleet;

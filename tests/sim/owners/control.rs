@@ -227,7 +227,7 @@ impl SimWorld {
             Action::Log(Notice::RemovingUnresponsive(peer)) => self.check_removal(&peer),
             Action::Log(Notice::RemovingUnreachable(peer)) => {
                 self.check_removal(&peer);
-                self.forget_history_if_sacrificed(peer.id);
+                self.note_sacrificed_slots(peer.id);
             }
             Action::SetLoad(signs) => self.broadcast(node, || ToCore::Load(signs)),
             Action::SetCutOff(it) => self.broadcast(node, || ToCore::CutOff(it)),

@@ -4,11 +4,11 @@
 //! A fault records what it has put at risk, and when. A check then asks about one service, connection or
 //! version. No exemption switches a check off for the rest of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotRow};
+use rollcall_core::cluster::slots::{Epoch, Slot, SlotRow};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
@@ -16,6 +16,7 @@ use rollcall_core::model::version::DatumVersion;
 
 use super::NODES_MAX;
 use super::clients::ClusterConnection;
+use super::deposed::LostLists;
 use super::invariants::PublisherId;
 use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
@@ -48,8 +49,11 @@ pub(super) struct Exemptions {
     pub(super) only_copy_removed_at: [Instant; SERVICES],
     /// The subscriptions whose session had the last list of a lost slot: subscriber, service and connection.
     pub(super) last_witnesses: Vec<(usize, usize, Option<ClusterConnection>)>,
-    /// The slots that have had an owner on both sides of a partition, since the cluster was last stable.
-    split_slots: Vec<Slot>,
+    /// The owners that were deposed since the cluster was last stable, and their lists.
+    pub(super) deposed_owners: BTreeSet<(Slot, Epoch)>,
+    pub(super) lost_lists: Vec<LostLists>,
+    /// The versions of such lists that a client has received.
+    pub(super) lost_versions: BTreeSet<DatumVersion>,
     /// The last offer of the lease with the longest TTL has not arrived.
     pub(super) is_lease_copy_missing: bool,
     /// When each node was last reachable.
@@ -197,11 +201,12 @@ impl SimWorld {
         }
     }
 
-    /// Whether a degraded version is from a process that has exited, perhaps before it raised the owner
-    /// above it. Such a version hides the owner's list until the service changes.
+    /// Whether a version is from a deposed owner, or from a degraded process that has exited, perhaps before it raised
+    /// the owner above it. Such a version hides the owner's list until the service changes.
     pub(super) fn is_lost_version(&self, version: DatumVersion) -> bool {
         let sender = self.exemptions.degraded_senders.get(&version);
         sender.is_some_and(|&sender| self.processes.iter().flatten().all(|it| it.number != sender))
+            || self.exemptions.lost_versions.contains(&version)
     }
 
     /// Notes a time in which the resync of a session may not reach a new owner.
@@ -229,11 +234,8 @@ impl SimWorld {
     /// Forgets the lists that the next owner of a slot cannot know. Called at every tick.
     pub(super) fn review_lost_slots(&mut self) {
         self.note_split_slots();
-        if self.exemptions.split_slots.is_empty() && self.exemptions.last_witnesses.is_empty() {
+        if self.exemptions.deposed_owners.is_empty() && self.exemptions.last_witnesses.is_empty() {
             return;
-        }
-        if !self.exemptions.split_slots.is_empty() {
-            self.forget_history(&self.exemptions.split_slots.clone());
         }
         // A session drops a list with its last subscriber.
         self.exemptions.last_witnesses.retain(|&(subscriber, service, connection)| {
@@ -245,32 +247,10 @@ impl SimWorld {
             has_stayed
         });
         if self.is_stable() {
-            self.exemptions.split_slots.clear();
+            self.exemptions.deposed_owners.clear();
+            self.exemptions.lost_lists.clear();
             self.exemptions.last_witnesses.clear();
         }
-    }
-
-    /// An owner and its first replica go on serving if the leader has removed both, but cannot tell them.
-    fn note_split_slots(&mut self) {
-        let is_cut_off = |node: usize| {
-            !self.network.is_heard(node)
-                && self.is_running(node)
-                && self.meta.incarnation(self.node_ids[node]).is_none()
-        };
-        let mut split = Vec::new();
-        for node in (0..self.processes.len()).filter(|&it| is_cut_off(it)) {
-            for (slot, row) in
-                self.process(node).installed.iter().flat_map(|(table, _)| table.rows())
-            {
-                if row.owner == self.node_ids[node]
-                    && row.first_replica.map(node_index).is_some_and(is_cut_off)
-                    && !self.exemptions.split_slots.contains(&slot)
-                {
-                    split.push(slot);
-                }
-            }
-        }
-        self.exemptions.split_slots.extend(split);
     }
 
     /// Ends the exemptions whose faults are repaired, and counts the takeovers. Called once a second.

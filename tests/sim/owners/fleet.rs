@@ -179,7 +179,7 @@ struct App {
 pub(super) struct Fleet {
     random: Random,
     apps: Vec<App>,
-    services: Vec<DataInfoId>,
+    pub(super) services: Vec<DataInfoId>,
     /// The calls that have no response yet, also those that their client has given up.
     calls: BTreeMap<u64, OpenCall>,
     last_ticket: u64,

@@ -102,7 +102,7 @@ pub(super) struct SimWorld {
     /// When a node last learned that a session node had left or joined.
     pub(super) sessions_changed_at: Instant,
 
-    skews_ms: Vec<u64>,
+    pub(super) skews_ms: Vec<u64>,
     pub(super) omitted: Option<OmittedRule>,
     pub(super) planted: Option<PlantedBug>,
     pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,

@@ -102,6 +102,10 @@ impl SimWorld {
         if pushed.is_degraded() {
             return Ok(());
         }
+        if self.is_lost_list(&self.ids[service], pushed.datum_version()) {
+            self.exemptions.lost_versions.insert(pushed.datum_version());
+            return Ok(());
+        }
         let is_last = wire.is_some_and(|it| self.outage.is_at(it.node, OutageKind::LostMajority));
         self.check_durable(service, pushed, is_last && !self.outage.second.has_struck)?;
         self.check_owners_list(subscriber, service, pushed)

@@ -10,7 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
-use super::nodes::{SERVICES, SimWorld, node_index};
+use super::nodes::{SERVICES, SimWorld};
 use super::scenario::OutageKind;
 use crate::model_log::ModelConsensus;
 use crate::random::Random;
@@ -134,32 +134,9 @@ impl SimWorld {
         self.slots_where(|row| row.owner == node && row.first_replica.is_none())
     }
 
-    fn note_loss_of_only_copy(&mut self, slots: &[Slot]) {
+    pub(super) fn note_loss_of_only_copy(&mut self, slots: &[Slot]) {
         for service in self.services_in(slots) {
             self.exemptions.only_copy_removed_at[service] = self.now.monotonic;
-        }
-    }
-
-    /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
-    pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
-        // The other current copy may also have failed so recently that the leader does not know.
-        let is_lost = |node| node == removed || self.processes[node_index(node)].is_none();
-        let lost = self.slots_where(|row| {
-            is_lost(row.owner)
-                && row.first_replica.is_some_and(is_lost)
-                && (row.owner == removed || row.first_replica == Some(removed))
-        });
-        if !lost.is_empty() {
-            self.note_loss_of_only_copy(&lost);
-            self.forget_history(&lost);
-        }
-        if !self.outage.second.has_struck {
-            return;
-        }
-        let slots = self.only_copies_at(removed);
-        self.note_loss_of_only_copy(&slots);
-        if self.node_ids.iter().any(|&it| it != removed && !self.only_copies_at(it).is_empty()) {
-            self.forget_history(&slots);
         }
     }
 

@@ -141,10 +141,9 @@ impl SimWorld {
             // After a restart, versions run ahead of the clock. A healthy node cannot know how far an
             // isolated one has counted from there.
             let is_reachable = |it: &&VersionedList| {
-                !it.is_degraded()
-                    || !self.is_lost_version(it.datum_version())
-                        && it.issued_ms() + SERVES_WITHIN.as_millis() as u64
-                            <= self.now_at(node).wall_ms
+                let is_overtaken =
+                    it.issued_ms() + SERVES_WITHIN.as_millis() as u64 <= self.now_at(node).wall_ms;
+                !self.is_lost_version(it.datum_version()) && (!it.is_degraded() || is_overtaken)
             };
             let held = held.filter(is_reachable).or(subscriber.pushed.get(&one.service));
             let shown = held.and_then(|held| held.list.get(&id));

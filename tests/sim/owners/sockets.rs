@@ -7,7 +7,7 @@ use std::time::Duration;
 use rollcall_core::cluster::slots::Epoch;
 use rollcall_core::data::datum::Datum;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
+use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::bolt;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
@@ -264,7 +264,7 @@ impl SimWorld {
         if row.first_replica.is_none() && node_index(row.owner) == node {
             return None;
         }
-        self.datum_at(self.processes[node_index(row.owner)].as_ref()?, service)?;
+        self.datum_of(self.processes[node_index(row.owner)].as_ref()?, id)?;
         let newest = self.datums(service).map(|datum| datum.version().wire()).max()?;
         Some((newest, row.epoch))
     }
@@ -272,11 +272,14 @@ impl SimWorld {
     /// The copies of a service on all nodes.
     pub(super) fn datums(&self, service: usize) -> impl Iterator<Item = &Datum> {
         let processes = self.processes.iter().flatten();
-        processes.filter_map(move |process| self.datum_at(process, service))
+        processes.filter_map(move |process| self.datum_of(process, &self.ids[service]))
     }
 
-    fn datum_at<'a>(&self, process: &'a SimProcess, service: usize) -> Option<&'a Datum> {
-        let id = &self.ids[service];
+    pub(super) fn datum_of<'a>(
+        &self,
+        process: &'a SimProcess,
+        id: &DataInfoId,
+    ) -> Option<&'a Datum> {
         let core = self.scenario.slots.slot_of(id.ring_hash()).core(process.cores());
         process.workers[core.index()].engine.data().datum(id)
     }

@@ -173,6 +173,10 @@ impl SimWorld {
         if list.version.is_degraded() || process.is_none_or(|it| it.cluster != self.meta.cluster) {
             return;
         }
+        if self.is_lost_list(&self.fleet.services[list.service], list.version) {
+            self.exemptions.lost_versions.insert(list.version);
+            return;
+        }
         if self.is_spared_by_drill(from.node) {
             self.check_ended(list);
         }
@@ -327,8 +331,7 @@ impl SimWorld {
             for (other, provider) in self.fleet.apps.iter().map(|it| &it.provider).enumerate() {
                 let cached = one.consumer.cache[provider.service].as_ref();
                 let is_consumed = is_grpc || provider.service == app % SERVICES;
-                let awaits_refresh =
-                    self.now.monotonic < one.consumer.stale_until[provider.service];
+                let awaits_refresh = self.now.monotonic < one.consumer.stale_until[other];
                 if is_consumed
                     && !awaits_refresh
                     && !cached.is_some_and(|it| self.is_right(other, it, quiet_for - lag, lag))

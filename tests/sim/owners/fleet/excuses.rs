@@ -6,18 +6,16 @@
 use std::time::Duration;
 
 use rollcall_core::cluster::slots::Slot;
-use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
 use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, NodeCore};
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
 use super::lists::InstanceList;
 use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
-use crate::owners::nodes::{SimWorld, node_index};
+use crate::owners::nodes::SimWorld;
 
 /// Clocks that differ by less cannot make a refresh overtake the next change.
 const REFRESH_SKEW_MS_MIN: u64 = 8_000;
@@ -43,6 +41,20 @@ impl SimWorld {
                 self.fleet.apps[app].consumer.forget(service);
                 if self.fleet.apps[app].provider.service == service {
                     self.excuse(app);
+                }
+            }
+        }
+    }
+
+    /// Forgets the lists that only the deposed owner of a slot knows.
+    pub(in crate::owners) fn forget_lost_fleet_lists(&mut self, slot: Slot) {
+        self.forget_health(&[slot]);
+        for app in 0..self.fleet.apps.len() {
+            for service in 0..SERVICES {
+                if let Some(list) = &self.fleet.apps[app].consumer.newest[service]
+                    && self.is_lost_list(&self.fleet.services[service], list.version)
+                {
+                    self.fleet.apps[app].consumer.forget(service);
                 }
             }
         }
@@ -117,7 +129,7 @@ impl SimWorld {
         }
     }
 
-    /// Whether a lease whose next renewal may come after the grace period has just lost its home, and
+    /// Whether a lease whose next renewal may come after the grace period has just lost its node, and
     /// another node that may have had its copy, or the link for making that copy.
     fn may_lose_lease(&self, app: usize) -> bool {
         if SDKS[app] != Sdk::V1(90) || self.exited_at + self.step < self.now.monotonic {
@@ -128,21 +140,12 @@ impl SimWorld {
         if !may_lack_copy {
             return false;
         }
-        let provider = &self.fleet.apps[app].provider;
-        let subject = LeaseSubject::Provider {
-            service: self.fleet.services[provider.service].clone(),
-            name: provider.address().into(),
-        };
-        let sessions = (0..self.processes.len()).filter(|&it| self.scenario.roles_of(it).session);
-        let nodes = Vec::from_iter(
-            sessions
-                .map(|it| HomeCandidate { node: self.node_ids[it], ..HomeCandidate::default() }),
-        );
-        nodes.iter().filter(|it| self.down[node_index(it.node)].is_some()).any(|it| {
-            Homes::new(NodeCore { node: it.node, core: CoreId(0) }, 1, nodes.clone())
-                .place(&subject)
-                .is_home
-        })
+        // The fields of a lease's client are private.
+        let name = format!("{:?}", self.fleet.apps[app].provider.address());
+        let cores = self.processes.iter().flatten().flat_map(|it| &it.workers);
+        !cores
+            .flat_map(|it| it.gateway.table.lease_clients())
+            .any(|it| format!("{it:?}").contains(&name))
     }
 
     /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.
@@ -192,17 +195,20 @@ impl SimWorld {
     /// client's next node does not know that, so the SDK drops lists until the clocks have passed that date.
     pub(super) fn note_if_hidden_by_refresh(&mut self, app: usize, list: &InstanceList) {
         let App { consumer, grpc, .. } = &mut self.fleet.apps[app];
-        let skew_ms = self.scenario.clock_skew_ms_max();
-        let is_hidden = consumer.cache[list.service].as_ref().is_some_and(|cached| {
-            cached.encoded_time < list.encoded_time && list.ref_time <= cached.ref_time
-        });
-        if is_hidden
-            && SDKS[app] == Sdk::Go
-            && skew_ms >= REFRESH_SKEW_MS_MIN
-            && !grpc.go.has_stored_refresh[list.service]
+        let Some(cached) = &consumer.cache[list.service] else {
+            return;
+        };
+        let is_hidden = cached.encoded_time < list.encoded_time && list.ref_time <= cached.ref_time;
+        if !is_hidden
+            || consumer.refresh_skew_ms[list.service] < REFRESH_SKEW_MS_MIN
+            || grpc.go.has_stored_refresh[list.service]
         {
-            consumer.stale_until[list.service] =
-                self.now.monotonic + REFRESH_INTERVAL + SETTLE_TIME;
+            return;
+        }
+        for changed in
+            (0..SDKS.len()).filter(|it| cached.instances.get(it) != list.instances.get(it))
+        {
+            consumer.stale_until[changed] = self.now.monotonic + REFRESH_INTERVAL + SETTLE_TIME;
         }
     }
 }

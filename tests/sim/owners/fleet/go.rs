@@ -83,7 +83,7 @@ impl SimWorld {
         state.failed_tries = 0;
     }
 
-    pub(super) fn on_refreshed(&mut self, app: usize, list: InstanceList) {
+    pub(super) fn on_refreshed(&mut self, app: usize, node: usize, list: InstanceList) {
         let consumer = &self.fleet.apps[app].consumer;
         let cached = consumer.cache[list.service].as_ref().filter(|it| it.ref_time > 0);
         let is_stored = cached.is_none_or(|it| it.ref_time < list.ref_time);
@@ -93,7 +93,11 @@ impl SimWorld {
         {
             self.report(format!("a refresh replaces {cached:?} with the older {list:?}"));
         }
-        self.fleet.apps[app].grpc.go.has_stored_refresh[list.service] |= is_stored;
+        if is_stored {
+            let one = &mut self.fleet.apps[app];
+            one.grpc.go.has_stored_refresh[list.service] = true;
+            one.consumer.refresh_skew_ms[list.service] = self.skews_ms[node];
+        }
         self.store_list(app, list);
     }
 }

@@ -256,7 +256,9 @@ impl SimWorld {
                 one.grpc.has_registered = true;
                 self.call_grpc(call.app, CallKind::Verify(revision), call.service, Request::Query);
             }
-            CallKind::Refresh => list.into_iter().for_each(|it| self.on_refreshed(call.app, it)),
+            CallKind::Refresh => {
+                list.into_iter().for_each(|it| self.on_refreshed(call.app, call.target.node, it))
+            }
             CallKind::Resubscribe if one.sdk.is_go() => {
                 self.on_go_resubscribed(call.app, refusal);
                 list.into_iter().for_each(|it| self.store_list(call.app, it));

@@ -201,7 +201,13 @@ impl SimWorld {
             (_, _, Sdk::V1(ttl)) => Duration::from_secs(ttl) / 3,
             _ => HEARTBEAT_INTERVAL,
         };
-        let blocked_for = one.http.threads[index].blocked_for * u32::from(pause.is_zero());
+        // The cluster does not hear of a request that an isolated node has answered.
+        let is_isolated = self.processes[call.target.node]
+            .as_ref()
+            .and_then(|it| it.control.as_ref())
+            .is_some_and(|it| it.membership.is_isolated());
+        let blocked_for =
+            one.http.threads[index].blocked_for * u32::from(pause.is_zero() || is_isolated);
         one.http.threads[index] = Thread { due_at: now + pause, blocked_for, ..Thread::default() };
         if call.kind == CallKind::Write(one.provider.revision) {
             (one.http.must_write, one.provider.is_written) = (false, true);

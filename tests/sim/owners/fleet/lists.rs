@@ -7,7 +7,7 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
-use super::SERVICES;
+use super::{SDKS, SERVICES};
 use crate::owners::nodes::SimWorld;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +28,10 @@ pub(super) struct Consumer {
     pub(super) cache: [Option<InstanceList>; SERVICES],
     /// The list of an owner with the highest version so far.
     pub(super) newest: [Option<InstanceList>; SERVICES],
-    /// Until then, a list may lack a change that the SDK has dropped for a wrong clock.
-    pub(super) stale_until: [Instant; SERVICES],
+    /// How far ahead the clock was of the node that last refreshed each list.
+    pub(super) refresh_skew_ms: [u64; SERVICES],
+    /// For each instance: until when the cache may lack a change that the SDK has dropped for that clock.
+    pub(super) stale_until: [Instant; SDKS.len()],
 }
 
 impl Consumer {

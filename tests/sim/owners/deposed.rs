@@ -1,0 +1,148 @@
+//! The known limit of an owner that the leader removes although no remaining node is in sync with it. That happens when a
+//! partition also cuts off its first replica, or when a second fault has left it without one.
+//!
+//! Such a *deposed* owner serves until it learns of its removal. Its last lists and confirmations are exempt from the
+//! checks. All lists of the next owner are checked.
+
+use rollcall_core::cluster::slots::{Epoch, Slot, SlotRow};
+use rollcall_core::data::datum::Datum;
+use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_core::model::version::DatumVersion;
+
+use super::nodes::{SimWorld, node_index};
+
+/// The lowest bits of a version are those of its owner's epoch.
+const EPOCHS_IN_VERSION: u64 = 8;
+
+/// The lists of one service that only a deposed owner and its first replica have.
+pub(super) struct LostLists {
+    service: DataInfoId,
+    epoch: Epoch,
+    /// The highest version that all other copies have.
+    above: DatumVersion,
+    /// The highest version at the removal. It can be from an earlier epoch, because an unchanged list keeps its version.
+    through: DatumVersion,
+}
+
+impl LostLists {
+    fn has_issued(&self, version: DatumVersion) -> bool {
+        version <= self.through
+            || version.number() % EPOCHS_IN_VERSION == self.epoch.0 % EPOCHS_IN_VERSION
+    }
+}
+
+impl SimWorld {
+    /// Whether a list is from a deposed owner, and the next owner cannot know it.
+    pub(super) fn is_lost_list(&self, service: &DataInfoId, version: DatumVersion) -> bool {
+        self.exemptions
+            .lost_lists
+            .iter()
+            .any(|it| it.service == *service && version > it.above && it.has_issued(version))
+    }
+
+    /// Notes the slots whose last current copy the leader gives up by removing a node for its links.
+    pub(super) fn note_sacrificed_slots(&mut self, removed: NodeId) {
+        // The other current copy may have failed so recently that the leader does not know.
+        let is_lost = |node| node == removed || self.processes[node_index(node)].is_none();
+        let slots = self.slots_where(|row| match row.first_replica {
+            Some(first) => {
+                is_lost(row.owner) && is_lost(first) && [row.owner, first].contains(&removed)
+            }
+            None => row.owner == removed && self.outage.second.has_struck,
+        });
+        self.note_loss_of_only_copy(&slots);
+        for slot in slots {
+            let row = self.meta.table().expect("it has slots").row(slot).clone();
+            self.note_deposed(slot, &row);
+        }
+    }
+
+    /// An owner and its first replica go on serving if the leader has removed both, but cannot tell them.
+    pub(super) fn note_split_slots(&mut self) {
+        let is_cut_off = |node: usize| {
+            !self.network.is_heard(node)
+                && self.is_running(node)
+                && self.meta.incarnation(self.node_ids[node]).is_none()
+        };
+        let mut split = Vec::new();
+        for node in (0..self.processes.len()).filter(|&it| is_cut_off(it)) {
+            let rows = self.process(node).installed.iter().flat_map(|(table, _)| table.rows());
+            for (slot, row) in rows.filter(|(_, row)| row.owner == self.node_ids[node]) {
+                if row.first_replica.map(node_index).is_some_and(is_cut_off) {
+                    split.push((slot, row.clone()));
+                }
+            }
+        }
+        for (slot, row) in split {
+            self.note_deposed(slot, &row);
+        }
+    }
+
+    fn note_deposed(&mut self, slot: Slot, row: &SlotRow) {
+        if !self.exemptions.deposed_owners.insert((slot, row.epoch)) {
+            return;
+        }
+        self.log(|| format!("the owner of {slot:?} in {:?} is deposed", row.epoch));
+        let nodes =
+            Vec::from_iter([row.owner].into_iter().chain(row.first_replica).map(node_index));
+        let services = self.ids.iter().chain(&self.fleet.services);
+        for service in Vec::from_iter(services.filter(|it| self.is_in(&[slot], it)).cloned()) {
+            let version_at = |node: NodeId| {
+                let process = self.processes[node_index(node)].as_ref();
+                process
+                    .and_then(|it| self.datum_of(it, &service))
+                    .map_or(DatumVersion::UNKNOWN, Datum::version)
+            };
+            // Any follower may become the owner.
+            let above = row
+                .followers
+                .iter()
+                .map(|it| version_at(it.node))
+                .min()
+                .unwrap_or(DatumVersion::UNKNOWN);
+            let through = row.holders().map(version_at).fold(above, DatumVersion::max);
+            self.exemptions.lost_lists.push(LostLists {
+                service,
+                epoch: row.epoch,
+                above,
+                through,
+            });
+        }
+        self.forget_lost_fleet_lists(slot);
+        for service in self.services_in(&[slot]) {
+            self.forget_lost_lists(service);
+            self.forget_lost_confirmations(service, &nodes);
+        }
+    }
+
+    fn forget_lost_lists(&mut self, service: usize) {
+        for index in 0..self.subscribers.len() {
+            let Some(seen) = self.subscribers[index].seen.get(&service) else {
+                continue;
+            };
+            let version = DatumVersion::new(seen.version.cast_unsigned());
+            if self.is_lost_list(&self.ids[service], version) {
+                self.exemptions.lost_versions.insert(version);
+                self.subscribers[index].seen.remove(&service);
+            }
+        }
+    }
+
+    /// The next owner gets a change again only from a member that has answered it on the client's current connection.
+    fn forget_lost_confirmations(&mut self, service: usize, lost_nodes: &[usize]) {
+        for client in &mut self.clients {
+            let is_at_member = client.connection.is_some_and(|wire| {
+                !lost_nodes.contains(&wire.node)
+                    && self.meta.incarnation(self.node_ids[wire.node]).is_some()
+            });
+            for publisher in client.publishers.iter_mut().filter(|it| it.service == service) {
+                if !is_at_member || !publisher.is_answered {
+                    publisher.confirmed = None;
+                    publisher.stored_connection = None;
+                    client.lost_connections[service] =
+                        client.last_connections.into_iter().max().unwrap_or_default();
+                }
+            }
+        }
+    }
+}
