@@ -295,3 +295,8 @@ fn a_restarted_leader_keeps_the_number_of_copies_while_a_meta_node_is_absent() {
 fn the_successor_of_a_deposed_owner_keeps_all_lists_right() {
     soak_seeds_hold(&[36_008_181, 37_005_755, 39_000_729, 39_010_585]);
 }
+
+#[test]
+fn the_leader_stays_a_member_while_it_removes_dead_nodes_one_at_a_time() {
+    assert_eq!(owners::run_power_losses(39_013_272, None).map(drop), Ok(()));
+}

@@ -106,6 +106,13 @@ impl HealthBoard {
         (report.incarnation == node.incarnation).then_some(report)
     }
 
+    /// Whether a member's current incarnation has reported recently.
+    pub(super) fn has_recent_report(&self, time: SteadyTime, node: &NodeRecord) -> bool {
+        self.reports.get(&node.id).is_some_and(|(report, at)| {
+            report.incarnation == node.incarnation && is_recent(time, *at)
+        })
+    }
+
     /// The member to remove so that the others' data links work: the one with the most broken
     /// links. Ties go against the node that is `expendable`, compared as a key. It is given the
     /// number of peers that the node has lost, including those that were removed in its place.

@@ -141,10 +141,10 @@ impl Leader {
     }
 
     /// The member whose removal repairs the data links. The choice needs the view of every member,
-    /// so there is none until all have reported.
+    /// so there is none while one does not report. Its lease ends soon, and with it the links that it breaks.
     fn unreachable_node<'a>(&self, turn: &Turn<'a>) -> Option<&'a NodeRecord> {
         let state = turn.state();
-        if !state.nodes().all(|node| self.board.of(node).is_some()) {
+        if !state.nodes().all(|node| self.board.has_recent_report(turn.time, node)) {
             return None;
         }
         let expendable = |node: &NodeRecord, lost_peers: usize| {

@@ -73,3 +73,18 @@ fn grace_periods_wait_for_the_clients_of_a_node_that_rejoins_with_broken_links()
     cluster.run(40_000);
     assert!(!is_waiting(&cluster));
 }
+
+#[test]
+fn a_node_is_not_removed_for_its_links_to_dead_nodes_that_await_their_removal() {
+    let mut cluster = TestCluster::of((0..9).map(options));
+    for node in &mut cluster.nodes[1..] {
+        node.faults.insert(Fault::CutOff);
+    }
+
+    for _ in 0..200 {
+        cluster.run(100);
+        assert!(cluster.is_member(0));
+    }
+
+    assert_eq!(cluster.state.nodes().count(), 1);
+}
