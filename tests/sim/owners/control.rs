@@ -323,7 +323,7 @@ impl SimWorld {
             self.sessions_changed_at = self.now.monotonic;
         }
         if former.is_some_and(|(_, former)| former != incarnation) {
-            self.note_rejoin(node);
+            self.exemptions.has_rejoined = true;
         }
         self.send_topology(node, table);
     }

@@ -10,6 +10,7 @@ use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::version::DatumVersion;
 
 use super::nodes::{SimWorld, node_index};
+use super::scenario::OutageKind;
 
 /// The lowest bits of a version are those of its owner's epoch.
 const EPOCHS_IN_VERSION: u64 = 8;
@@ -20,13 +21,13 @@ pub(super) struct LostLists {
     epoch: Epoch,
     /// The highest version that all other copies have.
     above: DatumVersion,
-    /// The highest version at the removal. It can be from an earlier epoch, because an unchanged list keeps its version.
-    through: DatumVersion,
+    /// The owner's version at its removal. It can be from an earlier epoch, because an unchanged list keeps its version.
+    current: DatumVersion,
 }
 
 impl LostLists {
     fn has_issued(&self, version: DatumVersion) -> bool {
-        version <= self.through
+        version == self.current
             || version.number() % EPOCHS_IN_VERSION == self.epoch.0 % EPOCHS_IN_VERSION
     }
 }
@@ -44,11 +45,18 @@ impl SimWorld {
     pub(super) fn note_sacrificed_slots(&mut self, removed: NodeId) {
         // The other current copy may have failed so recently that the leader does not know.
         let is_lost = |node| node == removed || self.processes[node_index(node)].is_none();
+        let is_faulty = node_index(removed) == self.outage.victim
+            && matches!(
+                self.scenario.outage,
+                Some(OutageKind::StalledCore | OutageKind::Undialable)
+            );
+        let has_no_choice = is_faulty
+            || self.node_ids.iter().any(|&it| it != removed && !self.only_copies_at(it).is_empty());
         let slots = self.slots_where(|row| match row.first_replica {
             Some(first) => {
                 is_lost(row.owner) && is_lost(first) && [row.owner, first].contains(&removed)
             }
-            None => row.owner == removed && self.outage.second.has_struck,
+            None => row.owner == removed && self.exemptions.has_second_fault && has_no_choice,
         });
         self.note_loss_of_only_copy(&slots);
         for slot in slots {
@@ -93,19 +101,20 @@ impl SimWorld {
                     .and_then(|it| self.datum_of(it, &service))
                     .map_or(DatumVersion::UNKNOWN, Datum::version)
             };
-            // Any follower may become the owner.
+            // Any running follower may become the owner.
             let above = row
                 .followers
                 .iter()
+                .filter(|it| self.is_running(node_index(it.node)))
                 .map(|it| version_at(it.node))
                 .min()
                 .unwrap_or(DatumVersion::UNKNOWN);
-            let through = row.holders().map(version_at).fold(above, DatumVersion::max);
+            let current = version_at(row.owner);
             self.exemptions.lost_lists.push(LostLists {
                 service,
                 epoch: row.epoch,
                 above,
-                through,
+                current,
             });
         }
         self.forget_lost_fleet_lists(slot);
@@ -130,19 +139,23 @@ impl SimWorld {
 
     /// The next owner gets a change again only from a member that has answered it on the client's current connection.
     fn forget_lost_confirmations(&mut self, service: usize, lost_nodes: &[usize]) {
+        let is_member = |node: usize| {
+            !lost_nodes.contains(&node)
+                && self.is_running(node)
+                && self.meta.incarnation(self.node_ids[node]).is_some()
+        };
+        let absent = Vec::from_iter((0..self.processes.len()).filter(|&it| !is_member(it)));
         for client in &mut self.clients {
-            let is_at_member = client.connection.is_some_and(|wire| {
-                !lost_nodes.contains(&wire.node)
-                    && self.meta.incarnation(self.node_ids[wire.node]).is_some()
-            });
+            let is_at_member = client.connection.is_some_and(|wire| !absent.contains(&wire.node));
             for publisher in client.publishers.iter_mut().filter(|it| it.service == service) {
                 if !is_at_member || !publisher.is_answered {
                     publisher.confirmed = None;
                     publisher.stored_connection = None;
-                    client.lost_connections[service] =
-                        client.last_connections.into_iter().max().unwrap_or_default();
                 }
             }
+            let connections = absent.iter().map(|&it| client.last_connections[it]);
+            client.lost_connections[service] =
+                connections.fold(client.lost_connections[service], u64::max);
         }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rollcall_core::cluster::slots::{Epoch, Slot, SlotRow};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::version::DatumVersion;
 
 use super::NODES_MAX;
@@ -33,8 +33,8 @@ const TAKEOVER_TIME: Duration = limits::RESYNC_TIMEOUT.saturating_add(Duration::
 #[derive(Default)]
 pub(super) struct Exemptions {
     revivals: Vec<Revival>,
-    /// The node of each connection, by its number.
-    pub(super) connection_nodes: BTreeMap<u64, usize>,
+    /// A live process was declared dead, and has joined again.
+    pub(super) has_rejoined: bool,
     /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
     /// half-open connection has seen it leave the list, so it must not return.
     pub(super) witnessed_removal: Option<PublisherId>,
@@ -42,7 +42,7 @@ pub(super) struct Exemptions {
     degraded_senders: BTreeMap<DatumVersion, u64>,
     /// Set for a node whose journal may lack what was pushed: when it is complete again at the earliest.
     unwritten_until: [Option<Instant>; NODES_MAX],
-    /// When a node with a copy of each service last exited.
+    /// When each service last lost its current copies.
     copy_exited_at: [Instant; SERVICES],
     /// When the only copy of each service last failed or was removed, in a second fault. The next owner
     /// waits for that copy.
@@ -54,30 +54,27 @@ pub(super) struct Exemptions {
     pub(super) lost_lists: Vec<LostLists>,
     /// The versions of such lists that a client has received.
     pub(super) lost_versions: BTreeSet<DatumVersion>,
+    /// The cluster has not recovered from a second fault yet.
+    pub(super) has_second_fault: bool,
     /// The last offer of the lease with the longest TTL has not arrived.
     pub(super) is_lease_copy_missing: bool,
     /// When each node was last reachable.
     seen_at: [Instant; NODES_MAX],
     /// The times in which a listed node was silent.
     silences: Vec<Range<Instant>>,
+    /// The times in which the link between two nodes was down.
+    pub(super) link_outages: Vec<([usize; 2], Range<Instant>)>,
     /// When, and on which node, an owner has taken over without the resync of a session.
     hasty_takeovers: Vec<(Instant, usize)>,
 }
 
-/// A fault after which an old connection may send a registration again that its client has removed elsewhere.
+/// The loss of all nodes that knew of the removals from a service. Afterwards, an old connection
+/// may send a registration again that its client has removed elsewhere.
 struct Revival {
-    scope: RevivalScope,
+    service: usize,
     /// Connections with higher numbers were opened after the fault.
     last_connection: u64,
     at: Instant,
-}
-
-#[derive(PartialEq, Eq)]
-enum RevivalScope {
-    /// All nodes that knew of a removal from this service may have crashed.
-    Service(usize),
-    /// This node was declared dead, so no owner could inform it of a removal.
-    Node(usize),
 }
 
 impl SimWorld {
@@ -111,9 +108,28 @@ impl SimWorld {
         })
     }
 
+    /// Whether a node runs as a member, and no outage has hit it.
+    pub(super) fn is_healthy_member(&self, id: NodeId) -> bool {
+        let node = node_index(id);
+        let is_member = |it: &SimProcess| {
+            it.control.is_some() && self.meta.incarnation(id) == Some(it.incarnation())
+        };
+        let is_hit = self.outage.is_underway() && self.outage.victim == node;
+        self.processes[node].as_ref().is_some_and(is_member) && !is_hit
+    }
+
+    /// The slots of which no healthy node has all confirmed changes.
+    pub(super) fn slots_without_current_copy(&self) -> Vec<Slot> {
+        let is_healthy = |id| self.is_healthy_member(id);
+        self.slots_where(|row| {
+            let is_current = row.is_complete || row.is_clean_takeover;
+            !is_current || !is_healthy(row.owner) && !row.first_replica.is_some_and(is_healthy)
+        })
+    }
+
     /// Forgets the lists and confirmations of these slots so far, because no node may remember them.
     pub(super) fn forget_history(&mut self, slots: &[Slot]) {
-        self.forget_fleet_history(slots);
+        self.forget_fleet_history(slots, &[]);
         self.forget_bolt_history(slots);
     }
 
@@ -147,45 +163,28 @@ impl SimWorld {
 
     pub(super) fn note_exit(&mut self, node: usize) {
         self.exemptions.witnessed_removal = None;
-        for service in self.services_in(&self.slots_at(|it| it == node)) {
-            self.exemptions.copy_exited_at[service] = self.now.monotonic;
+        let held = self.slots_at(|it| it == node);
+        let mut lost = self.slots_without_current_copy();
+        lost.retain(|it| held.contains(it));
+        self.note_restored_slots(&lost);
+        let (at, last_connection) = (self.now.monotonic, self.last_number);
+        for service in self.services_in(&lost) {
+            self.exemptions.copy_exited_at[service] = at;
             if self.crashes > 1 {
-                self.allow_revival(RevivalScope::Service(service));
+                self.exemptions.revivals.push(Revival { service, last_connection, at });
             }
         }
-    }
-
-    /// Notes that a live process was declared dead, and has joined again.
-    pub(super) fn note_rejoin(&mut self, node: usize) {
-        self.allow_revival(RevivalScope::Node(node));
-    }
-
-    pub(super) fn has_rejoined(&self) -> bool {
-        self.exemptions.revivals.iter().any(|it| matches!(it.scope, RevivalScope::Node(_)))
-    }
-
-    fn allow_revival(&mut self, scope: RevivalScope) {
-        self.exemptions.revivals.push(Revival {
-            scope,
-            last_connection: self.last_number,
-            at: self.now.monotonic,
-        });
     }
 
     /// Whether a list may have a removed publisher again, as this connection has registered it.
     pub(super) fn may_be_revived(&self, service: usize, id: PublisherId, connection: u64) -> bool {
         let exemptions = &self.exemptions;
-        let applies = |it: &Revival| match it.scope {
-            RevivalScope::Service(lost) => {
-                lost == service && exemptions.witnessed_removal != Some(id)
-            }
-            RevivalScope::Node(node) => exemptions.connection_nodes.get(&connection) == Some(&node),
-        };
         self.clients[id.client].connection.is_none_or(|it| it.number != connection)
+            && exemptions.witnessed_removal != Some(id)
             && exemptions.revivals.iter().any(|it| {
                 connection <= it.last_connection
                     && self.now.monotonic.since(it.at) < REVIVAL_TIME
-                    && applies(it)
+                    && it.service == service
             })
     }
 
@@ -268,6 +267,9 @@ impl SimWorld {
                 }
             }
         }
+        if self.exemptions.has_second_fault && self.is_safe_to_lose() {
+            self.exemptions.has_second_fault = false;
+        }
         let has_served = |it: &Option<SimProcess>| {
             it.as_ref()
                 .and_then(|it| it.ready_since)
@@ -280,10 +282,15 @@ impl SimWorld {
 
     /// Checks that owners have stopped waiting for a session only while a node was silent.
     pub(super) fn check_takeovers(&self) -> Result<(), String> {
-        let is_excused = |at| {
-            self.exemptions.silences.iter().any(|it| it.start <= at && at <= it.end + TAKEOVER_TIME)
+        let Exemptions { silences, link_outages, hasty_takeovers, .. } = &self.exemptions;
+        let is_excused = |at, node| {
+            let own_links = link_outages.iter().filter(|(ends, _)| ends.contains(node));
+            silences
+                .iter()
+                .chain(own_links.map(|(_, time)| time))
+                .any(|it| it.start <= at && at <= it.end + TAKEOVER_TIME)
         };
-        match self.exemptions.hasty_takeovers.iter().find(|(at, _)| !is_excused(*at)) {
+        match hasty_takeovers.iter().find(|(at, node)| !is_excused(*at, node)) {
             Some((at, node)) => Err(format!(
                 "n{} went on without a session at {at:?}, and none was silent",
                 node + 1

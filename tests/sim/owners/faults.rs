@@ -127,7 +127,7 @@ impl SimWorld {
         let is_lost = |node| [one, other].contains(&node_index(node));
         let slots =
             self.slots_where(|row| is_lost(row.owner) && row.first_replica.is_none_or(is_lost));
-        self.forget_fleet_history(&slots);
+        self.forget_fleet_history(&slots, &[one, other]);
         for service in self.services_in(&slots) {
             self.forget_confirmations(service);
             for (index, subscriber) in self.subscribers.iter_mut().enumerate() {

@@ -85,8 +85,8 @@ pub(super) struct RegistrationStatus {
     /// The number of the last connection whose node was lost together with every copy of a slot. If
     /// the survivors know only an earlier connection, its grace period ends as if the client had died.
     pub(super) lost_connection: u64,
-    /// Whether a resync may bring back the registration of a half-open connection: a live session
-    /// was declared dead, or every node that knew of the removal may have crashed.
+    /// Whether a resync may bring back the registration of a half-open connection, because
+    /// every node that knew of the removal may have crashed.
     pub(super) may_be_resynced: bool,
 }
 

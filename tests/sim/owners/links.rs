@@ -216,7 +216,7 @@ impl SimWorld {
         link.connection = Some(Box::new(LinkConnection::new(protocol)));
         link.in_flight.retain(|item| item.arrives_at <= now);
         if down_for > Duration::from_secs(2) {
-            self.note_silence(now - down_for..now);
+            self.exemptions.link_outages.push(([from, to], now - down_for..now));
         }
         let linked = InFlight {
             arrives_at: self.later(60),

@@ -203,7 +203,7 @@ impl OverloadRun {
         world.check_quiet()?;
         world.check_replicas()?;
         world.check_acknowledged()?;
-        self.require(!self.world.has_rejoined(), "a living node was removed")
+        self.require(!self.world.exemptions.has_rejoined, "a living node was removed")
     }
 
     /// Runs one phase, and returns what has happened to requests during it.

@@ -89,9 +89,11 @@ impl SimWorld {
     /// After all copies of a slot were down, it may lack what their disks did not store, but
     /// nothing else.
     pub(super) fn forget_unwritten(&mut self) {
-        let Some(slots) = self.slots_with_lost_writes() else {
+        let Some(mut slots) = self.slots_with_lost_writes() else {
             return;
         };
+        let lost = self.slots_without_current_copy();
+        slots.retain(|it| lost.contains(it));
         let publishers = self.clients.iter().flat_map(|it| &it.publishers);
         let stored: Vec<_> = publishers.map(|it| self.stored_connection(it)).collect();
         for publisher in self.clients.iter_mut().flat_map(|it| &mut it.publishers) {

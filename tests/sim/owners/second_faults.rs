@@ -88,13 +88,14 @@ impl SimWorld {
         let node = targets[self.random.index(targets.len())];
         self.log(|| format!("second fault: {fault:?} at n{}", node + 1));
         self.outage.second.has_struck = true;
+        self.exemptions.has_second_fault = true;
         if node != victim {
             self.mark_remaining_pair();
         }
         if fault != SecondFault::OtherFrozen {
             self.strand_clients_if_removed(node);
             let slots = self.only_copies_at(self.node_ids[node]);
-            self.forget_fleet_history(&slots);
+            self.forget_fleet_history(&slots, &[node]);
             self.note_loss_of_only_copy(&slots);
         }
         let restarts_at = match fault {
@@ -130,7 +131,7 @@ impl SimWorld {
 
     /// The slots that a node owns without a replica in sync. After its loss, they are rebuilt from
     /// the clients of the other nodes.
-    fn only_copies_at(&self, node: NodeId) -> Vec<Slot> {
+    pub(super) fn only_copies_at(&self, node: NodeId) -> Vec<Slot> {
         self.slots_where(|row| row.owner == node && row.first_replica.is_none())
     }
 

@@ -86,9 +86,7 @@ impl SimWorld {
             return None;
         }
         let number = self.next_number();
-        let wire = self.open_at(node, number)?;
-        self.exemptions.connection_nodes.insert(number, node);
-        Some(wire)
+        self.open_at(node, number)
     }
 
     /// Opens the connection with this number to a node, if the node accepts clients.

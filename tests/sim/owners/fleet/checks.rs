@@ -54,7 +54,12 @@ impl SimWorld {
     }
 
     pub(super) fn note_disturbances(&mut self) {
-        if !self.is_everyone_ready() || !self.calm && !self.is_stable() {
+        // Grace periods begin when an owner has stopped waiting for a lost copy.
+        let is_recovering = self
+            .meta
+            .table()
+            .is_some_and(|it| it.rows().any(|(_, row)| !row.is_complete && !row.is_clean_takeover));
+        if is_recovering || !self.is_everyone_ready() || !self.calm && !self.is_stable() {
             self.fleet.checks.unstable_at = self.now.monotonic;
             self.note_fault();
         }
@@ -123,13 +128,15 @@ impl SimWorld {
     pub(super) fn note_success(&mut self, call: OpenCall) {
         let is_removed = self.meta.incarnation(self.node_ids[call.target.node]).is_none();
         let is_healthy = self.is_spared_by_drill(call.target.node);
+        let is_cut_off = self.outage.alone_since(call.target.node).is_some()
+            || !is_healthy && !self.network.is_heard(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
         if let CallKind::Write(revision) = call.kind {
             provider.acknowledged = provider.acknowledged.max(revision);
         }
         let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
         let is_write = matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat);
-        if is_write && !is_end && self.outage.alone_since(call.target.node).is_some() {
+        if is_write && !is_end && is_cut_off {
             provider.split_at = Some(call.sent_at);
         } else if is_write && !is_end && is_removed {
             provider.split_at = Some(self.now.monotonic);

@@ -29,21 +29,45 @@ impl SimWorld {
         provider.confirmed_at = None;
     }
 
-    /// Forgets the lists of these slots so far, because no node may remember them.
-    pub(in crate::owners) fn forget_fleet_history(&mut self, slots: &[Slot]) {
+    /// Forgets the lists of these slots so far, because no node may remember them. The providers of nodes that are down, or about
+    /// to be lost, may be missing.
+    pub(in crate::owners) fn forget_fleet_history(&mut self, slots: &[Slot], lost_nodes: &[usize]) {
         self.flush_deliveries();
         self.forget_health(slots);
+        self.note_restored_slots(slots);
+        let survivors = Vec::from_iter((0..self.processes.len()).filter(|&node| {
+            !lost_nodes.contains(&node) && self.is_healthy_member(self.node_ids[node])
+        }));
         for service in 0..SERVICES {
             if !self.is_in(slots, &self.fleet.services[service]) {
                 continue;
             }
             for app in 0..self.fleet.apps.len() {
                 self.fleet.apps[app].consumer.forget(service);
-                if self.fleet.apps[app].provider.service == service {
+                if self.fleet.apps[app].provider.service == service
+                    && !survivors.iter().any(|&node| self.is_published_by(app, node))
+                {
                     self.excuse(app);
                 }
             }
         }
+    }
+
+    /// Whether a node has the connection or the lease of an application's instance.
+    fn is_published_by(&self, app: usize, node: usize) -> bool {
+        let App { sdk, provider, grpc, .. } = &self.fleet.apps[app];
+        if sdk.is_grpc() {
+            return grpc.confirmed == provider.revision
+                && grpc
+                    .wire
+                    .is_some_and(|(target, _)| target.node == node && self.is_alive(target));
+        }
+        // The fields of a lease's client are private.
+        let is_own = |client: String| {
+            client.contains(&format!("10.1.0.{app}\"")) || client.contains(&provider.address())
+        };
+        let cores = self.processes[node].iter().flat_map(|it| &it.workers);
+        cores.flat_map(|it| it.gateway.table.lease_clients()).any(|it| is_own(format!("{it:?}")))
     }
 
     /// Forgets the lists that only the deposed owner of a slot knows.
@@ -74,6 +98,13 @@ impl SimWorld {
             result,
             Ok(Reply::Lease(LeaseReply::Registered { .. } | LeaseReply::Renewed { .. }))
         );
+        // The grace period of a lost lease goes on if only an isolated node gets its renewal.
+        if confirms
+            && std::mem::take(&mut provider.is_lease_lost)
+            && self.outage.alone_since(call.target.node).is_some()
+        {
+            return self.excuse(call.app);
+        }
         if confirms && call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
             provider.confirmed_at.get_or_insert(self.now.monotonic);
         }
@@ -85,16 +116,19 @@ impl SimWorld {
         let is_disturbed = now.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
         let unstable_at = self.fleet.checks.unstable_at;
         let has_settled = |at: Instant| now.since(at.max(unstable_at)) > SETTLE_TIME;
-        for app in 0..SDKS.len() {
-            if is_disturbed && (self.may_end_late(app) || self.may_lose_lease(app)) {
+        for (app, sdk) in SDKS.into_iter().enumerate() {
+            let is_lease_lost = is_disturbed && self.may_lose_lease(app);
+            self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
+            // Only the longest TTL lets the next renewal come after the grace period.
+            if is_disturbed && self.may_end_late(app) || is_lease_lost && sdk == Sdk::V1(90) {
                 self.excuse(app);
             }
-            let App { sdk, provider, grpc, .. } = &mut self.fleet.apps[app];
+            let App { provider, grpc, .. } = &mut self.fleet.apps[app];
             provider.overridden_at.take_if(|at| !provider.is_offline && has_settled(*at));
             if provider.excused_until <= now {
                 continue;
             }
-            if sdk.is_grpc() || *sdk == Sdk::Persistent {
+            if sdk.is_grpc() || sdk == Sdk::Persistent {
                 let is_confirmed = if sdk.is_grpc() {
                     grpc.wire.is_some() && grpc.confirmed == provider.revision
                 } else {
@@ -129,23 +163,15 @@ impl SimWorld {
         }
     }
 
-    /// Whether a lease whose next renewal may come after the grace period has just lost its node, and
+    /// Whether a `/v1` lease has just lost its node, and
     /// another node that may have had its copy, or the link for making that copy.
     fn may_lose_lease(&self, app: usize) -> bool {
-        if SDKS[app] != Sdk::V1(90) || self.exited_at + self.step < self.now.monotonic {
+        if !matches!(SDKS[app], Sdk::V1(_)) || self.exited_at + self.step < self.now.monotonic {
             return false;
         }
         let may_lack_copy = self.down.iter().flatten().count() >= self.processes.len().min(2)
-            || self.exemptions.is_lease_copy_missing;
-        if !may_lack_copy {
-            return false;
-        }
-        // The fields of a lease's client are private.
-        let name = format!("{:?}", self.fleet.apps[app].provider.address());
-        let cores = self.processes.iter().flatten().flat_map(|it| &it.workers);
-        !cores
-            .flat_map(|it| it.gateway.table.lease_clients())
-            .any(|it| format!("{it:?}").contains(&name))
+            || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
+        may_lack_copy && !(0..self.processes.len()).any(|node| self.is_published_by(app, node))
     }
 
     /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.

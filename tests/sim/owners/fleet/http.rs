@@ -116,7 +116,7 @@ impl SimWorld {
         let blocked_for = &mut self.fleet.apps[app].http.threads[index].blocked_for;
         *blocked_for += time;
         // The first of two faults has used up part of the lease.
-        let attempts = if self.outage.second.has_struck { 1 } else { 2 };
+        let attempts = if self.exemptions.has_second_fault { 1 } else { 2 };
         if index == WRITER && *blocked_for > attempts * CONNECT_TIMEOUT {
             self.excuse(app);
         }

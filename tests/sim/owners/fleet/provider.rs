@@ -37,6 +37,8 @@ pub(super) struct Provider {
     pub(super) ended_at: Option<Instant>,
     /// When a node that was cut off last accepted its registration.
     pub(super) split_at: Option<Instant>,
+    /// Its lease and the copy were lost, and it has not been renewed since.
+    pub(super) is_lease_lost: bool,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
     /// When it was last excused, and when a node first confirmed it after that.
@@ -61,6 +63,7 @@ impl Provider {
             deregistered_at: None,
             ended_at: None,
             split_at: None,
+            is_lease_lost: false,
             excused_until: Instant::default(),
             excused_at: Instant::default(),
             confirmed_at: None,

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::answers;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -26,6 +27,8 @@ pub(super) struct PythonState {
     /// When the SDK last had something to repeat, and when it last had nothing.
     incomplete_at: Instant,
     complete_at: Instant,
+    /// When all current copies of its instance were last down.
+    restored_at: Option<Instant>,
     /// The list of an owner has had its instance.
     has_reached_cluster: bool,
     /// Only an isolated node or a cluster that has been replaced has its instance, and when that was last so.
@@ -45,10 +48,22 @@ impl SimWorld {
         }
         one.grpc.python.incomplete_at = now;
         // Each further fault can cost it another redo, which no grace period can allow for.
-        if !self.scenario.is_drill
-            && now.since(one.grpc.python.complete_at) > limits::NACOS_GRACE_MIN
-        {
+        // That of a provider that is restored from a journal covers one redo, and the usual one two.
+        let state = &one.grpc.python;
+        let is_restored =
+            state.restored_at.is_some_and(|at| now.since(at) < limits::NACOS_SLOW_GRACE_MIN);
+        let covered = if is_restored { limits::NACOS_GRACE_MIN } else { 2 * REDO_INTERVAL };
+        if !self.scenario.is_drill && now.since(state.complete_at) > covered {
             self.excuse(app);
+        }
+    }
+
+    /// Notes that the next owners of these slots may have to restore them from journals.
+    pub(in crate::owners) fn note_restored_slots(&mut self, slots: &[Slot]) {
+        for app in (0..self.fleet.apps.len()).filter(|&it| SDKS[it] == Sdk::Python) {
+            if self.is_in(slots, &self.fleet.services[self.fleet.apps[app].provider.service]) {
+                self.fleet.apps[app].grpc.python.restored_at = Some(self.now.monotonic);
+            }
         }
     }
 
