@@ -97,6 +97,7 @@ impl SimWorld {
             let slots = self.only_copies_at(self.node_ids[node]);
             self.forget_fleet_history(&slots, &[node]);
             self.note_loss_of_only_copy(&slots);
+            self.excuse_moved_clients(node, &slots);
         }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
@@ -125,6 +126,24 @@ impl SimWorld {
         for client in &mut self.clients {
             if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
                 client.stranded_through = wire.number;
+            }
+        }
+    }
+
+    /// The victim of the outage may still hold the registration of a client that it has sent to the failing node. The
+    /// next owner cannot tell it from the one in the journal, so it ends with its own grace period.
+    fn excuse_moved_clients(&mut self, node: usize, slots: &[Slot]) {
+        let victim = self.outage.victim;
+        for service in self.services_in(slots) {
+            for client in &mut self.clients {
+                let previous = client.last_connections[victim];
+                if previous <= client.closed_through || previous >= client.last_connections[node] {
+                    continue;
+                }
+                client.lost_connections[service] = client.last_connections[node] + 1;
+                for publisher in client.publishers.iter_mut().filter(|it| it.service == service) {
+                    publisher.confirmed = None;
+                }
             }
         }
     }
