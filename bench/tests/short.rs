@@ -108,6 +108,11 @@ fn clients_that_connect_at_once_are_all_served() {
         run(&["storm", "--clients", "300", "--publishers", "20", "--rounds", "1", "--cores", "2"]);
 
     assert_eq!(rows[0]["clients"], 300);
+    assert_eq!(rows[0]["services"], 15);
+    assert!(rows[0]["pushes"].as_u64() >= Some(600), "{rows:?}");
+    let times =
+        ["served_median_ms", "served_max_ms", "all_served_ms"].map(|it| rows[0][it].as_f64());
+    assert!(times[0] > Some(0.0) && times.is_sorted(), "{rows:?}");
 }
 
 #[test]
@@ -198,6 +203,19 @@ fn subscribers_are_served_while_others_never_read() {
 
     assert_eq!(rows[0]["server"], "5 never read");
     assert!(rows[1]["p99_ratio"].is_number(), "{rows:?}");
+}
+
+#[test]
+fn stalled_subscribers_are_measured_on_the_baseline_servers_and_over_tls() {
+    for (server, payload) in [("floor", "16"), ("floor+acks", "65536"), ("rollcall-tls", "1024")] {
+        let command = ["stalled", "--spawn", server, "--payload", payload];
+        let sizes = ["--subscribers", "20", "--changes", "3", "--rounds", "1"];
+
+        let rows = run(&[&command[..], &sizes[..]].concat());
+
+        assert_eq!(rows[0]["server"], "1 never read");
+        assert!(rows[1]["p99_ratio"].as_f64() > Some(0.0), "{server}: {rows:?}");
+    }
 }
 
 #[test]

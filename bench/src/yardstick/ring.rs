@@ -181,6 +181,10 @@ impl<A: BaselineHandler> Server<A> {
     }
 
     fn send_to_many(&mut self, broadcast: Broadcast) {
+        // Without a send, no completion would release the frame.
+        if broadcast.to.is_empty() {
+            return;
+        }
         for &connection in &broadcast.to {
             let entry = whole_send(connection, &broadcast.frame);
             self.push(entry.user_data(BROADCAST));
