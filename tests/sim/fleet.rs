@@ -293,7 +293,7 @@ fn a_restarted_leader_keeps_the_number_of_copies_while_a_meta_node_is_absent() {
 
 #[test]
 fn the_successor_of_a_deposed_owner_keeps_all_lists_right() {
-    soak_seeds_hold(&[36_008_181, 37_005_755, 39_000_729, 39_010_585]);
+    soak_seeds_hold(&[36_008_181, 37_005_755, 39_000_729, 39_010_585, 42_002_249]);
 }
 
 #[test]

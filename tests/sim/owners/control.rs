@@ -224,7 +224,10 @@ impl SimWorld {
             Action::ProbePorts(peer) => self.probe_ports(node, peer),
             Action::SetUnreachable(peers) => self.set_unreachable(node, &peers),
             Action::MoveClients(window) => self.broadcast(node, || ToCore::Evacuate(window)),
-            Action::Log(Notice::RemovingUnresponsive(peer)) => self.check_removal(&peer),
+            Action::Log(Notice::RemovingUnresponsive(peer)) => {
+                self.check_removal(&peer);
+                self.note_unresponsive_owner(peer.id);
+            }
             Action::Log(Notice::RemovingUnreachable(peer)) => {
                 self.check_removal(&peer);
                 self.note_sacrificed_slots(peer.id);

@@ -58,6 +58,17 @@ impl SimWorld {
             }
             None => row.owner == removed && self.exemptions.has_second_fault && has_no_choice,
         });
+        self.depose_owners(slots);
+    }
+
+    /// The leader also has to remove a running node with an only copy if it does not hear that node.
+    pub(super) fn note_unresponsive_owner(&mut self, removed: NodeId) {
+        if self.exemptions.has_second_fault && self.is_running(node_index(removed)) {
+            self.depose_owners(self.only_copies_at(removed));
+        }
+    }
+
+    fn depose_owners(&mut self, slots: Vec<Slot>) {
         self.note_loss_of_only_copy(&slots);
         for slot in slots {
             let row = self.meta.table().expect("it has slots").row(slot).clone();
