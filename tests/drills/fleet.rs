@@ -26,6 +26,8 @@ use site::Site;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a change may take to reach every application. HTTP SDKs poll every 10 s, and a lost long poll takes them 45 s.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
+/// The Rust SDK repeats its config listeners every minute, and not when it reconnects.
+const RUST_LISTENER_TIMEOUT: Duration = Duration::from_secs(70);
 /// Go 2.2 repeats its config listeners every five minutes, and not when it reconnects.
 pub(crate) const LISTENER_LAG_MAX: Duration = Duration::from_secs(5 * 60 + 30);
 
@@ -210,11 +212,23 @@ impl Fleet {
     pub(crate) fn verify(&mut self) {
         self.change_everything();
         self.watch_until(CHANGE_TIMEOUT, |it| it.current_violations().is_empty());
+        if self.is_only_rust_listener_behind() {
+            self.watch_until(RUST_LISTENER_TIMEOUT - CHANGE_TIMEOUT, |it| {
+                it.current_violations().is_empty()
+            });
+        }
         let violations = self.current_violations();
         self.broken.extend(violations.iter().map(|it| it.sdk));
         self.report.add(violations);
         // This comes last, because a call can make an SDK notice a lost connection.
         self.check_each(checks::check_allowed_call);
+    }
+
+    fn is_only_rust_listener_behind(&self) -> bool {
+        let is_behind = |it: &Application| {
+            it.sdk.kind == ClientKind::NacosRust && !self.expected.has_newest_settings(it)
+        };
+        self.current_violations().len() == 1 && self.applications.iter().any(is_behind)
     }
 
     /// Runs a check in all working applications at once.
