@@ -169,9 +169,11 @@ impl SimWorld {
         if !matches!(SDKS[app], Sdk::V1(_)) || self.exited_at + self.step < self.now.monotonic {
             return false;
         }
-        let may_lack_copy = self.down.iter().flatten().count() >= self.processes.len().min(2)
+        let (healthy, lost): (Vec<_>, Vec<_>) = (0..self.processes.len())
+            .partition(|&node| self.is_healthy_member(self.node_ids[node]));
+        let may_lack_copy = lost.len() >= self.processes.len().min(2)
             || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
-        may_lack_copy && !(0..self.processes.len()).any(|node| self.is_published_by(app, node))
+        may_lack_copy && !healthy.into_iter().any(|node| self.is_published_by(app, node))
     }
 
     /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.
