@@ -278,7 +278,7 @@ fn no_healthy_node_is_removed_for_a_peer_that_has_just_resumed() {
 
 #[test]
 fn a_provider_stays_listed_while_its_next_node_has_broken_links() {
-    soak_seeds_hold(&[37_017_814, 37_021_917]);
+    soak_seeds_hold(&[37_017_814, 37_021_917, 44_000_997]);
 }
 
 #[test]

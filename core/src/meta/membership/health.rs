@@ -81,6 +81,8 @@ pub(super) struct Health {
     awaits_replicas: bool,
     /// All links have worked since the node last joined or was isolated.
     are_links_verified: bool,
+    /// The node was removed while it served clients, and its links have not all worked since.
+    is_rejoining: bool,
     /// The peers that the node had no links with when it was removed, until its links work again.
     removed_for: Option<String>,
     /// When the links are probed next, while they are not verified.
@@ -106,6 +108,7 @@ impl Health {
             is_isolated: false,
             awaits_replicas: false,
             are_links_verified: false,
+            is_rejoining: false,
             removed_for: None,
             reprobe_at: None,
             faults_count_from: SteadyTime::default(),
@@ -133,7 +136,7 @@ impl Health {
     pub(super) fn delays_registrations(&self, turn: &Turn<'_>) -> bool {
         turn.is_member()
             && turn.me.roles.session
-            && matches!(self.problem, Some(Problem::LinksDown(_)))
+            && (self.is_rejoining || matches!(self.problem, Some(Problem::LinksDown(_))))
             && !self.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER).is_empty()
     }
 
@@ -269,6 +272,7 @@ impl Health {
         if self.is_isolated {
             self.are_links_verified = false;
         } else if !turn.is_member() {
+            self.is_rejoining |= self.are_links_verified;
             if self.removed_for.is_none()
                 && self.problem != Some(Problem::Removed)
                 && self.has_link_fault(turn.time)
@@ -276,7 +280,9 @@ impl Health {
                 self.removed_for = Some(names(turn, &self.silent_peers(turn.time)));
             }
         } else if are_working {
-            (self.are_links_verified, self.removed_for) = (true, None);
+            self.are_links_verified = true;
+            self.is_rejoining = false;
+            self.removed_for = None;
         }
     }
 

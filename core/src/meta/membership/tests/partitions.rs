@@ -88,3 +88,16 @@ fn a_node_is_not_removed_for_its_links_to_dead_nodes_that_await_their_removal() 
 
     assert_eq!(cluster.state.nodes().count(), 1);
 }
+
+#[test]
+fn grace_periods_also_wait_if_the_node_with_broken_links_was_removed_for_its_lease() {
+    let mut cluster = TestCluster::of_three();
+    cluster.broken.insert((1, 2));
+    let incarnation = cluster.nodes[2].machine.me().incarnation;
+
+    cluster.commit(ClusterCommand::NodeLeft { id: id(2), incarnation });
+    cluster.run(4_500);
+
+    assert!(cluster.is_member(2));
+    assert!(cluster.nodes[1].machine.cluster_load().delays_registrations);
+}
