@@ -121,8 +121,8 @@ impl SimWorld {
         is_stored.then_some(connection)
     }
 
-    /// Checks that a list of any version has the live publishers that the disks had. The last node
-    /// standing cannot read those disks, so a list that `is_cached` there may predate a registration.
+    /// Checks that a list of any version has the live publishers that the disks had. A surviving node
+    /// cannot read those disks, so a list that `is_cached` there may predate a registration.
     pub(super) fn check_durable(
         &self,
         service: usize,

@@ -106,8 +106,8 @@ impl SimWorld {
             self.exemptions.lost_versions.insert(pushed.datum_version());
             return Ok(());
         }
-        let is_last = wire.is_some_and(|it| self.outage.is_at(it.node, OutageKind::LostMajority));
-        self.check_durable(service, pushed, is_last && !self.outage.second.has_struck)?;
+        let is_survivor = self.outage.is_at(self.outage.victim, OutageKind::LostMajority);
+        self.check_durable(service, pushed, is_survivor && !self.outage.second.has_struck)?;
         self.check_owners_list(subscriber, service, pushed)
     }
 
