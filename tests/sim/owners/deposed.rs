@@ -128,7 +128,7 @@ impl SimWorld {
                 current,
             });
         }
-        self.forget_lost_fleet_lists(slot);
+        self.forget_lost_fleet_lists(slot, row);
         for service in self.services_in(&[slot]) {
             self.forget_lost_lists(service);
             self.forget_lost_confirmations(service, &nodes);

@@ -203,6 +203,12 @@ impl Observer for CoreObserver {
         if let data::Effect::ToSession { message, .. } = effect {
             self.trace(now, "session receives", message);
         }
+        // The response to the node's own session is not an event from another node.
+        if let data::Effect::ToNode { message, .. } = effect
+            && let PeerPayload::CopyResponse(list) = &message.content
+        {
+            self.copied_versions.push(list.version);
+        }
         self.shard.as_mut().is_none_or(|it| it.on_data_effect(now, effect))
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::{Slot, SlotRow};
 use rollcall_core::gateway::leases::{LeaseMessage, LeaseReply};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -62,17 +62,15 @@ impl SimWorld {
                     .wire
                     .is_some_and(|(target, _)| target.node == node && self.is_alive(target));
         }
-        // The fields of a lease's client are private.
-        let is_own = |client: String| {
-            client.contains(&format!("10.1.0.{app}\"")) || client.contains(&provider.address())
-        };
         let cores = self.processes[node].iter().flat_map(|it| &it.workers);
-        cores.flat_map(|it| it.gateway.table.lease_clients()).any(|it| is_own(format!("{it:?}")))
+        cores
+            .flat_map(|it| it.gateway.table.lease_clients())
+            .any(|it| self.is_subject_of(app, &format!("{it:?}")))
     }
 
     /// Forgets the lists that only the deposed owner of a slot knows.
-    pub(in crate::owners) fn forget_lost_fleet_lists(&mut self, slot: Slot) {
-        self.forget_health(&[slot]);
+    pub(in crate::owners) fn forget_lost_fleet_lists(&mut self, slot: Slot, row: &SlotRow) {
+        self.forget_unreplicated_health(slot, row);
         for app in 0..self.fleet.apps.len() {
             for service in 0..SERVICES {
                 if let Some(list) = &self.fleet.apps[app].consumer.newest[service]
@@ -120,7 +118,7 @@ impl SimWorld {
             let is_lease_lost = is_disturbed && self.may_lose_lease(app);
             self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
             // Only the longest TTL lets the next renewal come after the grace period.
-            if is_disturbed && self.may_end_late(app) || is_lease_lost && sdk == Sdk::V1(90) {
+            if is_lease_lost && sdk == Sdk::V1(90) {
                 self.excuse(app);
             }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];
@@ -142,12 +140,22 @@ impl SimWorld {
         }
     }
 
-    /// Whether nodes may still pass on an HTTP deregistration. Only clocks order that and the next registration.
-    fn may_end_late(&self, app: usize) -> bool {
-        let deregistered_at = self.fleet.apps[app].provider.deregistered_at;
-        matches!(SDKS[app], Sdk::Java1 | Sdk::V1(_))
-            && deregistered_at
-                .is_some_and(|at| self.now.monotonic.since(at) < limits::LEASE_ABSENT_NODE_TIME)
+    /// Excuses an instance whose HTTP deregistration a fault has delayed past its next registration. Only clocks
+    /// order the two.
+    fn excuse_if_ended_late(&mut self, deregistration: &str) {
+        let is_disturbed = self.now.monotonic.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
+        if let Some(app) = (0..SDKS.len()).find(|&app| self.is_subject_of(app, deregistration))
+            && self.fleet.apps[app].provider.is_wanted()
+            && is_disturbed
+        {
+            self.excuse(app);
+        }
+    }
+
+    /// Whether the debug text of a lease or a lease message names an application's instance. Their fields are private.
+    fn is_subject_of(&self, app: usize, text: &str) -> bool {
+        text.contains(&format!("10.1.0.{app}\""))
+            || text.contains(&self.fleet.apps[app].provider.address())
     }
 
     /// Notes that a message about a lease is sent, or has arrived.
@@ -160,6 +168,9 @@ impl SimWorld {
         let text = format!("{message:?}");
         if text.contains("Offer(") && text.contains("removed_after: 90s") {
             self.exemptions.is_lease_copy_missing = !has_arrived;
+        }
+        if has_arrived && text.contains("action: End") {
+            self.excuse_if_ended_late(&text);
         }
     }
 

@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::{Slot, SlotRow};
 use rollcall_core::data::Data;
 use rollcall_core::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
 use rollcall_core::gateway::stored::Probe;
@@ -18,7 +18,7 @@ use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 use rollcall_core::worker::ProbeEvent;
 
 use super::{SERVICES, service};
-use crate::owners::nodes::SimWorld;
+use crate::owners::nodes::{SimWorld, node_index};
 use crate::owners::omissions::OmittedRule;
 
 const PROBED_SERVICES: usize = 4;
@@ -115,6 +115,23 @@ impl SimWorld {
     pub(super) fn forget_health(&mut self, slots: &[Slot]) {
         for number in 0..PROBED_SERVICES {
             if self.is_in(slots, &self.fleet.probed.services[number]) {
+                self.fleet.probed.health_unknown_at[number] = Some(self.now.monotonic);
+            }
+        }
+    }
+
+    /// Forgets the probe results of a deposed owner that a possible successor lacks.
+    pub(super) fn forget_unreplicated_health(&mut self, slot: Slot, row: &SlotRow) {
+        let followers = row.followers.iter().map(|it| node_index(it.node));
+        let successors = Vec::from_iter(followers.filter(|&it| self.is_running(it)));
+        for number in 0..PROBED_SERVICES {
+            let ProbedServices { services, texts, .. } = &self.fleet.probed;
+            let has_results = |&node: &usize| {
+                self.datum_of(self.process(node), &services[number])
+                    .is_some_and(|datum| datum.publishers().iter().map(|it| &it.boxes).eq(texts))
+            };
+            let is_replicated = !successors.is_empty() && successors.iter().all(has_results);
+            if self.is_in(&[slot], &services[number]) && !is_replicated {
                 self.fleet.probed.health_unknown_at[number] = Some(self.now.monotonic);
             }
         }
