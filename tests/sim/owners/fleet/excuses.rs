@@ -20,6 +20,26 @@ use crate::owners::nodes::SimWorld;
 /// Clocks that differ by less cannot make a refresh overtake the next change.
 const REFRESH_SKEW_MS_MIN: u64 = 8_000;
 
+/// How the nodes' clocks have dated the lease requests of one application, in Unix milliseconds.
+#[derive(Default)]
+pub(super) struct LeaseDates {
+    highest_ms: u64,
+    /// A deregistration is dated after all earlier requests.
+    end_ms: u64,
+    /// A registration since then has an earlier date.
+    predates_end: bool,
+}
+
+impl LeaseDates {
+    pub(super) fn on_request(&mut self, wall_ms: u64, is_end: bool) {
+        self.highest_ms = self.highest_ms.max(wall_ms);
+        if is_end {
+            self.end_ms = self.highest_ms;
+        }
+        self.predates_end = !is_end && (self.predates_end || wall_ms <= self.end_ms);
+    }
+}
+
 impl SimWorld {
     /// Lets an instance be missing until it has registered again.
     pub(super) fn excuse(&mut self, app: usize) {
@@ -118,7 +138,7 @@ impl SimWorld {
             let is_lease_lost = is_disturbed && self.may_lose_lease(app);
             self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
             // Only the longest TTL lets the next renewal come after the grace period.
-            if is_lease_lost && sdk == Sdk::V1(90) {
+            if is_disturbed && self.predates_end(app) || is_lease_lost && sdk == Sdk::V1(90) {
                 self.excuse(app);
             }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];
@@ -138,6 +158,15 @@ impl SimWorld {
                 provider.excused_until = now;
             }
         }
+    }
+
+    /// Whether a clock that is behind has dated an HTTP registration before the recent deregistration.
+    fn predates_end(&self, app: usize) -> bool {
+        let App { provider, http, .. } = &self.fleet.apps[app];
+        http.dates.predates_end
+            && provider
+                .deregistered_at
+                .is_some_and(|at| self.now.monotonic.since(at) < limits::LEASE_ABSENT_NODE_TIME)
     }
 
     /// Excuses an instance whose HTTP deregistration a fault has delayed past its next registration. Only clocks

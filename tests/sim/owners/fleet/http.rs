@@ -10,6 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::virtual_connections::{CallResult, ClientKind, Reply};
 
+use super::excuses::LeaseDates;
 use super::gateway::{GatewayInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
@@ -36,6 +37,7 @@ pub(super) struct HttpState {
     /// When the last successful registration or deregistration was sent.
     pub(super) written_at: Instant,
     pub(super) watch: Option<(Target, ConnectId)>,
+    pub(super) dates: LeaseDates,
 }
 
 /// One request at a time, on its way over the servers.
@@ -155,9 +157,12 @@ impl SimWorld {
             (_, false) => LeaseRequest::end_instance(service, &instance),
         };
         let kind = if writes { CallKind::Write(provider.revision) } else { CallKind::Heartbeat };
+        let (wall_ms, is_end) = (self.now_at(target.node).wall_ms, !provider.is_wanted());
         let ticket =
             self.call(app, kind, provider.service, (target, None), Request::Lease(request));
-        self.fleet.apps[app].http.threads[WRITER].awaited = Some((ticket, target));
+        let state = &mut self.fleet.apps[app].http;
+        state.threads[WRITER].awaited = Some((ticket, target));
+        state.dates.on_request(wall_ms, is_end);
     }
 
     fn send_list_request(&mut self, app: usize, target: Target) {
