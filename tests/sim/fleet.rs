@@ -202,7 +202,9 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443] {
+    for seed in
+        [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443, 52_000_759]
+    {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }

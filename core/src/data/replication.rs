@@ -358,27 +358,30 @@ impl<'a> Replicator<'a> {
 
     /// Installs a newer table, then retries the peer messages that waited for one.
     fn on_table(&mut self, now: Now, table: Arc<SlotTable>, out: &mut Vec<Effect>) {
-        let (state, cluster) = (&mut *self.state, &mut *self.cluster);
+        let current = &self.cluster.table;
         // The slot count is fixed when the cluster is created, and all per-slot state is sized by it.
-        if table.version() <= cluster.table.version() || table.count() != cluster.table.count() {
+        if table.version() <= current.version() || table.count() != current.count() {
             return;
         }
+        self.end_deregistered_claims(now, &table);
+        let (state, cluster) = (&mut *self.state, &mut *self.cluster);
         let previous = std::mem::replace(&mut cluster.table, table);
         cluster.mismatched.clear();
         cluster.memory.on_table(cluster.identity, &cluster.table);
         state.retention.on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
         self.apply_table(now, Some(&previous), out);
-        self.end_deregistered_claims(now);
         for (node, message) in std::mem::take(&mut self.cluster.deferred) {
             self.on_peer_message(now, node, message, out);
         }
     }
 
     /// Gives no grace period to what was deregistered between the loss of a session and its removal.
-    fn end_deregistered_claims(&mut self, now: Now) {
-        let table = Arc::clone(&self.cluster.table);
-        for claim in self.state.retention.deregistered.take_lost(now.monotonic, &table) {
-            if self.cluster.is_complete_owner(table.slot_of(&claim.service)) {
+    ///
+    /// It runs before the `next` table is installed, because that may also move the slot to a node that
+    /// does not know of the deregistration.
+    fn end_deregistered_claims(&mut self, now: Now, next: &SlotTable) {
+        for claim in self.state.retention.deregistered.take_lost(now.monotonic, next) {
+            if self.cluster.is_complete_owner(next.slot_of(&claim.service)) {
                 claim.end(&mut self.writer(), now);
             }
         }

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::cluster::replication::ToReplica;
+use crate::model::names::ConnectId;
+use crate::model::publisher::Precedence;
 
 /// `A` owns a list with one publisher of `C`. `B` is the first replica, and `C` follows.
 fn three_copies() -> TestDataNodes {
@@ -192,6 +194,37 @@ fn a_list_is_renewed_if_its_previous_owner_may_have_missed_an_override() {
         assert_eq!(version(&nodes, B) > before, is_renewed, "{age:?} {is_planned}");
         assert_eq!(version(&nodes, C), version(&nodes, B));
     }
+}
+
+#[test]
+fn a_deregistration_takes_effect_with_a_table_that_removes_its_node_and_moves_its_slot() {
+    let mut nodes = TestDataNodes::new();
+    let gateway_holder = |node| {
+        let holder = published(node, "p", 1).holder;
+        let connect_id = ConnectId { slot: ConnectId::FIRST_GATEWAY_SLOT, ..holder.connect_id };
+        Holder { connect_id, ..holder }
+    };
+    let publisher = Arc::new(Publisher { holder: gateway_holder(C), ..published(C, "p", 1) });
+    let put = ToData::Put { data_info_id: id("s"), publisher, token: Token(1) };
+    nodes.send(C, A, PeerPayload::ToData(put));
+    // `C` has died, so the client deregisters at `B`.
+    let removal = Box::new(Removal {
+        holder: gateway_holder(B),
+        precedence: Precedence::UNCLAIMED,
+        may_return: false,
+        successor: None,
+    });
+    let (data_info_id, register_id) = (id("s"), RegisterId::new("p"));
+    let remove = ToData::Remove { data_info_id, register_id, removal, token: Token(2) };
+    nodes.send(B, A, PeerPayload::ToData(remove));
+    nodes.deliver();
+    assert_eq!(nodes.stored(B), ["p"]);
+
+    nodes.incarnations.retain(|(node, _)| *node != C);
+    hand_over(&mut nodes);
+    nodes.deliver();
+
+    assert!(nodes.stored(A).is_empty() && nodes.stored(B).is_empty());
 }
 
 #[test]
