@@ -74,6 +74,10 @@ pub const CONFIG_VERSION_OVERHEAD_BYTES: usize = 512;
 pub const CONFIG_VERSION_BYTES_MAX: usize = 2 * CONFIG_COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of the replaced entries that wait to be saved. Beyond it, a node fetches their versions from its peers.
 pub const CONFIG_UNSAVED_VERSIONS_BYTES_MAX: usize = 32 << 20;
+/// While only config entries change, a cluster node writes its settings file at most this often. The Raft log has them.
+pub const CONFIG_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// It writes sooner when the unsaved changes or the entries that they replace reach this size.
+pub const CONFIG_SAVE_BYTES: usize = 1 << 20;
 /// Maximum number of versions on one page.
 pub const CONFIG_VERSIONS_PAGE_MAX: usize = 500;
 /// Maximum number of reads of the history that are in progress on one node. A further one is refused.

@@ -13,6 +13,8 @@ pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
 /// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
 /// alone.
 pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of the last Raft entries that a meta node keeps in memory. It holds a few of the largest commits.
+pub const RAFT_LOG_TAIL_BYTES_MAX: usize = 1 << 20;
 /// A larger admin command enters the log in pieces of this size, because heartbeats wait behind an entry
 /// on its link. A piece takes 50 ms at 10 Mbit/s.
 pub const COMMAND_PIECE_BYTES: usize = 60 << 10;

@@ -17,6 +17,7 @@ mod generation;
 mod heartbeats;
 mod incoming_snapshot;
 mod log;
+mod log_tail;
 mod member;
 mod network;
 mod node;

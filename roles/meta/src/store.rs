@@ -33,8 +33,8 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,
-    // The file is read once, and writes are small.
-    cache_bytes: 1 << 20,
+    // The file is read once. A commit that does not fit into the cache writes some pages twice.
+    cache_bytes: 4 << 20,
     remedy: "the file holds the admin settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
              away to start without them",
 };

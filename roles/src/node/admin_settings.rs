@@ -9,6 +9,7 @@
 mod config_store_audit;
 mod config_store_history;
 mod config_store_writer;
+mod save_pacer;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -39,6 +40,7 @@ use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
 use config_store_history::ConfigHistory;
 pub(crate) use config_store_writer::Commit;
 use config_store_writer::ConfigWriter;
+use save_pacer::SavePacer;
 
 /// How long a stopping node waits for its settings to be saved.
 pub(crate) const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,6 +66,7 @@ pub(crate) struct AdminSettings {
     /// The state changed after the last write began.
     is_dirty: Cell<bool>,
     is_saving: Cell<bool>,
+    pacer: SavePacer,
     /// The number of background writes that have succeeded.
     saves: Cell<u64>,
     /// The changes since the last write began, or `None` if the whole state must be written.
@@ -114,6 +117,7 @@ impl AdminSettings {
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
+            pacer: SavePacer::default(),
             saves: Cell::default(),
             unsaved: RefCell::default(),
             config_writer: ConfigWriter::new(config.nacos.config_api),
@@ -155,6 +159,9 @@ impl AdminSettings {
             let unsaved = self.unsaved.take().and_then(|it| it.with(&command));
             self.unsaved.replace(unsaved);
         }
+        if !command.is_config() {
+            self.pacer.hurry();
+        }
         self.send_to_cores(&command)
     }
 
@@ -186,9 +193,12 @@ impl AdminSettings {
     }
 
     /// Saves the cluster's settings for the next start, in the background. Changes that arrive
-    /// during a write are merged into the next write. A failed write is retried until it succeeds.
+    /// before a write starts are merged into it. A failed write is retried until it succeeds.
     pub(crate) fn save(self: &Rc<Self>, cluster: ClusterId) {
         self.is_dirty.set(true);
+        if self.is_much_unsaved() {
+            self.pacer.hurry();
+        }
         if self.is_saving.replace(true) {
             return;
         }
@@ -196,7 +206,9 @@ impl AdminSettings {
         rt::spawn(async move {
             // `Some` while writes fail.
             let mut retries: Option<Backoff> = None;
-            while settings.is_dirty.replace(false) {
+            while settings.is_dirty.get() {
+                settings.pacer.wait().await;
+                settings.is_dirty.set(false);
                 let store = Arc::clone(&settings.store);
                 let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
                 let state = settings.state_after(unsaved.as_ref());
@@ -217,6 +229,7 @@ impl AdminSettings {
                         Backoff::default()
                     });
                     settings.is_dirty.set(true);
+                    settings.pacer.hurry();
                     settings.history.suspect_gaps();
                     rt::sleep(backoff.next_delay(host::random())).await;
                     continue;
@@ -230,6 +243,11 @@ impl AdminSettings {
         });
     }
 
+    fn is_much_unsaved(&self) -> bool {
+        let commands = self.unsaved.borrow().as_ref().map_or(u64::MAX, |it| it.bytes);
+        commands.max(self.history.unsaved_bytes() as u64) >= limits::CONFIG_SAVE_BYTES as u64
+    }
+
     /// Waits until the background save has written every change so far, for a limited time and
     /// only until `is_hurried` returns true. Returns whether it has.
     pub(crate) async fn flush(&self, is_hurried: impl Fn() -> bool) -> bool {
@@ -239,6 +257,7 @@ impl AdminSettings {
         let is_saved = || !self.is_saving.get() || self.saves.get() >= needed;
         let wait = async {
             while !is_saved() && !is_hurried() {
+                self.pacer.hurry();
                 rt::sleep(FINAL_SAVE_POLL_INTERVAL).await;
             }
         };

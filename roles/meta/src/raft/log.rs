@@ -1,8 +1,8 @@
 //! openraft's log storage. Votes and entries are fsynced before they are acknowledged.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Debug;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,12 +12,14 @@ use rollcall_core::limits;
 
 use super::disk::RaftDisk;
 use super::file::{RaftFile, RaftFileError};
+use super::log_tail::LogTail;
 use super::types::{Instant, LogEntry, LogId, StorageError, TypeConfig, Vote};
 
 /// The Raft log of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftLog {
     disk: RaftDisk,
+    tail: Rc<RefCell<LogTail>>,
     /// Saved with the next entries. Nothing waits for it, because the leader resends a lost commit
     /// index.
     committed: Rc<Cell<Option<LogId>>>,
@@ -31,6 +33,7 @@ impl RaftLog {
     pub(crate) fn new(disk: RaftDisk) -> Self {
         Self {
             disk,
+            tail: Rc::default(),
             committed: Rc::default(),
             last_write_duration: Rc::default(),
             purges_need_snapshot: true,
@@ -42,10 +45,10 @@ impl RaftLog {
         self.last_write_duration.get()
     }
 
-    async fn write(
+    async fn write<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&RaftFile) -> Result<(), RaftFileError> + Send + 'static,
-    ) -> Result<(), RaftFileError> {
+        work: impl FnOnce(&RaftFile) -> Result<R, RaftFileError> + Send + 'static,
+    ) -> Result<R, RaftFileError> {
         let started_at = Instant::now();
         let written = self.disk.run(work).await;
         self.last_write_duration.set(started_at.elapsed());
@@ -63,27 +66,31 @@ impl RaftLog {
         range: impl RangeBounds<u64>,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
-        let range = (range.start_bound().cloned(), range.end_bound().cloned());
+        let range = half_open(range);
         // redb treats an inverted range as an error, while openraft means an empty range.
-        if is_empty(range.0, range.1) {
+        if range.is_empty() {
             return Ok(Vec::new());
+        }
+        if let Some(entries) = self.tail.borrow().get(range.clone(), bytes_max) {
+            return Ok(entries);
         }
         let entries = self.disk.run(move |file| file.entries(range, bytes_max)).await;
         entries.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))
     }
 }
 
-fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
-    let first = match start {
-        Bound::Included(start) => start,
+fn half_open(range: impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(&start) => start,
         Bound::Excluded(start) => start.saturating_add(1),
         Bound::Unbounded => 0,
     };
-    match end {
-        Bound::Included(end) => end < first,
-        Bound::Excluded(end) => end <= first,
-        Bound::Unbounded => false,
-    }
+    let end = match range.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(&end) => end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
 }
 
 /// Converts a file error for openraft, which then stops.
@@ -156,18 +163,21 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         let committed = self.committed.get();
-        let written = self.write(move |file| file.append(&entries, committed)).await;
-        written.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Write))?;
+        let written = self.write(move |file| file.append(&entries, committed).map(|()| entries));
+        let entries = written.await.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Write))?;
+        self.tail.borrow_mut().append(entries);
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
+        self.tail.borrow_mut().retain(0..from.index);
         let done = self.disk.run(move |file| file.truncate(from.index)).await;
         done.map_err(storage_error(ErrorSubject::Log(from), ErrorVerb::Delete))
     }
 
     async fn purge(&mut self, to: LogId) -> Result<(), StorageError> {
+        self.tail.borrow_mut().retain(to.index.saturating_add(1)..u64::MAX);
         // openraft purges for a leader's snapshot before that is saved. If the save then failed, the file would have neither the entries nor
         // the snapshot. So that purge is left to the transaction that saves the snapshot.
         let needs_snapshot = self.purges_need_snapshot;

@@ -82,6 +82,10 @@ impl ConfigHistory {
         self.unsaved_bytes.set(bytes);
     }
 
+    pub(super) fn unsaved_bytes(&self) -> usize {
+        self.unsaved_bytes.get()
+    }
+
     pub(super) fn take_unsaved(&self) -> Vec<ConfigVersion> {
         self.unsaved_bytes.set(0);
         self.unsaved.take().into()
@@ -104,7 +108,7 @@ impl ConfigHistory {
     }
 
     /// Reads the saved versions. Without a history, the result is the default.
-    pub(crate) async fn read<T: Default + Send + 'static>(
+    pub(super) async fn read<T: Default + Send + 'static>(
         &self,
         read: impl FnOnce(&HistoryReader) -> Result<T, HistoryError> + Send + 'static,
     ) -> Result<T, String> {

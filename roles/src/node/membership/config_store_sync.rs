@@ -43,7 +43,7 @@ impl ClusterMember {
             true => it.records(request.ids, request.number),
             false => Ok(Vec::new()),
         };
-        self.node.settings.upgrade()?.history.read(read).await.ok()
+        self.node.settings.upgrade()?.read_history(read).await.ok()
     }
 
     /// Asks each new member for its share of memory.
