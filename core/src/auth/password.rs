@@ -180,6 +180,20 @@ impl PasswordCache {
         PasswordMatch::Wrong
     }
 
+    /// Copies what another cache knows about a claim.
+    pub fn copy_results(&mut self, other: &Self, claim: &PasswordClaim) {
+        for (_, hash) in &claim.hashes {
+            let digest = claim.digest(hash);
+            match other.right.get(hash) {
+                Some(right) => self.insert(claim, hash.clone(), *right == digest),
+                None if other.wrong.iter().any(|it| it.contains(&digest)) => {
+                    self.insert(claim, hash.clone(), false);
+                }
+                None => {}
+            }
+        }
+    }
+
     /// Records whether a claim matches one of its hashes.
     pub fn insert(&mut self, claim: &PasswordClaim, hash: PasswordHash, is_right: bool) {
         let (digest, [recent, older]) = (claim.digest(&hash), &mut self.wrong);

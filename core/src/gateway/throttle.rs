@@ -66,6 +66,11 @@ impl Attempt {
         Self::new(target, &[&claim.name, &password], is_right)
     }
 
+    /// Whether a throttle would record nothing of it. Its verdict then depends only on [`Throttle::delay`].
+    pub fn leaves_no_record(&self) -> bool {
+        self.wrong.is_none() && !matches!(self.target, GuessTarget::Key(_))
+    }
+
     /// The network whose limit it counts toward.
     fn network(&self, address: IpAddr) -> Option<ThrottleKey> {
         let group = AddressKey::grouped(address);

@@ -1,5 +1,6 @@
 //! Verifies the credentials of clients and operators: access keys, passwords and Nacos tokens.
 
+mod delay_filter;
 pub mod keys;
 mod nacos_tokens;
 pub mod node_guard;

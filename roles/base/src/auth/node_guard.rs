@@ -15,6 +15,7 @@ use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::Preparation;
 
+use super::delay_filter::DelayFilter;
 use super::nacos_tokens;
 use super::passwords::{self, PasswordChecker};
 use crate::config::redaction::redact;
@@ -46,6 +47,7 @@ impl From<PasswordDelay> for Refusal {
 #[derive(Debug, Default)]
 pub struct NodeGuard {
     throttle: Mutex<Throttle>,
+    delays: DelayFilter,
     passwords: PasswordChecker,
     /// One for each protocol, so that a flood on one does not silence the others.
     limiters: [Mutex<RefusalLimiter>; Protocol::ALL.len()],
@@ -55,7 +57,16 @@ pub struct NodeGuard {
 impl NodeGuard {
     /// Records an attempt from `address`, and decides how to answer it.
     pub(crate) fn judge(&self, address: IpAddr, attempt: &Attempt) -> Verdict {
-        lock(&self.throttle).judge(Clock::monotonic(), address, attempt)
+        let now = Clock::monotonic();
+        if attempt.leaves_no_record() && !self.delays.may_apply(now, address) {
+            return Verdict::Right;
+        }
+        let mut throttle = lock(&self.throttle);
+        let verdict = throttle.judge(now, address, attempt);
+        if let Verdict::Wrong(delay) = verdict {
+            self.delays.insert(address, now + delay);
+        }
+        verdict
     }
 
     /// Starts a thread that checks passwords. It inherits the CPUs of the calling thread.
@@ -70,8 +81,12 @@ impl NodeGuard {
     }
 
     fn delay(&self, address: IpAddr, claim: &PasswordClaim) -> Duration {
+        let now = Clock::monotonic();
+        if !self.delays.may_apply(now, address) {
+            return Duration::ZERO;
+        }
         let attempt = Attempt::of_password(claim, false);
-        lock(&self.throttle).delay(Clock::monotonic(), address, &attempt)
+        lock(&self.throttle).delay(now, address, &attempt)
     }
 
     /// Returns what a request must wait for before [`Self::check_password`] can decide its claims.
@@ -85,7 +100,7 @@ impl NodeGuard {
         let (mut jobs, mut timeout) = (Vec::new(), limits::PROVISIONAL_WAIT_MAX);
         for claim in claims {
             let is_unknown = if claim.salt.is_some() {
-                lock(&self.passwords.cache).provisional_hash(&claim).is_none()
+                self.passwords.provisional_hash(&claim).is_none()
             } else {
                 timeout = limits::PASSWORD_WAIT_MAX;
                 matches!(self.passwords.find(&claim), PasswordMatch::Unknown(_))
@@ -113,7 +128,7 @@ impl NodeGuard {
                 let claim = keys
                     .provisional_claim(name, given)
                     .filter(|it| self.delay(address, it).is_zero())?;
-                let hash = lock(&self.passwords.cache).provisional_hash(&claim);
+                let hash = self.passwords.provisional_hash(&claim);
                 if hash.is_none() {
                     // The result shows that no other client uses this password, even if it is never hashed.
                     self.judge(address, &Attempt::of_password(&claim, false));
@@ -126,7 +141,7 @@ impl NodeGuard {
 
     /// The hash of a provisional login that this node has seen, with a rate limit.
     pub fn hash_to_link(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
-        lock(&self.passwords.cache).hash_to_link(claim, Clock::monotonic())
+        self.passwords.hash_to_link(claim)
     }
 
     /// Returns the time of the secret that a chosen password stands for, or `None` if it is wrong.
@@ -277,4 +292,70 @@ impl NodeGuard {
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
+    use rollcall_core::auth::{AccessKey, AdminRole};
+    use rollcall_core::cluster::link::Secret;
+
+    use super::*;
+
+    const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+
+    /// Returns a claim, whose result the guard has as if its password thread had checked it.
+    fn checked_claim(guard: &NodeGuard, password: &str) -> PasswordClaim {
+        let hash = PasswordHash::parse(&format!("$2a$10${}", "a".repeat(53))).expect("well formed");
+        let mut key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
+        key.password_hash = Some(hash.clone());
+        let root = Secret::new(b"what only the nodes know").expect("long enough");
+        let claim = key.password_claim(&root, "shop", password, 2).expect("it has a password");
+        lock(&guard.passwords.cache).insert(&claim, hash, password == "right");
+        claim
+    }
+
+    #[test]
+    fn a_password_that_a_core_has_seen_takes_no_lock_of_the_node() {
+        let guard = NodeGuard::default();
+        let claim = checked_claim(&guard, "right");
+        let ((results, checked), (locked, is_locked)) = (mpsc::channel(), mpsc::channel());
+
+        let second = thread::scope(|scope| {
+            let (guard, claim) = (&guard, &claim);
+            scope.spawn(move || {
+                for _ in 0..2 {
+                    assert!(guard.prepare_passwords([claim.clone()], CLIENT, 0).is_none());
+                    results.send(guard.check_password(claim, CLIENT).ok()).expect("a receiver");
+                    // The sender is gone the second time.
+                    let _ = is_locked.recv();
+                }
+            });
+            assert_eq!(checked.recv(), Ok(Some(Some(1))));
+            let _held = (lock(&guard.throttle), lock(&guard.passwords.cache));
+            locked.send(()).expect("a receiver");
+            drop(locked);
+            checked.recv_timeout(Duration::from_mins(1))
+        });
+
+        assert_eq!(second, Ok(Some(Some(1))));
+    }
+
+    #[test]
+    fn an_address_that_has_guessed_is_delayed_even_with_a_password_that_the_core_knows() {
+        let guard = NodeGuard::default();
+        let right = checked_claim(&guard, "right");
+        assert!(matches!(guard.check_password(&right, CLIENT), Ok(Some(1))));
+
+        // Each delay is twice as long as the previous one, so a slow host only needs more guesses.
+        let is_delayed = (0..100).any(|number| {
+            let _ =
+                guard.check_password(&checked_claim(&guard, &format!("guess {number}")), CLIENT);
+            matches!(guard.check_password(&right, CLIENT), Err(PasswordDelay::Throttled(_)))
+        });
+
+        assert!(is_delayed);
+    }
 }

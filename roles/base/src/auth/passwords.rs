@@ -3,6 +3,7 @@
 //! A request first waits until its password's result is cached, and then passes the same
 //! synchronous checks as every other credential.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -15,10 +16,17 @@ use rollcall_core::auth::{
 };
 use rollcall_core::gateway::Attempt;
 use rollcall_core::limits;
+use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::Preparation;
 
 use super::node_guard::lock;
+
+thread_local! {
+    /// The right passwords and provisional hashes that this executor has looked up, so that it takes the node's lock
+    /// once for each. A result never becomes outdated: it depends only on the password and the hash or salt.
+    static KNOWN: RefCell<PasswordCache> = RefCell::default();
+}
 
 /// Connects a job with the requests that wait for it.
 pub(super) type JobSignal = Arc<Mutex<JobWaiters>>;
@@ -84,7 +92,39 @@ pub(super) struct PasswordChecker {
 
 impl PasswordChecker {
     pub(super) fn find(&self, claim: &PasswordClaim) -> PasswordMatch {
-        lock(&self.cache).find(claim)
+        KNOWN.with_borrow_mut(|known| {
+            if let right @ PasswordMatch::Right(_) = known.find(claim) {
+                return right;
+            }
+            let shared = lock(&self.cache);
+            let found = shared.find(claim);
+            if let PasswordMatch::Right(_) = found {
+                known.copy_results(&shared, claim);
+            }
+            found
+        })
+    }
+
+    /// The hash of a provisional claim, if it was computed.
+    pub(super) fn provisional_hash(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
+        KNOWN.with_borrow_mut(|known| {
+            known.provisional_hash(claim).or_else(|| {
+                let hash = lock(&self.cache).provisional_hash(claim)?;
+                known.insert_provisional(claim, hash.clone());
+                Some(hash)
+            })
+        })
+    }
+
+    /// Like [`Self::provisional_hash`], with the node's rate limit for links.
+    pub(super) fn hash_to_link(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
+        let mut shared = lock(&self.cache);
+        // A full cache may have dropped the hash, and this executor would never have it computed again.
+        if shared.provisional_hash(claim).is_none() {
+            let hash = KNOWN.with_borrow(|known| known.provisional_hash(claim))?;
+            shared.insert_provisional(claim, hash);
+        }
+        shared.hash_to_link(claim, Clock::monotonic())
     }
 
     pub(super) fn submit(
