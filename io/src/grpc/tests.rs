@@ -46,7 +46,7 @@ impl GrpcService for ListService {
             len => vec![0; 1_000 * len].into(),
         };
         let own = Bytes::new();
-        connection.1.respond(call, GrpcMessage { own, shared });
+        connection.1.respond(call, GrpcMessage::of_parts(own, shared));
     }
 
     fn on_refused(&self, (peer, _): &Self::Connection, _: &Refusal) {

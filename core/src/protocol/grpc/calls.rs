@@ -22,7 +22,9 @@ pub(super) struct Call {
     /// Whether the client has sent END_STREAM.
     pub(super) has_request_ended: bool,
     pub(super) has_sent_headers: bool,
-    /// Whether its response may have compressed messages.
+    /// Whether the client accepts gzip, and the core compresses.
+    pub(super) accepts_gzip: bool,
+    /// Whether its response may have compressed messages. That takes longer headers.
     pub(super) is_gzip: bool,
     pub(super) window: SendWindow,
     /// The bytes received since the last window update.

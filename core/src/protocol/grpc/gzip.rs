@@ -28,7 +28,7 @@ impl CompressedList {
         let blocks = self.blocks.get()?.as_ref()?;
         let (head, trailer) = blocks.frame(own)?;
         let (own, shared) = (head.into(), blocks.bytes.clone());
-        Some((GrpcMessage { own, shared }, trailer))
+        Some((GrpcMessage::of_parts(own, shared), trailer))
     }
 }
 

@@ -90,12 +90,12 @@ impl Sender {
             self.progressed_at = now;
         }
         self.queued_bytes += message.len();
-        let compressing = match purpose {
-            Purpose::Push(_) if self.compresses_pushes => {
-                memory.compressor().and_then(|mut it| it.request(&message.shared))
-            }
-            _ => None,
+        let compresses = match purpose {
+            Purpose::Push(_) => self.compresses_pushes,
+            Purpose::Response(_) | Purpose::Text(_) => message.has_pushed_list,
         };
+        let compressor = compresses.then(|| memory.compressor()).flatten();
+        let compressing = compressor.and_then(|mut it| it.request(&message.shared));
         // Bounded by the calls, and by `GRPC_QUEUED_MESSAGES_MAX` for pushes.
         self.queue.push_back(QueuedMessage {
             purpose,

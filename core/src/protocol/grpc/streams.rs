@@ -111,6 +111,7 @@ impl Streams {
             phase: CallPhase::Responding(self.now),
             has_request_ended: false,
             has_sent_headers: false,
+            accepts_gzip: headers.accepts_gzip && self.memory.compressor().is_some(),
             is_gzip: false,
             window: SendWindow::new(self.initial_window),
             received_bytes: 0,
@@ -129,7 +130,7 @@ impl Streams {
             }
             GrpcMethod::Stream => {
                 call.phase = CallPhase::Streaming(decoder(limits::GRPC_RESPONSE_BYTES_MAX));
-                call.is_gzip = headers.accepts_gzip && self.memory.compressor().is_some();
+                call.is_gzip = call.accepts_gzip;
                 if self.stream_id.is_none() {
                     self.stream_id = Some(call.id);
                     self.sender.compresses_pushes = call.is_gzip;
@@ -275,7 +276,7 @@ impl Streams {
     }
 
     /// Queues the response to a call.
-    pub(super) fn respond(&mut self, id: u32, message: GrpcMessage, out: &mut impl GrpcOutput) {
+    pub(super) fn respond(&mut self, id: u32, mut message: GrpcMessage, out: &mut impl GrpcOutput) {
         let Some(call) = self.calls.find(id) else {
             return self.calls.remove(id);
         };
@@ -283,6 +284,9 @@ impl Streams {
             return;
         }
         call.phase = CallPhase::Responding(self.now);
+        message.has_pushed_list &=
+            call.accepts_gzip && message.shared.len() >= limits::GRPC_COMPRESS_BYTES_MIN;
+        call.is_gzip |= message.has_pushed_list;
         if self.sender.is_overfull() {
             return self.fail(id, CallError::Unread, out);
         }
@@ -305,6 +309,8 @@ impl Streams {
     pub(super) fn write(&mut self, out: &mut impl GrpcOutput) -> bool {
         // The response headers carry the TCP acknowledgement, which would otherwise be delayed.
         if let Some(call) = self.call_awaiting_headers().and_then(|id| self.calls.find(id)) {
+            // It is not known yet whether the response will be compressed.
+            call.is_gzip = call.accepts_gzip;
             self.sender.write_headers(call, out.own());
         }
         let stream = self.stream_id.filter(|_| !self.has_stream_ended);
@@ -343,7 +349,7 @@ impl Streams {
                 encoder.write_http(id, status, has_body, out);
                 if has_body {
                     let (own, shared) = (format!("{error}\n").into(), Bytes::new());
-                    self.enqueue(Purpose::Text(id), GrpcMessage { own, shared });
+                    self.enqueue(Purpose::Text(id), GrpcMessage::of_parts(own, shared));
                 } else {
                     self.end_response(id);
                 }

@@ -238,7 +238,7 @@ fn message(text: &[u8]) -> Vec<u8> {
 
 /// A response of `len` bytes, most of them shared.
 fn answer(len: usize) -> GrpcMessage {
-    GrpcMessage { own: Bytes::from_static(b"own"), shared: Bytes::from(vec![7; len - 3]) }
+    GrpcMessage::of_parts(Bytes::from_static(b"own"), Bytes::from(vec![7; len - 3]))
 }
 
 /// The frames of a call that fails at once with this gRPC status.

@@ -47,6 +47,8 @@ pub struct GrpcMessage {
     pub own: Bytes,
     /// The second part, which other messages may share.
     pub shared: Bytes,
+    /// It is a response whose shared part is pushed too, so it may use the compressed form of that part.
+    pub has_pushed_list: bool,
 }
 
 impl GrpcMessage {
@@ -62,8 +64,12 @@ impl GrpcMessage {
         write_field_header(3, body, &mut own);
         write_field_header(2, json_len, &mut own);
         own.extend_from_slice(text);
-        let own = own.into();
-        Self { own, shared }
+        Self::of_parts(own.into(), shared)
+    }
+
+    /// A message of two parts that are encoded already.
+    pub fn of_parts(own: Bytes, shared: Bytes) -> Self {
+        Self { own, shared, has_pushed_list: false }
     }
 
     /// The total length of both parts.

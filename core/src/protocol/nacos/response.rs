@@ -85,7 +85,8 @@ impl NacosResponse {
             }
             Self::Subscribed(service) => {
                 let text = encode_response(id, None, &());
-                with_service("SubscribeServiceResponse", text, service, sdk)
+                let message = with_service("SubscribeServiceResponse", text, service, sdk);
+                GrpcMessage { has_pushed_list: true, ..message }
             }
             Self::Queried(service) => {
                 let text = encode_response(id, None, &());
@@ -103,7 +104,7 @@ impl NacosResponse {
                 let mut text = encode_response(id, None, &());
                 let service = open_service(&mut text, service, sdk);
                 let rest = super::ref_time::replace(&service, ref_time, &mut text);
-                GrpcMessage::new(kind, &text, rest)
+                GrpcMessage { has_pushed_list: !is_query, ..GrpcMessage::new(kind, &text, rest) }
             }
         }
     }

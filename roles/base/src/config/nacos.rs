@@ -26,7 +26,7 @@ pub struct NacosConfig {
     /// Whether registrations are refused for the names and timers that Nacos refuses.
     /// `None` leaves that to the registry: not while it is on the legacy scale of `lastRefTime`.
     pub check_names: Option<bool>,
-    /// Whether long lists are pushed with gzip to the gRPC clients that accept it.
+    /// Whether long lists in pushes and subscribe responses are compressed for the gRPC clients that accept gzip.
     pub compress_pushes: bool,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,

@@ -153,5 +153,5 @@ impl Server {
 
 fn in_two_parts(mut own: Bytes) -> GrpcMessage {
     let shared = own.split_off(own.len() / 3);
-    GrpcMessage { own, shared }
+    GrpcMessage::of_parts(own, shared)
 }

@@ -1,4 +1,4 @@
-//! Compressed pushes.
+//! Compressed pushes and subscribe responses.
 
 use std::io::Read as _;
 
@@ -47,7 +47,7 @@ fn a_list_is_compressed_once_in_slices_and_each_client_gets_its_own_start() {
     let shared = Bytes::from_iter((0..3 * GRPC_COMPRESS_SLICE_BYTES).map(|it| (it % 251) as u8));
     for (own, turns) in [("first", 3), ("the second", 0)] {
         let mut client = accepting("identity, deflate, gzip", &memory);
-        client.push(GrpcMessage { own: own.into(), shared: shared.clone() }, 7);
+        client.push(GrpcMessage::of_parts(own.into(), shared.clone()), 7);
         assert_eq!(client.received().is_empty(), turns > 0);
         assert_eq!(client.server.awaits_compression(), turns > 0);
 
@@ -107,4 +107,36 @@ fn a_response_does_not_overtake_a_push_that_is_being_compressed() {
         client.received()[..],
         [Sent::Data(1, _), Sent::Head(3, 200), Sent::Data(3, 15), _]
     ));
+}
+
+#[test]
+fn a_response_is_compressed_if_it_has_a_pushed_list_and_its_call_accepts_gzip() {
+    let long = answer(2 * GRPC_COMPRESS_BYTES_MIN);
+    for (encodings, has_pushed_list, has_early_headers, is_compressed) in [
+        ("gzip", true, false, true),
+        ("gzip", true, true, true),
+        ("gzip", false, false, false),
+        ("identity", true, false, false),
+    ] {
+        let memory = Rc::new(GrpcMemory::with_compressor());
+        let mut client = accepting("identity", &memory);
+        let headers = post(UNARY_PATH, &[("grpc-accept-encoding", encodings)]);
+        client.send(HEADERS, END_HEADERS, 3, &headers);
+        if has_early_headers {
+            client.received();
+        }
+        client.send(DATA, END_STREAM, 3, &message(MESSAGE));
+
+        client.respond(3, GrpcMessage { has_pushed_list, ..long.clone() });
+        compress(&memory);
+        client.received();
+
+        let content = [&*long.own, &*long.shared].concat();
+        if is_compressed {
+            assert!(decompress(&client.data) == content);
+        } else {
+            assert!(client.data == message(&content));
+        }
+        assert_eq!(client.server.queued_bytes(), 0);
+    }
 }
