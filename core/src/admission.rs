@@ -156,7 +156,7 @@ impl<T> AdmissionControl<T> {
     }
 
     /// Whether a driver may treat the turn at `now` as part of the previous one, and omit [`Self::begin_turn`].
-    /// That spares a lightly loaded core, which takes several turns for each request.
+    /// That spares a lightly loaded core, whose turns are short and many.
     #[inline]
     pub fn can_extend_turn(&self, now: Instant) -> bool {
         now < self.now + limits::ADMISSION_TURN_MIN

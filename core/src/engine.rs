@@ -396,6 +396,15 @@ impl<O: Observer> Engine<O> {
         [self.session.next_timeout(), self.data.next_timeout()].into_iter().flatten().min()
     }
 
+    /// Whether an event, an effect or output is left that only another turn would handle.
+    #[inline]
+    pub fn has_pending(&self) -> bool {
+        !(self.queued.is_empty()
+            && self.session_effects.is_empty()
+            && self.data_effects.is_empty()
+            && self.output.is_empty())
+    }
+
     fn is_due(&self) -> bool {
         self.next_timeout().is_some_and(|at| at <= self.now.monotonic)
     }

@@ -402,14 +402,17 @@ impl Session {
 
     #[inline(never)]
     fn on_barrier(&mut self, now: Now, barrier: Barrier, out: &mut Vec<Effect>) {
-        // These clients need an empty list or a new version, which a subscription gives them.
+        let home = self.home(&barrier.service);
+        // These clients need an empty list or a new version, which a subscription gives them. A
+        // subscription can also wait for room in the outbox.
         if let BarrierKind::Lookup(lookup) = &barrier.kind
             && (self.connection_side.is_or_was_blocked(&self.context, lookup.peer, &lookup.app)
-                || self.service_side.expects_arrivals(now.monotonic))
+                || self.service_side.expects_arrivals(now.monotonic)
+                || self.connection_side.is_outbox_full(home))
         {
             return out.push(Effect::BarrierPassed(barrier.number, BarrierResult::LookedUp(None)));
         }
-        self.send_to_home(now, self.home(&barrier.service), ToHome::Barrier(barrier), out);
+        self.send_to_home(now, home, ToHome::Barrier(barrier), out);
     }
 
     fn on_closed(
@@ -546,6 +549,7 @@ impl Machine for Session {
             Event::LinkedFrom(sender) => self.services(now, out).on_linked_from(sender),
             Event::FromCenter(list) => self.services(now, out).on_center_list(list),
             Event::Congested { core, is_full } => self.service_side.on_congestion(core, is_full),
+            Event::OutboxFull { core, is_full } => side.set_outbox_full(core, is_full),
             Event::Meta(command) => self.on_meta_command(now, command, out),
             Event::MetaState(state) => self.on_meta_state(now, *state, out),
             Event::KeysChanged(revocation) => self.on_keys_changed(now, revocation, out),

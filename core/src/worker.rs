@@ -5,11 +5,12 @@
 //! only in that host.
 //!
 //! ```text
-//! advance_journal ──► start ──► turn ──► turn ──► on_sleep, until input or next_timeout ──► turn
+//! advance_journal ──► start ──► turn, while has_work ──► on_sleep, until input or next_timeout ──► turn
 //! ```
 
 mod admission;
 pub mod client_move;
+mod congestion;
 mod departures;
 mod effect;
 mod gateway;
@@ -27,11 +28,11 @@ use crate::engine::{ClientEffect, Output};
 use crate::gateway::leases::LeaseEvent;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::CoreId;
 use crate::session::core_message::CoreMessage;
 use crate::{data, session};
 
 use admission::AdmissionDriver;
+use congestion::Congestion;
 use departures::Departures;
 pub use effect::WorkerEffect;
 use gateway::GatewayDriver;
@@ -92,10 +93,10 @@ pub struct WorkerMachine<R> {
     queries: QueryQueue,
     /// The lease events of one read of the channels. Kept for its capacity.
     lease_events: Vec<LeaseEvent>,
-    /// For each core, whether the session knows that the channel to it is full.
-    congested: Vec<bool>,
-    /// The last turn has queued a change of `congested` for the session.
-    has_congestion_change: bool,
+    congestion: Congestion,
+    /// Requests wait for admission, and the last turn may have finished others. Only the start of a turn
+    /// notices that room.
+    may_admit_more: bool,
     /// A request went to another core in this turn.
     has_forwarded_request: bool,
     /// Output to clients waits for the next turn; see [`Self::flush`].
@@ -117,8 +118,8 @@ impl<R> WorkerMachine<R> {
             departures: Departures::default(),
             queries: QueryQueue::default(),
             lease_events: Vec::new(),
-            congested: vec![false; options.cores.into()],
-            has_congestion_change: false,
+            congestion: Congestion::new(options.cores),
+            may_admit_more: false,
             has_forwarded_request: false,
             is_deferring_flush: false,
             stops_at: None,
@@ -146,8 +147,9 @@ impl<R> WorkerMachine<R> {
 
     /// Runs one iteration of the event loop. Returns whether there was work.
     pub fn turn(&mut self, host: &mut impl WorkerHost<Request = R>, turn: Turn) -> bool {
-        let worked = self.begin_turn(host, turn);
-        worked | self.end_turn(host)
+        let worked = self.begin_turn(host, turn) | self.end_turn(host);
+        self.may_admit_more = worked && host.admission().borrow().has_waiting();
+        worked
     }
 
     /// The first half of a turn: reads the input, then runs the engine on it and on what is due.
@@ -180,7 +182,7 @@ impl<R> WorkerMachine<R> {
             host.flush_channels();
             worked = true;
         }
-        self.update_congestion(host);
+        self.congestion.update(host);
         worked
     }
 
@@ -243,7 +245,9 @@ impl<R> WorkerMachine<R> {
     /// for.
     pub fn has_work(&self, host: &impl WorkerHost) -> bool {
         self.is_deferring_flush
-            || self.has_congestion_change
+            || self.may_admit_more
+            || self.is_stopped(host)
+            || host.engine().has_pending()
             || !self.queries.is_empty()
             || host.engine().has_stored_work()
             || (host.has_gateway_work() || self.peers.has_input(host)) && host.has_room()
@@ -251,8 +255,8 @@ impl<R> WorkerMachine<R> {
 
     /// If the last turn was long, returns until when [`TurnKind::PeersOnly`] turns follow it.
     ///
-    /// Links are written only between turns, so the replies to peers would otherwise wait for the
-    /// new work of the next turn, at each hop of a registration. A takeover advances by one slice
+    /// Links are written only at the end of a turn, so the replies to peers would otherwise wait for the
+    /// new work of the next one, at each hop of a registration. A takeover advances by one slice
     /// in each turn, so these turns get as much time as the long one took.
     pub fn peer_turns_until(&self, host: &impl WorkerHost) -> Option<Instant> {
         if !self.is_cluster_node {
@@ -265,7 +269,7 @@ impl<R> WorkerMachine<R> {
 
     /// Whether another [`TurnKind::PeersOnly`] turn would have work.
     pub fn has_peer_backlog(&self, host: &impl WorkerHost) -> bool {
-        self.peers.has_unhandled()
+        self.peers.has_unhandled(host)
             || host.engine().next_timeout().is_some_and(|at| at <= turn_time(host))
     }
 
@@ -305,8 +309,8 @@ impl<R> WorkerMachine<R> {
     /// Passes the input of clients and other data centers to the session.
     fn read_clients(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
         let mut worked = false;
-        // Disconnects and some requests cause messages to other cores that no credit bounds and
-        // that must not be dropped.
+        // Requests wait for a full outbox by themselves. This bounds the messages that cannot wait,
+        // such as those about disconnects.
         if host.has_room() && !self.is_deferring_flush {
             worked |= host.read_sockets();
             worked |= self.admission.release(host);
@@ -342,6 +346,7 @@ impl<R> WorkerMachine<R> {
             self.lease_events.drain(..).for_each(|event| gateway::on_lease_event(host, event));
             self.lease_events.shrink_to(limits::CORE_BATCH_REUSE_MAX);
         }
+        host.engine_mut().route_data_effects();
         host.engine_mut().handle_queued();
         for command in commands {
             self.on_command(host, command);
@@ -388,22 +393,10 @@ impl<R> WorkerMachine<R> {
             && self.stops_at.is_none();
         if !self.is_deferring_flush {
             host.flush_sockets();
+            // Most sends complete at once, and the session learns which pushes they had.
+            host.engine_mut().handle_queued();
         }
         host.flush_channels() || self.is_deferring_flush
-    }
-
-    /// Notifies the session when the channel to a core fills up or has room again. In between,
-    /// the session holds back push bodies for that core and keeps only the newest.
-    fn update_congestion(&mut self, host: &mut impl WorkerHost) {
-        self.has_congestion_change = false;
-        for (congested, core) in self.congested.iter_mut().zip((0..).map(CoreId)) {
-            // A message that is still unsent after the flush has found its channel full.
-            let is_full = host.has_queued(core);
-            if is_full != std::mem::replace(congested, is_full) {
-                self.has_congestion_change = true;
-                host.engine_mut().enqueue(session::Event::Congested { core, is_full });
-            }
-        }
     }
 }
 

@@ -175,6 +175,7 @@ impl<S: GrpcService> GrpcServer<S> {
             self.review(BufferKind::Partial);
         }
         self.net.flush();
+        self.net.finish_sends(&mut self.clients);
     }
 
     fn flush_client(&mut self, id: ConnectId) {

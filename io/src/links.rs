@@ -5,6 +5,9 @@
 //! [`Links`] for one purpose. It dials, and receives the sockets that the listener accepted for
 //! that purpose, so its traffic needs no other executor. The dialing side sends requests. The other
 //! side uses the same link if it has not dialed one itself.
+//!
+//! Tasks dial and do the handshakes. After that, the event loop of a data core drives its links
+//! (`sockets`), and tasks drive those of the other executors (`tasks`).
 
 mod acceptor;
 mod checks;
@@ -20,7 +23,9 @@ mod local;
 mod peer_messages;
 mod probe;
 mod relay;
+mod sockets;
 mod table;
+mod tasks;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -45,6 +50,7 @@ use dial::Dialer;
 use errors::LinkEnd;
 use inbox::{AcceptedLink, LinkInbox, LinkMail};
 use link::NodeLink;
+use sockets::LinkSockets;
 
 pub use acceptor::PeerListener;
 pub use errors::{LinkRequestError, SendError, StreamError};
@@ -135,6 +141,8 @@ pub(crate) struct LinksState {
     service: Rc<dyn LinkService>,
     observers: Vec<Box<dyn LinkObserver>>,
     inbox: Arc<LinkInbox>,
+    /// `None` if tasks drive the links.
+    sockets: Option<Rc<RefCell<LinkSockets>>>,
     up: RefCell<BTreeMap<NodeId, Vec<Rc<NodeLink>>>>,
     dialers: RefCell<BTreeMap<Box<str>, Rc<Dialer>>>,
     /// When the next check is due. Any time after that is a stall of this executor.
@@ -149,9 +157,20 @@ impl Links {
         service: Rc<dyn LinkService>,
         observers: Vec<Box<dyn LinkObserver>>,
     ) -> io::Result<Self> {
+        Self::start_on(None, local, purpose, service, observers)
+    }
+
+    fn start_on(
+        sockets: Option<Rc<RefCell<LinkSockets>>>,
+        local: &Arc<LinkEndpoint>,
+        purpose: LinkPurpose,
+        service: Rc<dyn LinkService>,
+        observers: Vec<Box<dyn LinkObserver>>,
+    ) -> io::Result<Self> {
         let inbox = Arc::new(LinkInbox::new(limits::LINK_HANDOFFS_MAX)?);
         let links = Self(Rc::new(LinksState {
             inbox: Arc::clone(&inbox),
+            sockets,
             local: Arc::clone(local),
             purpose,
             service,
@@ -323,7 +342,12 @@ impl Links {
         if !link.is_dialled() {
             self.0.dialers.borrow().values().for_each(|one| one.retry_now());
         }
-        let end = link.run().await;
+        match self.0.sockets.as_ref().map(|it| it.borrow_mut().adopt(&link)) {
+            // The channel carries no value; it only closes.
+            Some(ended) => drop(ended.await),
+            None => tasks::run(&link).await,
+        }
+        let end = link.finish();
         let why = end.to_string();
         self.0.remove_link(node, &link);
         let observers = &self.0.observers;

@@ -74,8 +74,9 @@ impl RingSizes {
         let ring = entries(self.submissions)
             + queues(self.submissions, self.completions).next_power_of_two();
         let executor = 3 * (runtime_ring + pages(REGISTERED_BYTES as u64)) + ring;
-        // Each core has two rings of receive buffers: one for Bolt and one for gRPC.
-        let buffer_rings = 2 * pages(16 * u64::from(limits::RECEIVE_BUFFERS));
+        // Each core has rings of receive buffers for Bolt, for gRPC and for its links.
+        let buffer_rings = 2 * pages(16 * u64::from(limits::RECEIVE_BUFFERS))
+            + pages(16 * u64::from(limits::LINK_RECEIVE_BUFFERS));
         let dns_alarm = entries(2) + queues(2, 4);
         OTHER_EXECUTORS * executor + cores as u64 * (executor + buffer_rings + dns_alarm)
     }
@@ -182,8 +183,8 @@ mod tests {
             (fixed, with_one - fixed)
         };
 
-        assert_eq!(need_kib(RingSizes::FULL), (1584, 816));
-        assert_eq!(need_kib(RingSizes::SMALLEST), (576, 312));
+        assert_eq!(need_kib(RingSizes::FULL), (1584, 820));
+        assert_eq!(need_kib(RingSizes::SMALLEST), (576, 316));
     }
 
     #[test]

@@ -5,6 +5,11 @@
 //! messages wait in the writer's outbox and leave later as one larger batch. Empty batches return
 //! on a second channel, so a busy mesh allocates nothing. A sleeping reader is woken once per
 //! flush.
+//!
+//! Only channels that have messages are visited, so an idle turn costs the same with any number of
+//! cores.
+
+mod senders;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
@@ -14,6 +19,7 @@ use rollcall_core::model::names::CoreId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
 use crate::wake_handle::WakeHandle;
+use senders::ReadySenders;
 
 /// A participant in the mesh: a data core or the control executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,11 +37,16 @@ pub struct Mesh<M> {
     cores: usize,
     outgoing: Vec<OutChannel<M>>,
     incoming: Vec<InChannel<M>>,
+    /// The outgoing channels whose outbox is not empty.
+    unflushed: Vec<usize>,
+    /// The incoming channels that may have a batch.
+    ready: Arc<ReadySenders>,
 }
 
 #[derive(Debug)]
 struct OutChannel<M> {
     reader: WakeHandle,
+    reader_ready: Arc<ReadySenders>,
     outbox: Vec<M>,
     sent_batches: u64,
     full: Producer<Vec<M>>,
@@ -66,6 +77,8 @@ fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usiz
             cores: cores.len(),
             outgoing: Vec::with_capacity(participants),
             incoming: Vec::with_capacity(participants),
+            unflushed: Vec::new(),
+            ready: Arc::default(),
         })
         .collect();
     let wake_handles = || cores.iter().chain([control]);
@@ -79,8 +92,10 @@ fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usiz
             let reader = reader.clone();
             let writer = writer.clone();
             let writer_waits = Arc::clone(&waits);
+            let reader_ready = Arc::clone(&meshes[to].ready);
             meshes[from].outgoing.push(OutChannel {
                 reader,
+                reader_ready,
                 outbox: Vec::new(),
                 sent_batches: 0,
                 full,
@@ -123,21 +138,35 @@ impl<M: Send> Mesh<M> {
     /// before reading input that produces such messages.
     pub fn send(&mut self, to: MeshAddress, message: M) {
         let index = self.index(to);
+        let outbox = &mut self.outgoing[index].outbox;
+        if outbox.is_empty() {
+            self.unflushed.push(index);
+        }
         // Bounded by `has_room`, which the caller checks before reading more input.
-        self.outgoing[index].outbox.push(message);
+        outbox.push(message);
     }
 
-    /// Whether the outboxes for all data cores are below their limit. Input that was already read
-    /// may still exceed it.
+    /// Whether no outbox for a data core is far beyond its limit. Input that was already read may
+    /// still add to one.
     pub fn has_room(&self) -> bool {
-        let mut waiting = self.outgoing[..self.cores].iter().map(|channel| channel.outbox.len());
-        waiting.all(|messages| messages < limits::OUTBOX_MESSAGES_MAX)
+        self.longest_core_outbox() < limits::OUTBOX_MESSAGES_HARD_MAX
+    }
+
+    /// The most messages that wait for any one data core.
+    pub fn longest_core_outbox(&self) -> usize {
+        let to_cores = self.unflushed.iter().filter(|&&index| index < self.cores);
+        to_cores.map(|&index| self.outgoing[index].outbox.len()).max().unwrap_or(0)
+    }
+
+    /// Whether the outbox for `to` has reached its limit.
+    pub fn is_full(&self, to: MeshAddress) -> bool {
+        self.queued(to) >= limits::OUTBOX_MESSAGES_MAX
     }
 
     /// Like `send`, but returns the message if the outbox is full. For requests that the sender can
     /// retry.
     pub fn try_send(&mut self, to: MeshAddress, message: M) -> Result<(), M> {
-        if self.queued(to) >= limits::OUTBOX_MESSAGES_MAX {
+        if self.is_full(to) {
             return Err(message);
         }
         self.send(to, message);
@@ -152,11 +181,9 @@ impl<M: Send> Mesh<M> {
     /// Moves the outboxes into the channels, one batch each, and wakes sleeping readers. Returns
     /// false if nothing was sent.
     pub fn flush(&mut self) -> bool {
-        let mut left = false;
-        for channel in &mut self.outgoing {
-            left |= channel.flush();
-        }
-        left
+        let (me, before) = (self.index(self.address), self.unflushed.len());
+        self.unflushed.retain(|&index| !self.outgoing[index].flush(me));
+        self.unflushed.len() < before
     }
 
     /// The number of batches sent to data cores.
@@ -169,8 +196,8 @@ impl<M: Send> Mesh<M> {
     /// false if there were none.
     pub fn receive(&mut self, mut take: impl FnMut(MeshAddress, M)) -> bool {
         let mut received = false;
-        for (index, channel) in self.incoming.iter_mut().enumerate() {
-            let from = address_at(index, self.cores);
+        for index in self.ready.take() {
+            let (channel, from) = (&mut self.incoming[index], address_at(index, self.cores));
             let batches = channel.full.slots();
             for _ in 0..batches {
                 let Ok(mut batch) = channel.full.pop() else {
@@ -190,8 +217,8 @@ impl<M: Send> Mesh<M> {
     /// Whether there is nothing to read or flush. Call it while the core is marked asleep, so that
     /// a later change to a channel wakes it.
     pub fn is_quiet(&self) -> bool {
-        let is_inbox_empty = self.incoming.iter().all(|channel| channel.full.is_empty());
-        is_inbox_empty && self.outgoing.iter().all(OutChannel::cannot_flush)
+        self.ready.is_empty()
+            && self.unflushed.iter().all(|&index| self.outgoing[index].cannot_flush())
     }
 
     fn index(&self, address: MeshAddress) -> usize {
@@ -213,16 +240,14 @@ impl<M: Send> Mesh<M> {
 impl<M> OutChannel<M> {
     /// Whether nothing can be sent until the reader frees a slot, which then wakes this writer.
     fn cannot_flush(&self) -> bool {
-        if self.outbox.is_empty() {
-            return true;
-        }
         self.waits.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
         self.full.is_full()
     }
 
-    fn flush(&mut self) -> bool {
-        if self.outbox.is_empty() || self.full.is_full() {
+    /// Sends the outbox of the participant with this index, unless the channel is full.
+    fn flush(&mut self, sender: usize) -> bool {
+        if self.full.is_full() {
             return false;
         }
         let next = self.empty.pop().unwrap_or_default();
@@ -230,6 +255,7 @@ impl<M> OutChannel<M> {
         let pushed = self.full.push(batch);
         assert!(pushed.is_ok(), "the queue's only producer checked for space");
         self.sent_batches += 1;
+        self.reader_ready.insert(sender);
         self.reader.wake_if_asleep();
         true
     }
@@ -340,13 +366,16 @@ mod tests {
             connect_with::<u32>(&[new_wake_handle(), new_wake_handle()], &new_wake_handle(), 1);
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
-        let most = limits::OUTBOX_MESSAGES_MAX as u32;
+        let most = limits::OUTBOX_MESSAGES_HARD_MAX as u32;
         (0..=most).for_each(|message| writer.send(MeshAddress::Control, message));
         assert!(writer.has_room(), "the control executor holds up no clients");
         writer.send(core(1), 0);
         writer.flush();
 
-        (0..most).for_each(|message| writer.send(core(1), message));
+        let limit = limits::OUTBOX_MESSAGES_MAX as u32;
+        (0..limit).for_each(|message| writer.send(core(1), message));
+        assert!(writer.is_full(core(1)) && !writer.is_full(core(0)) && writer.has_room());
+        (limit..most).for_each(|message| writer.send(core(1), message));
         writer.flush();
         assert!(!writer.has_room());
 

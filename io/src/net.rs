@@ -39,6 +39,7 @@ use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 
 pub use handshakes::HandshakeQueue;
+pub(crate) use outgoing::InFlightSend;
 pub use outgoing::Outgoing;
 pub use rollcall_core::admission::connections::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
@@ -59,7 +60,7 @@ use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
 use stall::{DeferredCloses, ReadProgress};
 use tls_mode::CoreTlsState;
-use transport::{SocketKey, SocketTransport};
+pub(crate) use transport::{SocketEvent, SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.
 const CONNECTION_BYTES: usize = size_of::<NetConnection>() + 64;
@@ -77,6 +78,8 @@ pub struct Net<F: Framing> {
     /// Connections with something to send.
     dirty: Vec<SocketKey>,
     long_sends: LongSendQueue,
+    /// A send has started since the last [`Self::finish_sends`].
+    has_started_send: bool,
     /// Connections whose buffered frames may be offered to the service again.
     resumed: Vec<SocketKey>,
     /// Connections that used up their receive budget in the last turn.
@@ -153,6 +156,21 @@ pub struct ConnectionSnapshot {
     pub unsent_bytes: usize,
 }
 
+/// Creates a transport with the receive buffers of `settings`, whose I/O wakes the core.
+pub(crate) fn open_transport(
+    kind: TransportKind,
+    listeners: Vec<TcpListener>,
+    wake_handle: &WakeHandle,
+    settings: &NetOptions,
+) -> io::Result<Box<dyn SocketTransport>> {
+    Ok(match kind {
+        TransportKind::Ring => {
+            Box::new(NetRing::new(listeners, wake_handle.descriptor(), settings)?)
+        }
+        TransportKind::Plain => Box::new(PlainSockets::new(listeners, wake_handle, settings)?),
+    })
+}
+
 impl<F: Framing> Net<F> {
     /// Creates the table for `core`. It accepts from `listeners` from the first poll on, and wakes
     /// the core on I/O.
@@ -164,12 +182,7 @@ impl<F: Framing> Net<F> {
         admission: Arc<Admission>,
         settings: NetOptions,
     ) -> io::Result<Self> {
-        let mut transport: Box<dyn SocketTransport> = match kind {
-            TransportKind::Ring => {
-                Box::new(NetRing::new(listeners, wake_handle.descriptor(), &settings)?)
-            }
-            TransportKind::Plain => Box::new(PlainSockets::new(listeners, wake_handle, &settings)?),
-        };
+        let mut transport = open_transport(kind, listeners, wake_handle, &settings)?;
         transport.accept(true);
         Ok(Self::with_transport(transport, core, admission, settings))
     }
@@ -193,6 +206,7 @@ impl<F: Framing> Net<F> {
             turn: 0,
             dirty: Vec::new(),
             long_sends: LongSendQueue::default(),
+            has_started_send: false,
             resumed: Vec::new(),
             over_budget: Vec::new(),
             writable: Vec::new(),

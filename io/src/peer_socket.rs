@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use rustls::Connection;
 use socket2::SockRef;
@@ -113,11 +113,7 @@ impl PeerSocket {
     pub(crate) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut records = Vec::new();
         let taken = match &mut *self.tls.borrow_mut() {
-            Some(tls) => {
-                let taken = tls.writer().write(bytes)?;
-                drain_records(tls, &mut records)?;
-                Some(taken)
-            }
+            Some(tls) => Some(encrypt(tls, bytes, &mut records)?),
             None => None,
         };
         let Some(taken) = taken else {
@@ -169,6 +165,12 @@ impl PeerSocket {
         })
     }
 
+    /// The socket and its TLS state, for a transport of this executor.
+    pub(crate) fn into_parts(self) -> io::Result<(OwnedFd, Option<Box<Connection>>)> {
+        let socket = stream::duplicate_socket(&self.socket.borrow())?;
+        Ok((socket, self.tls.into_inner()))
+    }
+
     /// Drops TLS and continues in plaintext. Both sides must have finished their encrypted
     /// exchange.
     pub(crate) fn end_tls(&self) {
@@ -203,7 +205,11 @@ impl DetachedSocket {
 }
 
 /// Decrypts `records` and appends their plaintext.
-fn decrypt(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Result<()> {
+pub(crate) fn decrypt(
+    tls: &mut Connection,
+    mut records: &[u8],
+    into: &mut Vec<u8>,
+) -> io::Result<()> {
     while !records.is_empty() {
         if tls.read_tls(&mut records)? == 0 {
             // The peer has sent `close_notify`.
@@ -215,6 +221,20 @@ fn decrypt(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::
         tls.reader().read_exact(&mut into[end..])?;
     }
     Ok(())
+}
+
+/// Encrypts the start of `bytes` and appends the records. Returns the length of that plaintext.
+pub(crate) fn encrypt(
+    tls: &mut Connection,
+    bytes: &[u8],
+    records: &mut Vec<u8>,
+) -> io::Result<usize> {
+    let taken = tls.writer().write(bytes)?;
+    drain_records(tls, records)?;
+    if records.is_empty() && !bytes.is_empty() {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
+    Ok(taken)
 }
 
 /// Appends the pending outgoing records.

@@ -2,7 +2,7 @@
 //!
 //! Transports, other cores and signal handlers hold one, so it depends on neither executor nor runtime.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -15,6 +15,8 @@ use crate::sys;
 thread_local! {
     /// The sleeping task of this thread's executor, if other tasks may wake it directly.
     static LOCAL_SLEEPER: RefCell<Option<(WakeHandle, Waker)>> = const { RefCell::new(None) };
+    /// This thread has called [`WakeHandle::wake_if_asleep`].
+    static HAS_REQUESTED_WAKE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Wakes one executor, from any thread.
@@ -46,6 +48,7 @@ impl WakeHandle {
 
     /// Wakes the executor if it sleeps. The caller must have published the work first.
     pub fn wake_if_asleep(&self) {
+        HAS_REQUESTED_WAKE.set(true);
         fence(Ordering::SeqCst);
         let is_asleep = &self.0.is_asleep;
         if is_asleep.load(Ordering::Relaxed) && is_asleep.swap(false, Ordering::SeqCst) {
@@ -54,6 +57,12 @@ impl WakeHandle {
                 None => self.wake(),
             }
         }
+    }
+
+    /// Whether this thread has called [`Self::wake_if_asleep`] since the last call of this function. That
+    /// is how an event loop that has only yielded learns that another task has work for it.
+    pub(crate) fn take_local_request() -> bool {
+        HAS_REQUESTED_WAKE.take()
     }
 
     /// The sleeping task, if it belongs to this handle and to the calling thread.

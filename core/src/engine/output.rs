@@ -98,6 +98,17 @@ pub enum FederationEffect {
 
 impl Output {
     #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.local_len() == 0
+            && self.barriers.is_empty()
+            && self.peers.is_empty()
+            && self.disk.is_empty()
+            && self.reports.is_empty()
+            && self.owner_reports.is_empty()
+            && self.ended_overrides.is_empty()
+    }
+
+    #[inline]
     pub(super) fn respond(
         &mut self,
         connect_id: ConnectId,

@@ -108,9 +108,12 @@ pub const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum bytes of received peer messages that a core has not processed yet. Beyond it, no link is
 /// read.
 pub const PEER_INBOX_BYTES_MAX: usize = 16 << 20;
-/// Maximum bytes that a core reads from one data link before its other tasks run; as much as from all clients.
-pub const DATA_LINK_READ_BYTES_MAX: usize = 4 << 20;
-/// The same for other links, whose executors must keep answering heartbeats.
+/// Maximum bytes that a core reads from its data links in one turn, and that it sends on them; as much as it
+/// reads from all clients.
+pub const DATA_LINK_BYTES_PER_TURN_MAX: usize = 4 << 20;
+/// Number of receive buffers shared by the data links of a core; a power of two.
+pub const LINK_RECEIVE_BUFFERS: u16 = 64;
+/// Maximum bytes read from another link before other tasks run, which must keep answering heartbeats.
 pub const LINK_READ_BYTES_MAX: usize = 256 << 10;
 /// After a turn of this length, a core serves its data links before it reads its clients again.
 pub const PEER_TURN_AFTER: Duration = Duration::from_millis(20);

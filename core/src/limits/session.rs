@@ -150,6 +150,9 @@ pub const CREDITS_PER_CORE: u32 = 4096;
 pub const CREDIT_BYTES: usize = 16 << 10;
 /// An inter-core batch that grew beyond this many messages is not reused.
 pub const CORE_BATCH_REUSE_MAX: usize = 4096;
-/// Maximum number of messages queued for one other core. Beyond it, admin queries are not sent, and
-/// the core stops reading its clients' requests and disconnects from the kernel.
+/// Maximum number of messages queued for one other core. Beyond it, the requests of clients and peers
+/// that need that core wait, and admin queries and lease messages are not sent to it.
 pub const OUTBOX_MESSAGES_MAX: usize = 64 << 10;
+/// Some messages cannot wait, such as those about closed connections. If they fill an outbox this far,
+/// the core stops reading all clients.
+pub const OUTBOX_MESSAGES_HARD_MAX: usize = 2 * OUTBOX_MESSAGES_MAX;

@@ -458,6 +458,14 @@ impl ConnectionSide {
         home == identity.me.core || self.credits.exceed(home, ahead)
     }
 
+    pub(super) fn set_outbox_full(&mut self, home: CoreId, is_full: bool) {
+        self.credits.set_suspended(home, is_full);
+    }
+
+    pub(super) fn is_outbox_full(&self, home: CoreId) -> bool {
+        self.credits.is_suspended(home)
+    }
+
     pub(super) fn park(&mut self, connect_id: ConnectId, home: CoreId) {
         self.credits.park(&self.connections, connect_id, home);
     }

@@ -103,6 +103,14 @@ pub enum Event {
         /// Whether the channel is full.
         is_full: bool,
     },
+    /// The outbox for another core has reached its limit, or is below it again. In between, requests
+    /// about the services of that core wait.
+    OutboxFull {
+        /// The receiving core.
+        core: CoreId,
+        /// Whether the outbox is full.
+        is_full: bool,
+    },
     /// A change of the operator settings.
     Meta(MetaCommand),
     /// A replacement for all operator settings.

@@ -345,7 +345,7 @@ impl ServiceHandler<'_> {
     }
 
     fn on_watch(&mut self, core: CoreId, data_info_id: DataInfoId, projection: Projection) {
-        self.side.credit_owed[core.index()] += 1;
+        self.side.owe_credit(core, 1);
         let (now, center) = (self.now.monotonic, projection.center().cloned());
         let (interests, actions) = self.interests_in(center.as_ref());
         interests.watch(now, core, data_info_id, projection, actions);
@@ -416,7 +416,7 @@ impl ServiceHandler<'_> {
                 registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
                 registrations::RegistrationAction::Cause(id, hint) => self.send_cause(&id, hint),
                 registrations::RegistrationAction::ReturnCredit { core, credit } => {
-                    self.side.credit_owed[core.index()] += u32::from(credit);
+                    self.side.owe_credit(core, credit);
                 }
                 registrations::RegistrationAction::AnswerWhenVisible { data_info_id, token } => {
                     self.side.degraded.answer_when_visible(&data_info_id, token)

@@ -59,6 +59,8 @@ impl GatewayDriver {
 fn send_lease_messages(host: &mut impl WorkerHost) {
     for (route, message) in host.update_table(|table, _| table.take_lease_messages()) {
         match route {
+            // Any lease message may be lost. Its request then times out.
+            LeaseRoute::Core(core) if host.is_outbox_full(core) => {}
             LeaseRoute::Core(core) => host.send_to_core(core, SiblingMessage::Lease(message)),
             LeaseRoute::Node(node) => {
                 let is_sent = host.send_lease(node, &message);

@@ -82,7 +82,7 @@ pub trait ClientIo: CoreParts {
     fn inspect_effect(&mut self, effect: &ClientEffect);
     /// Carries out an effect on a Bolt connection.
     fn send_to_bolt(&mut self, effect: ClientEffect);
-    /// Starts sending the output of this turn.
+    /// Starts sending the output of this turn, and handles the sends that complete at once.
     fn flush_sockets(&mut self);
 
     /// The open Bolt connections.
@@ -117,8 +117,10 @@ pub trait NodeIo: CoreParts {
     /// Drains the engine's `reports` and `taken_offline`, which are for operators.
     fn report_health(&mut self);
 
-    /// Whether the channels to all cores have room for the messages that further input causes.
+    /// Whether no outbox for a core is so far beyond its limit that all input must wait.
     fn has_room(&self) -> bool;
+    /// Whether the outbox for this core has reached its limit, so that input which needs it must wait.
+    fn is_outbox_full(&self, core: CoreId) -> bool;
     /// Passes on what has arrived from cores and from the control executor. Returns whether there
     /// was anything.
     fn receive(&mut self, take: impl FnMut(&mut Engine<Self::Observer>, ChannelInput)) -> bool;
@@ -130,6 +132,8 @@ pub trait NodeIo: CoreParts {
     fn flush_channels(&mut self) -> bool;
     /// Whether messages to this core are still queued.
     fn has_queued(&self, core: CoreId) -> bool;
+    /// Whether messages to any core are still queued.
+    fn has_any_queued(&self) -> bool;
 
     /// Whether [`Self::take_arrivals`] would return anything.
     fn has_arrivals(&self) -> bool;
@@ -140,7 +144,7 @@ pub trait NodeIo: CoreParts {
     /// Sends a lease message to a peer. Returns false if no link is up.
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool;
 
-    /// Passes the lists from other data centers to the engine, if [`Self::has_room`]. Returns
+    /// Passes the lists from other data centers to the engine, unless an outbox is full. Returns
     /// whether there was input.
     fn poll_federation(&mut self) -> bool;
     /// Takes the results of the I/O for persistent instances.

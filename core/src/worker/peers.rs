@@ -18,7 +18,7 @@ const ARRIVALS_PER_CLOCK_READ: usize = 32;
 /// The event loop's side of the links to other nodes.
 pub(super) struct PeerDriver {
     cores: u16,
-    /// The messages that an earlier turn had no time for. No others are taken before them.
+    /// The messages that an earlier turn had no time or no room for. No others are taken before them.
     unhandled: Option<vec::IntoIter<PeerArrival>>,
     /// The session nodes, which can be the homes of leases.
     sessions: Vec<HomeCandidate>,
@@ -31,13 +31,26 @@ impl PeerDriver {
         Self { cores, unhandled: None, sessions: Vec::new(), unreachable: Vec::new() }
     }
 
+    /// Whether messages of an earlier turn are left, and can be handled.
     #[inline]
-    pub(super) fn has_unhandled(&self) -> bool {
-        self.unhandled.is_some()
+    pub(super) fn has_unhandled(&self, host: &impl WorkerHost) -> bool {
+        let next = self.unhandled.as_ref().and_then(|it| it.as_slice().first());
+        next.is_some_and(|arrival| !self.must_wait(host, arrival))
     }
 
+    #[inline]
     pub(super) fn has_input(&self, host: &impl WorkerHost) -> bool {
-        self.has_unhandled() || host.has_arrivals()
+        match self.unhandled {
+            Some(_) => self.has_unhandled(host),
+            None => host.has_arrivals(),
+        }
+    }
+
+    /// Whether a message is for a core whose outbox is full.
+    #[inline]
+    fn must_wait(&self, host: &impl WorkerHost, arrival: &PeerArrival) -> bool {
+        self.cores > 1
+            && matches!(arrival, PeerArrival::Message(_, it) if host.is_outbox_full(it.slot.core(self.cores)))
     }
 
     /// Installs a slot table and its list of nodes.
@@ -81,7 +94,7 @@ impl PeerDriver {
         gateway::on_lease_event(host, LeaseEvent::Homes(homes));
     }
 
-    /// Handles the messages of other nodes, unless the channels to other cores are full.
+    /// Handles the messages of other nodes, up to the first that needs a full outbox.
     pub(super) fn poll(&mut self, host: &mut impl WorkerHost) -> bool {
         if !self.has_input(host) || !host.has_room() {
             return false;
@@ -92,18 +105,19 @@ impl PeerDriver {
         // turns, so that its heartbeats continue.
         let ends_at = (arrivals.len() > ARRIVALS_PER_CLOCK_READ)
             .then(|| host.uptime() + limits::ADMISSION_TURN);
-        loop {
-            for arrival in arrivals.by_ref().take(ARRIVALS_PER_CLOCK_READ) {
-                self.on_arrival(host, arrival);
-            }
-            if arrivals.as_slice().is_empty() {
-                return true;
-            }
-            if ends_at.is_some_and(|at| at <= host.uptime()) {
+        let mut handled = 0;
+        while let Some(next) = arrivals.as_slice().first() {
+            let reads_clock = handled > 0 && handled % ARRIVALS_PER_CLOCK_READ == 0;
+            if self.must_wait(host, next)
+                || reads_clock && ends_at.is_some_and(|at| at <= host.uptime())
+            {
                 self.unhandled = Some(arrivals);
-                return true;
+                break;
             }
+            arrivals.next().into_iter().for_each(|arrival| self.on_arrival(host, arrival));
+            handled += 1;
         }
+        true
     }
 
     fn on_arrival(&self, host: &mut impl WorkerHost, arrival: PeerArrival) {

@@ -84,7 +84,9 @@ impl Wakeup {
 
     /// Ends a busy turn: yields to the executor's other tasks, and periodically lets the runtime
     /// poll the kernel. `now` may come from any clock, but always the same one.
-    pub async fn yield_turn(&mut self, now: Instant) {
+    ///
+    /// Returns whether the core may have been woken meanwhile. It must then take a turn before it sleeps.
+    pub async fn yield_turn(&mut self, now: Instant) -> bool {
         self.turns.update(|turns| turns + 1);
         if self.shares_cpu {
             std::thread::yield_now();
@@ -93,9 +95,11 @@ impl Wakeup {
         if self.reactor_needs_sleep && now.since(since) >= RUNTIME_POLL_INTERVAL {
             self.wake_handle.wake();
             self.sleep_in_runtime(false).await;
-        } else {
-            rt::yield_now().await;
+            return true;
         }
+        WakeHandle::take_local_request();
+        rt::yield_now().await;
+        WakeHandle::take_local_request()
     }
 
     /// Sleeps until woken, unless `is_quiet` reports work. `is_quiet` is called after the core is
@@ -199,6 +203,21 @@ mod tests {
 
         let (local_wakes, reads) = counts.expect("an executor");
         assert!(local_wakes > 0 && reads > 0, "{local_wakes}, {reads}");
+    }
+
+    #[test]
+    fn a_yield_reports_whether_a_task_has_work_for_the_core() {
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+
+        let reports = run_control(&wake_handle, |mut wakeup| async move {
+            let (waker, now) = (wakeup.wake_handle.clone(), Clock::monotonic());
+            waker.wake_if_asleep();
+            let without_task = wakeup.yield_turn(now).await;
+            rt::spawn(async move { waker.wake_if_asleep() });
+            [without_task, wakeup.yield_turn(now).await]
+        });
+
+        assert_eq!(reports.expect("an executor"), [false, true]);
     }
 
     #[test]

@@ -27,6 +27,10 @@ pub(super) async fn run(links: Links) {
         let due = checked.monotonic + next_heartbeat.min(next_deadline.max(CHECK_DELAY_MIN));
         links.0.check_due.set(due);
         rt::sleep(due.since(Clock::monotonic())).await;
+        // A heartbeat that has arrived during a long turn must be seen before the silence is judged.
+        if let Some(sockets) = &links.0.sockets {
+            sockets.borrow_mut().poll_between_turns();
+        }
         let now = Clock::now();
         let is_heartbeat_due = now.wall_ms / period_ms != checked.wall_ms / period_ms;
         checked = now;

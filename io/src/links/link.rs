@@ -1,12 +1,10 @@
-//! One link: a bounded send queue that a task writes in batches, a reader, and the requests
-//! awaiting a reply.
+//! One link: its frames, a bounded send queue, and the requests awaiting a reply. A [`LinkDriver`] moves
+//! its bytes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -31,6 +29,24 @@ use crate::peer_socket::PeerSocket;
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 
+/// Does the I/O of a link. These calls only schedule it, so the link may make them at any time.
+pub(super) trait LinkDriver {
+    /// [`NodeLink::fill_batch`] may have bytes.
+    fn on_output(&self);
+    /// The link may have room for input again.
+    fn on_room(&self);
+    /// The link has ended.
+    fn on_end(&self);
+}
+
+/// How far a link has handled the received bytes.
+pub(super) struct HandledInput {
+    /// The length of the handled frames.
+    pub(super) bytes: usize,
+    /// Nothing more may be read until [`LinkDriver::on_room`]. Complete frames may be left.
+    pub(super) is_paused: bool,
+}
+
 /// A link that is up, or has just ended.
 pub(super) struct NodeLink {
     /// Unique among all links of this node.
@@ -40,31 +56,26 @@ pub(super) struct NodeLink {
     /// Released when the link ends, so that a task still answering a request does not keep it
     /// listed.
     entry: RefCell<Option<LinkTableEntry>>,
-    socket: PeerSocket,
+    /// The socket and the bytes received after the handshake, until a driver takes them.
+    connection: RefCell<Option<(PeerSocket, Vec<u8>)>>,
+    driver: RefCell<Option<Rc<dyn LinkDriver>>>,
     service: Rc<dyn LinkService>,
-    /// Bytes received after the handshake.
-    unread: RefCell<Vec<u8>>,
     /// The stream's encoder and decoder state. Each message is encoded relative to earlier ones.
     encoder: RefCell<PeerEncoder>,
     decoder: RefCell<PeerDecoder>,
     queue: RefCell<Vec<u8>>,
-    /// Bytes that the writer has taken from the queue but not yet written.
+    /// Bytes that the driver has taken from the queue but not yet written.
     in_flight: Cell<usize>,
     sent_bytes: Cell<u64>,
-    writer: RefCell<Option<Waker>>,
     waiting: RefCell<BTreeMap<u64, ReplySender>>,
     next_number: Cell<u64>,
-    /// The number of the peer's requests in progress. At the limit, the reader waits on the waker
-    /// below.
+    /// The number of the peer's requests in progress. At the limit, reading pauses.
     answering: Cell<usize>,
-    reader: RefCell<Option<Waker>>,
     local: Arc<LinkEndpoint>,
     liveness: Liveness,
     cluster_ids: ClusterIds,
     /// The largest frame that the peer may send.
     frame_bytes_max: usize,
-    /// The reader yields to other tasks after this many bytes.
-    read_bytes_max: usize,
     end: RefCell<Option<LinkEnd>>,
 }
 
@@ -143,26 +154,20 @@ impl NodeLink {
                 Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
                 None => limits::LINK_FRAME_BYTES_MAX,
             },
-            read_bytes_max: match links.purpose.data_core() {
-                Some(_) => limits::DATA_LINK_READ_BYTES_MAX,
-                None => limits::LINK_READ_BYTES_MAX,
-            },
             encoder: RefCell::new(PeerEncoder::new(peer.protocol)),
             decoder: RefCell::default(),
             peer: Rc::new(peer),
             direction,
             entry: RefCell::new(Some(entry)),
-            socket,
+            connection: RefCell::new(Some((socket, unread))),
+            driver: RefCell::default(),
             service: Rc::clone(&links.service),
-            unread: RefCell::new(unread),
             queue: RefCell::default(),
             in_flight: Cell::default(),
             sent_bytes: Cell::default(),
-            writer: RefCell::default(),
             waiting: RefCell::default(),
             next_number: Cell::new(1),
             answering: Cell::default(),
-            reader: RefCell::default(),
             end: RefCell::default(),
         }))
     }
@@ -213,28 +218,39 @@ impl NodeLink {
         }
     }
 
-    /// Sends and receives frames until the link ends, and returns the reason.
-    pub(super) async fn run(self: &Rc<Self>) -> LinkEnd {
-        rt::spawn(Rc::clone(self).write());
-        let end = self.read().await;
+    /// Gives up the socket, and the bytes received after the handshake. `None` if the link has ended.
+    pub(super) fn take_connection(&self) -> Option<(PeerSocket, Vec<u8>)> {
+        self.connection.take()
+    }
+
+    /// Sets the driver that has taken the connection.
+    pub(super) fn set_driver(&self, driver: Rc<dyn LinkDriver>) {
+        self.driver.replace(Some(driver));
+    }
+
+    /// Releases what an ended link holds, and returns why it ended.
+    pub(super) fn finish(&self) -> LinkEnd {
+        let end = self.end.borrow().clone().unwrap_or(LinkEnd::Closed);
         if let (LinkEnd::InvalidFrame(error), Some(entry)) = (&end, &*self.entry.borrow()) {
             let peer = &*self.peer.hello.identity.name;
             tracing::warn!(target: "rollcall_io::links::link", peer, %error, "closed because a message cannot be decoded");
             entry.count_unreadable();
         }
-        self.end(end);
         // Fail the requests that await a reply.
         drop(self.waiting.take());
         drop(self.entry.take());
-        self.end.borrow().clone().unwrap_or(LinkEnd::Closed)
+        end
     }
 
     /// Closes the link. The first reason is kept.
     pub(super) fn end(&self, why: LinkEnd) {
         self.end.borrow_mut().get_or_insert(why);
-        self.socket.end();
-        wake(&self.writer);
-        wake(&self.reader);
+        if let Some((socket, _)) = self.connection.take() {
+            socket.end();
+        }
+        if let Some(driver) = self.driver.take() {
+            driver.on_end();
+        }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -295,14 +311,14 @@ impl NodeLink {
         }
     }
 
-    /// Wakes the writer, because the service has stream data.
+    /// Has the driver send, because the queue or the service has data.
     pub(super) fn wake_writer(&self) {
-        wake(&self.writer);
+        self.driver.borrow().iter().for_each(|it| it.on_output());
     }
 
-    /// Wakes the reader, because the service has room.
+    /// Has the driver read, because there may be room.
     pub(super) fn resume_reading(&self) {
-        wake(&self.reader);
+        self.driver.borrow().iter().for_each(|it| it.on_room());
     }
 
     /// Sends a request and waits for the reply.
@@ -358,58 +374,31 @@ impl NodeLink {
         frame.encode(&mut queue);
         self.report_queue(queued + HEADER_BYTES + bytes);
         drop(queue);
-        wake(&self.writer);
+        self.wake_writer();
         Ok(())
     }
 
-    /// Writes the queue in batches until the link ends.
-    async fn write(self: Rc<Self>) {
-        let mut batch = Vec::new();
-        while self.next_batch(&mut batch).await {
-            let mut sent = 0;
-            while sent < batch.len() {
-                match self.socket.write(&batch[sent..]).await {
-                    Ok(bytes) => {
-                        sent += bytes;
-                        self.on_written(bytes, batch.len() - sent);
-                    }
-                    Err(error) => return self.end(LinkEnd::Broken(error.to_string())),
-                }
-            }
-            batch.clear();
-            if batch.capacity() > limits::POOLED_BUFFER_BYTES_MAX {
-                batch = Vec::new();
-            }
+    /// Puts the next frames to send into the empty `batch`. Returns false if there are none, or the link has ended.
+    pub(super) fn fill_batch(&self, batch: &mut Vec<u8>) -> bool {
+        self.verify_cluster();
+        if self.has_ended() {
+            return false;
         }
-    }
-
-    async fn next_batch(&self, batch: &mut Vec<u8>) -> bool {
-        poll_fn(|context| {
-            self.verify_cluster();
-            if self.has_ended() {
-                return Poll::Ready(false);
-            }
-            std::mem::swap(&mut *self.queue.borrow_mut(), batch);
-            if self.is_dialled() && batch.is_empty() {
-                self.append_stream(batch);
-            } else if self.is_dialled() {
-                // A steady flow of notices must not hold back the stream.
-                let mut stream = Vec::new();
-                self.append_stream(&mut stream);
-                batch.append(&mut stream);
-            }
-            if self.has_ended() {
-                return Poll::Ready(false);
-            }
-            if batch.is_empty() {
-                self.writer.replace(Some(context.waker().clone()));
-                return Poll::Pending;
-            }
-            self.in_flight.set(batch.len());
-            self.report_queue(batch.len());
-            Poll::Ready(true)
-        })
-        .await
+        std::mem::swap(&mut *self.queue.borrow_mut(), batch);
+        if self.is_dialled() && batch.is_empty() {
+            self.append_stream(batch);
+        } else if self.is_dialled() {
+            // A steady flow of notices must not hold back the stream.
+            let mut stream = Vec::new();
+            self.append_stream(&mut stream);
+            batch.append(&mut stream);
+        }
+        if self.has_ended() || batch.is_empty() {
+            return false;
+        }
+        self.in_flight.set(batch.len());
+        self.report_queue(batch.len());
+        true
     }
 
     /// Encodes the service's pending stream data, if any, as one frame directly into `batch`.
@@ -432,7 +421,7 @@ impl NodeLink {
     }
 
     /// Records that `bytes` were written and `left` bytes of the batch remain.
-    fn on_written(&self, bytes: usize, left: usize) {
+    pub(super) fn on_written(&self, bytes: usize, left: usize) {
         self.in_flight.set(left);
         self.sent_bytes.set(self.sent_bytes.get() + bytes as u64);
         let queued = self.queue.borrow().len() + left;
@@ -445,34 +434,7 @@ impl NodeLink {
         }
     }
 
-    async fn read(self: &Rc<Self>) -> LinkEnd {
-        let mut unread = self.unread.take();
-        let mut turn_bytes = 0;
-        loop {
-            let used = match self.handle_frames(&unread).await {
-                Ok(used) => used,
-                Err(end) => return end,
-            };
-            unread.drain(..used);
-            if unread.is_empty() && unread.capacity() > limits::POOLED_BUFFER_BYTES_MAX {
-                unread = Vec::new();
-            }
-            match self.socket.read(&mut unread).await {
-                Ok(0) => return LinkEnd::Closed,
-                Ok(bytes) => {
-                    turn_bytes += bytes;
-                    self.on_received(bytes);
-                }
-                Err(error) => return LinkEnd::Broken(error.to_string()),
-            }
-            if turn_bytes >= self.read_bytes_max {
-                turn_bytes = 0;
-                rt::yield_now().await;
-            }
-        }
-    }
-
-    fn on_received(&self, bytes: usize) {
+    pub(super) fn on_received(&self, bytes: usize) {
         let now = Clock::monotonic();
         self.liveness.on_received(now);
         if let Some(entry) = &*self.entry.borrow() {
@@ -480,24 +442,28 @@ impl NodeLink {
         }
     }
 
-    /// Handles all complete frames, and returns their total length.
-    async fn handle_frames(self: &Rc<Self>, bytes: &[u8]) -> Result<usize, LinkEnd> {
+    /// Handles the complete frames at the start of `bytes`, while there is room for them. An invalid one ends the link.
+    pub(super) fn handle_frames(self: &Rc<Self>, bytes: &[u8]) -> HandledInput {
         let mut used = 0;
-        let max = self.frame_bytes_max;
-        while let Some((frame, length)) =
-            decode(&bytes[used..], max).map_err(LinkEnd::InvalidFrame)?
-        {
-            used += length;
-            self.verify_cluster();
-            if !self.has_ended() {
-                self.on_frame(frame)?;
-                self.wait_for_room().await;
+        while !self.has_ended() {
+            if !self.check_room() {
+                return HandledInput { bytes: used, is_paused: true };
             }
-            if self.has_ended() {
-                return Err(LinkEnd::Closed);
+            match decode(&bytes[used..], self.frame_bytes_max) {
+                Ok(Some((frame, length))) => {
+                    used += length;
+                    self.verify_cluster();
+                    if !self.has_ended()
+                        && let Err(end) = self.on_frame(frame)
+                    {
+                        self.end(end);
+                    }
+                }
+                Ok(None) => break,
+                Err(error) => self.end(LinkEnd::InvalidFrame(error)),
             }
         }
-        Ok(used)
+        HandledInput { bytes: used, is_paused: false }
     }
 
     fn on_frame(self: &Rc<Self>, frame: LinkFrame<'_>) -> Result<(), LinkEnd> {
@@ -569,25 +535,21 @@ impl NodeLink {
             // If the queue is full, the reply is dropped and the peer's request times out.
             let _ = link.send(kind, topic, number, &body);
             link.answering.set(link.answering.get() - 1);
-            wake(&link.reader);
+            link.resume_reading();
         });
     }
 
-    /// Pauses reading while too many of the peer's requests are in progress, or the service is
-    /// full.
-    async fn wait_for_room(&self) {
-        poll_fn(|context| {
-            let is_below_limit = self.answering.get() < limits::LINK_INBOUND_REQUESTS_MAX;
-            if is_below_limit && self.service.has_room() || self.has_ended() {
-                self.reader.take();
-                self.liveness.resume(Clock::monotonic);
-                return Poll::Ready(());
-            }
+    /// Reading pauses while too many of the peer's requests are in progress, or the service is full.
+    /// The peer's silence does not count meanwhile.
+    pub(super) fn check_room(&self) -> bool {
+        let has_room =
+            self.answering.get() < limits::LINK_INBOUND_REQUESTS_MAX && self.service.has_room();
+        if has_room {
+            self.liveness.resume(Clock::monotonic);
+        } else {
             self.liveness.pause();
-            self.reader.replace(Some(context.waker().clone()));
-            Poll::Pending
-        })
-        .await;
+        }
+        has_room
     }
 }
 
@@ -600,11 +562,5 @@ struct PendingRequestGuard<'a> {
 impl Drop for PendingRequestGuard<'_> {
     fn drop(&mut self) {
         self.link.waiting.borrow_mut().remove(&self.number);
-    }
-}
-
-fn wake(waker: &RefCell<Option<Waker>>) {
-    if let Some(waker) = waker.take() {
-        waker.wake();
     }
 }

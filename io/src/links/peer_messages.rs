@@ -24,16 +24,19 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, NodeCore, NodeId};
 pub use rollcall_core::worker::PeerArrival;
 
+use super::sockets::LinkSockets;
 use super::{
     Direction, LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, NullLinkService,
     ReplyFuture, StreamError,
 };
 use crate::clock::Clock;
 use crate::executor::WakeHandle;
+use crate::net::TransportKind;
 
 /// The links of one data core.
 pub struct PeerMessenger {
     links: Links,
+    sockets: Rc<RefCell<LinkSockets>>,
     queues: Rc<PeerQueues>,
     peers: BTreeMap<NodeId, ListedPeer>,
 }
@@ -81,25 +84,49 @@ struct NewestLink {
 }
 
 impl PeerMessenger {
-    /// Starts the links of `core`, one of this node's `cores`. Each arrival wakes the core.
+    /// Starts the links of `core`, one of this node's `cores`. In each turn, the core must call
+    /// [`Self::poll`] and [`Self::flush`].
     pub fn start(
         local: &Arc<LinkEndpoint>,
         core: CoreId,
         cores: u16,
+        transport: TransportKind,
         wake_handle: WakeHandle,
     ) -> io::Result<Self> {
+        let sockets = Rc::new(RefCell::new(LinkSockets::new(transport, wake_handle.clone())?));
         let queues = Rc::new(PeerQueues {
             wake_handle,
             outboxes: RefCell::default(),
             inbox: RefCell::default(),
         });
         let (service, listener) = (Rc::clone(&queues), Box::new(Rc::clone(&queues)));
-        let links = Links::start(local, LinkPurpose::data(core), service, vec![listener])?;
+        let links = Links::start_on(
+            Some(Rc::clone(&sockets)),
+            local,
+            LinkPurpose::data(core),
+            service,
+            vec![listener],
+        )?;
         for other in (core.index()..limits::CORES_MAX).step_by(usize::from(cores)) {
             let other = u16::try_from(other).expect("core numbers fit in u16");
             links.accept_also(LinkPurpose::data(CoreId(other)));
         }
-        Ok(Self { links, queues, peers: BTreeMap::new() })
+        Ok(Self { links, sockets, queues, peers: BTreeMap::new() })
+    }
+
+    /// Reads the links. [`Self::take`] returns what has arrived.
+    pub fn poll(&self) {
+        self.sockets.borrow_mut().poll();
+    }
+
+    /// Starts sending the queued messages.
+    pub fn flush(&self) {
+        self.sockets.borrow_mut().flush();
+    }
+
+    /// Makes the next input wake the core. Returns false if the links need another turn.
+    pub fn prepare_sleep(&self) -> bool {
+        self.sockets.borrow_mut().prepare_sleep()
     }
 
     /// Maintains links to exactly these nodes, each given with its address and incarnation.
@@ -254,7 +281,6 @@ impl LinkService for PeerQueues {
         let inbox = &mut *self.inbox.borrow_mut();
         inbox.bytes += body.len();
         inbox.arrivals.push(PeerArrival::Lease(Box::new(message)));
-        self.wake_handle.wake_if_asleep();
     }
 
     fn write_stream(
@@ -325,7 +351,6 @@ impl LinkService for PeerQueues {
             let arrival = PeerArrival::Message(node, Box::new(message));
             inbox.arrivals.push(arrival);
         });
-        self.wake_handle.wake_if_asleep();
         read.map_err(|_| StreamError::Malformed)
     }
 

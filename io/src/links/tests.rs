@@ -19,7 +19,7 @@ use crate::tls::LinkTls;
 
 mod cluster_id;
 mod relays;
-mod tls;
+pub(super) mod tls;
 
 const ECHO: LinkTopic = LinkTopic(1);
 const SLOW: LinkTopic = LinkTopic(2);

@@ -174,6 +174,16 @@ impl InFlightSend {
         std::mem::swap(&mut self.batch, waiting);
     }
 
+    /// The private bytes of a send that has not started, for a sender without an [`Outgoing`].
+    pub(crate) fn bytes(&mut self) -> &mut Vec<u8> {
+        &mut self.batch.own
+    }
+
+    /// The bytes that are not in the kernel yet.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.len() - self.done
+    }
+
     /// The allocated capacity in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         self.batch.held_bytes() + self.records.bytes.capacity()
@@ -286,7 +296,7 @@ impl InFlightSend {
 
     /// The length of the next send.
     pub(crate) fn next_bytes(&self) -> usize {
-        (self.len() - self.done).min(limits::SEND_BYTES_MAX)
+        self.unsent_bytes().min(limits::SEND_BYTES_MAX)
     }
 
     /// Calls `part` with the next unsent slices in order, up to the count and size limits of one

@@ -332,6 +332,10 @@ impl SocketTransport for PlainSockets {
         }
     }
 
+    fn next_sent(&mut self) -> Option<SocketEvent> {
+        self.events.pop_front_if(|it| matches!(it, SocketEvent::Sent(..)))
+    }
+
     fn bytes(&self, chunk: &Chunk) -> &[u8] {
         &self.scratch[chunk.skipped..chunk.len]
     }

@@ -57,6 +57,16 @@ impl<F: Framing> Net<F> {
         worked | self.report_closes(service)
     }
 
+    /// Handles the sends that [`Self::flush`] has completed at once, so that they need no turn of their own.
+    pub fn finish_sends<S: FrameService<F>>(&mut self, service: &mut S) {
+        if !std::mem::take(&mut self.has_started_send) {
+            return;
+        }
+        while let Some(event) = self.transport.next_sent() {
+            self.on_event(event, service);
+        }
+    }
+
     fn on_event<S: FrameService<F>>(&mut self, event: SocketEvent, service: &mut S) {
         match event {
             SocketEvent::Accepted(socket) => {

@@ -130,6 +130,9 @@ impl NetRing {
     }
 
     fn arm_receives(&mut self) {
+        if self.to_arm.is_empty() {
+            return;
+        }
         for key in std::mem::take(&mut self.to_arm) {
             let Some(socket) = self.socket(key) else {
                 continue;
@@ -287,7 +290,7 @@ impl NetRing {
         if was_armed {
             let entry =
                 opcode::TimeoutUpdate::new(self.queues.lane.target(timer), timespec).build();
-            self.queues.push(entry.user_data(user_data(RingOperation::Cancel, TIMER_KEY)));
+            self.queues.push_timer_update(entry);
         } else {
             self.queues.push(opcode::Timeout::new(timespec).build().user_data(timer));
         }
@@ -326,13 +329,18 @@ impl SocketTransport for NetRing {
                     self.timer.fires_at = None;
                     None
                 }
-                // The target's own completion shows whether a cancel succeeded.
-                Some(RingOperation::Cancel) | None => None,
+                // The target's own completion shows the outcome.
+                Some(RingOperation::Cancel | RingOperation::TimerUpdate) | None => None,
             };
             if event.is_some() {
                 return event;
             }
         }
+    }
+
+    fn next_sent(&mut self) -> Option<SocketEvent> {
+        let completion = self.queues.next_sent()?;
+        self.on_send(key_of(completion.user_data), &completion)
     }
 
     fn bytes(&self, chunk: &Chunk) -> &[u8] {

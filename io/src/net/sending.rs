@@ -217,6 +217,7 @@ impl<F: Framing> Net<F> {
                 return self.abort(key, SocketEndedBy::Us(CloseReason::LocalError));
             }
         }
+        self.has_started_send = true;
         self.transport.send(key, in_flight);
     }
 

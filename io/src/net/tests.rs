@@ -52,6 +52,9 @@ impl SocketTransport for Scripted {
     fn next_event(&mut self) -> Option<SocketEvent> {
         self.0.borrow_mut().events.pop_front()
     }
+    fn next_sent(&mut self) -> Option<SocketEvent> {
+        None
+    }
     fn bytes(&self, _: &Chunk) -> &[u8] {
         &[tls::FIRST_BYTE]
     }

@@ -60,6 +60,8 @@ pub(crate) trait SocketTransport {
     fn read_until(&self) -> Instant;
     /// The next collected event.
     fn next_event(&mut self) -> Option<SocketEvent>;
+    /// The next event if it is a send that has completed, as most do when they are submitted. Makes no system call.
+    fn next_sent(&mut self) -> Option<SocketEvent>;
     /// The bytes of a chunk.
     fn bytes(&self, chunk: &Chunk) -> &[u8];
     /// Returns a chunk's memory.

@@ -101,7 +101,8 @@ fn poll_in_ring(ring: &mut IoUring, epoll: &OwnedFd) -> bool {
     let entry = opcode::PollAdd::new(types::Fd(epoll.as_raw_fd()), libc::EPOLLIN as u32).build();
     // SAFETY: the descriptor is closed together with this ring, and the entry points to no memory.
     let pushed = unsafe { ring.submission().push(&entry).is_ok() };
-    pushed && ring.submit().is_ok()
+    // If events are pending, the poll completes at once.
+    pushed && ring.submit().is_ok() && ring.completion().next().is_none()
 }
 
 fn poll_in_reactor(epoll: &AsyncFd<File>, signal: &Arc<AlarmWaker>) -> bool {

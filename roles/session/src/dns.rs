@@ -151,7 +151,8 @@ impl Dns {
     /// Returns whether the core may sleep. If it may, the next question wakes it.
     pub fn prepare_sleep(&self) -> bool {
         let mut udp = self.udp.borrow_mut();
-        udp.as_mut().is_none_or(UdpServer::prepare_sleep)
+        self.keys_version.get() == self.gateway.keys_version()
+            && udp.as_mut().is_none_or(UdpServer::prepare_sleep)
     }
 
     /// Closes the sockets, so that resolvers fail over to another node at once.

@@ -105,7 +105,7 @@ pub struct Gateway {
     table: RefCell<Table>,
     /// The table's next timeout.
     due_at: Cell<Option<Instant>>,
-    /// The worker has something to pass on, or an earlier timeout to sleep until.
+    /// The worker has something to pass on.
     needs_turn: Cell<bool>,
     /// Effects are being carried out further up the stack.
     is_performing: Cell<bool>,
@@ -197,8 +197,11 @@ impl Gateway {
         let due_at = self.table().next_timeout();
         let previous = self.due_at.replace(due_at);
         let is_earlier = due_at.is_some_and(|at| previous.is_none_or(|it| at < it));
-        if is_earlier || !self.table().is_idle() {
+        if !self.table().is_idle() {
             self.request_turn();
+        } else if is_earlier {
+            // A worker that is awake reads the timeout before it sleeps.
+            self.wake_handle.wake_if_asleep();
         }
     }
 

@@ -25,6 +25,7 @@ use rollcall_io::clock::{Clock, CoreClock, Tick};
 use rollcall_io::cpu_wait::CpuWaitMeter;
 use rollcall_io::executor::Wakeup;
 use rollcall_io::file::AsyncDirectory;
+use rollcall_io::links::PeerMessenger;
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
 
@@ -156,18 +157,18 @@ impl Worker {
             if now.0.saturating_sub(due_at.0) > LATE_TURN_NANOS {
                 self.io.handler.stats.turns_late += 1;
             }
-            if has_worked {
-                due_at = now;
-                wakeup.yield_turn(now).await;
-                if let Some(until) = self.machine.peer_turns_until(&self.io) {
-                    self.serve_peers(until, &mut wakeup).await;
-                }
-            } else {
-                self.machine.on_sleep();
-                let deadline = self.next_timeout();
-                due_at = deadline.unwrap_or(NEVER).max(now);
-                wakeup.wait(|| self.prepare_sleep(deadline)).await;
+            due_at = now;
+            if has_worked && self.yield_to_tasks(&mut wakeup).await {
+                continue;
             }
+            let mut sleeps_until = None;
+            wakeup
+                .wait(|| {
+                    sleeps_until = self.prepare_sleep();
+                    sleeps_until.is_some()
+                })
+                .await;
+            due_at = sleeps_until.map_or(now, |at| at.max(now));
         }
         self.io.flush_history();
     }
@@ -176,13 +177,24 @@ impl Worker {
     fn turn(&mut self, kind: TurnKind) -> bool {
         let Tick { now, stall } = self.clock.tick();
         self.io.handler.stats.turns += 1;
+        if let Some(messenger) = self.io.messenger() {
+            messenger.poll();
+        }
         self.machine.turn(&mut self.io, Turn { now, stall, kind })
     }
 
-    /// Runs turns that read no client, and lets the tasks of the links run between them.
+    /// Lets the core's other tasks run after a turn with work. Returns whether a turn must follow.
+    async fn yield_to_tasks(&mut self, wakeup: &mut Wakeup) -> bool {
+        let is_woken = wakeup.yield_turn(self.io.now().monotonic).await;
+        let Some(until) = self.machine.peer_turns_until(&self.io) else {
+            return is_woken;
+        };
+        self.serve_peers(until, wakeup).await;
+        true
+    }
+
+    /// Runs turns that read no client.
     async fn serve_peers(&mut self, until: Instant, wakeup: &mut Wakeup) {
-        // The readers that the runtime woke during the last yield are queued behind this task.
-        wakeup.yield_turn(CoreClock::monotonic()).await;
         loop {
             self.turn(TurnKind::PeersOnly);
             let has_backlog = self.machine.has_peer_backlog(&self.io);
@@ -198,25 +210,51 @@ impl Worker {
         [self.machine.next_timeout(&self.io), dns].into_iter().flatten().min()
     }
 
-    /// Arms every source of input to wake the core. Returns `false` if one has work already.
-    fn prepare_sleep(&mut self, deadline: Option<Instant>) -> bool {
+    /// Arms every source of input to wake the core, and returns until when it sleeps at most. Returns
+    /// `None` if there is work already.
+    fn prepare_sleep(&mut self) -> Option<Instant> {
         if self.machine.has_work(&self.io) {
-            return false;
+            return None;
         }
-        let now = self.io.now();
-        let CoreIo { mesh, frontends, journal_files, .. } = &mut self.io;
-        // Clients and other data centers are not read while a channel to another core is full.
-        let takes_input = mesh.has_room();
-        mesh.is_quiet()
-            && journal_files.as_mut().is_none_or(AsyncDirectory::prepare_sleep)
-            && frontends.dns.as_ref().is_none_or(|dns| dns.prepare_sleep())
-            && (!takes_input || frontends.federation.is_idle())
-            && (!takes_input || frontends.apis.nacos.prepare_sleep(now, deadline))
-            && (!takes_input || frontends.bolt.prepare_sleep(now, deadline))
+        let deadline = self.next_timeout();
+        if !self.io.prepare_sleep(deadline) {
+            return None;
+        }
+        self.machine.on_sleep();
+        Some(deadline.unwrap_or(NEVER))
     }
 }
 
 impl CoreIo {
+    /// Returns false if a source has input already.
+    fn prepare_sleep(&mut self, deadline: Option<Instant>) -> bool {
+        // The turn may have been long, so its time would delay the timer.
+        let now = Now { monotonic: CoreClock::monotonic(), ..self.now() };
+        let is_quiet = self.mesh.is_quiet()
+            && !self.can_take_federated_lists()
+            && self.journal_files.as_mut().is_none_or(AsyncDirectory::prepare_sleep)
+            && self.frontends.dns.as_ref().is_none_or(|dns| dns.prepare_sleep())
+            && self.messenger().is_none_or(|it| it.prepare_sleep());
+        if !is_quiet || !self.mesh.has_room() {
+            return is_quiet;
+        }
+        // One timer is enough for the core's deadline.
+        let Frontends { bolt, apis, .. } = &mut self.frontends;
+        !apis.stored.has_events()
+            && bolt.prepare_sleep(now, deadline)
+            && apis.nacos.prepare_sleep(now, None)
+    }
+
+    /// Whether lists from other data centers wait, and every core has room for them.
+    fn can_take_federated_lists(&self) -> bool {
+        !self.frontends.federation.is_idle()
+            && self.mesh.longest_core_outbox() < limits::OUTBOX_MESSAGES_MAX
+    }
+
+    fn messenger(&self) -> Option<&PeerMessenger> {
+        self.links.as_ref()?.messenger.as_ref()
+    }
+
     /// The time of the current turn.
     fn now(&self) -> Now {
         self.handler.engine.now()

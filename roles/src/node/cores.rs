@@ -250,7 +250,7 @@ async fn prepare_core(
     let net = net.map_err(|error| listener_failed("Bolt", assignment, &error))?;
     let links = plan.local.as_ref().map(|local| {
         let charge = plan.setup.session_options.memory.charge();
-        CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone(), charge)
+        CoreLinks::new(Arc::clone(local), plan.transport, assignment.wake_handle.clone(), charge)
     });
     let data_center = &plan.setup.session_options.data_center;
     let federation =

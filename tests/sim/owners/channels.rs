@@ -7,8 +7,8 @@ use rollcall_core::worker::{ChannelInput, SiblingMessage};
 
 use super::nodes::SimWorld;
 
-/// A core with this many messages queued for one channel reads no further input.
-const QUEUED_MAX: usize = 16;
+/// With this many messages queued for a channel, the input that needs it waits. With twice as many, all input does.
+const QUEUED_MAX: usize = 8;
 
 /// The channel from one core to another.
 #[derive(Default)]
@@ -20,7 +20,11 @@ pub(super) struct SlowChannel {
 
 impl SlowChannel {
     pub(super) fn has_room(&self) -> bool {
-        self.queued.len() < QUEUED_MAX
+        self.queued.len() < 2 * QUEUED_MAX
+    }
+
+    pub(super) fn is_outbox_full(&self) -> bool {
+        self.queued.len() >= QUEUED_MAX
     }
 
     pub(super) fn has_queued(&self) -> bool {

@@ -227,6 +227,10 @@ impl NodeIo for SimHost<'_> {
         self.state().channels.iter().all(SlowChannel::has_room)
     }
 
+    fn is_outbox_full(&self, core: CoreId) -> bool {
+        self.state().channels.get(core.index()).is_some_and(SlowChannel::is_outbox_full)
+    }
+
     fn receive(&mut self, mut take: impl FnMut(&mut Engine<CoreObserver>, ChannelInput)) -> bool {
         let mut inputs = std::mem::take(&mut self.state_mut().from_channels);
         let has_input = !inputs.is_empty();
@@ -238,9 +242,6 @@ impl NodeIo for SimHost<'_> {
             }
         }
         self.state_mut().from_channels = inputs;
-        // A real core routes these at the start of its next turn, which follows at once. Here that
-        // turn would be a whole tick later.
-        self.engine_mut().route_data_effects();
         has_input
     }
 
@@ -258,6 +259,10 @@ impl NodeIo for SimHost<'_> {
 
     fn has_queued(&self, core: CoreId) -> bool {
         self.state().channels.get(core.index()).is_some_and(SlowChannel::has_queued)
+    }
+
+    fn has_any_queued(&self) -> bool {
+        self.state().channels.iter().any(SlowChannel::has_queued)
     }
 
     fn has_arrivals(&self) -> bool {

@@ -11,6 +11,9 @@ use crate::session::event::Effect;
 
 use super::connections::ConnectionTable;
 
+/// Subtracted from the credit of a core whose outbox is full. It exceeds all credit that can be returned meanwhile.
+const SUSPENSION: i64 = 1 << 48;
+
 /// The credit and the parked connections, by home core.
 #[derive(Debug)]
 pub(super) struct Credits {
@@ -18,6 +21,8 @@ pub(super) struct Credits {
     available: Vec<i64>,
     /// The connections whose next request waits for credit.
     parked: Vec<VecDeque<ConnectId>>,
+    /// Whether any queue in `parked` has an entry, so that most turns visit none of them.
+    has_parked: bool,
 }
 
 impl Credits {
@@ -26,7 +31,20 @@ impl Credits {
         Self {
             available: vec![i64::from(limits::CREDITS_PER_CORE); cores],
             parked: vec![VecDeque::new(); cores],
+            has_parked: false,
         }
+    }
+
+    /// Suspends or restores the credit of a core. Not every request spends credit, so credit alone
+    /// does not keep its outbox from filling.
+    pub(super) fn set_suspended(&mut self, home: CoreId, is_suspended: bool) {
+        if self.is_suspended(home) != is_suspended {
+            self.available[home.index()] += if is_suspended { -SUSPENSION } else { SUSPENSION };
+        }
+    }
+
+    pub(super) fn is_suspended(&self, home: CoreId) -> bool {
+        self.available[home.index()] < -SUSPENSION / 2
     }
 
     pub(super) fn exceed(&self, home: CoreId, requests: usize) -> bool {
@@ -57,6 +75,7 @@ impl Credits {
             parked.retain(|&parked| connections.find(parked).is_some());
         }
         parked.push_back(connect_id);
+        self.has_parked = true;
     }
 
     pub(super) fn parked_count(&self) -> usize {
@@ -66,12 +85,15 @@ impl Credits {
     /// Whether a parked connection has credit again.
     pub(super) fn can_resume(&self) -> bool {
         let mut homes = self.parked.iter().zip(&self.available);
-        homes.any(|(parked, &credits)| credits > 0 && !parked.is_empty())
+        self.has_parked && homes.any(|(parked, &credits)| credits > 0 && !parked.is_empty())
     }
 
     /// Resumes one parked connection per credit, skipping closed ones. If a resumed request needs no
     /// credit after all, the next call resumes another connection.
     pub(super) fn resume_parked(&mut self, connections: &ConnectionTable, out: &mut Vec<Effect>) {
+        if !self.has_parked {
+            return;
+        }
         for (parked, &credits) in self.parked.iter_mut().zip(&self.available) {
             for _ in 0..credits {
                 let is_open = |&connect_id: &_| connections.find(connect_id).is_some();
@@ -82,5 +104,6 @@ impl Credits {
                 out.push(Effect::Resume(connect_id));
             }
         }
+        self.has_parked = self.parked.iter().any(|it| !it.is_empty());
     }
 }

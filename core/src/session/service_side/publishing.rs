@@ -50,7 +50,7 @@ impl ServiceHandler<'_> {
         {
             return self.on_register(origin, service, lease);
         }
-        side.credit_owed[origin.connect_id.core.index()] += u32::from(origin.credit);
+        side.owe_credit(origin.connect_id.core, origin.credit);
         self.perform_registration_actions();
     }
 

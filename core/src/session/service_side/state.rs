@@ -47,7 +47,9 @@ pub(in crate::session) struct ServiceSide {
     pub(super) reads: Reads,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
-    pub(super) credit_owed: Vec<u32>,
+    credit_owed: Vec<u32>,
+    /// Whether any credit is owed, so that most turns do not visit every core.
+    owes_credit: bool,
     /// The highest version of an empty list that any core has pushed to a blocked client.
     pub(super) empty_version: DatumVersion,
     /// Reused buffers, empty between events.
@@ -68,6 +70,7 @@ impl ServiceSide {
             refreshes: Refreshes::default(),
             reads: Reads::default(),
             credit_owed: vec![0; usize::from(cores)],
+            owes_credit: false,
             empty_version: DatumVersion::UNKNOWN,
             registration_actions: Vec::new(),
             interest_actions: Vec::new(),
@@ -133,8 +136,16 @@ impl ServiceSide {
         }
     }
 
+    pub(super) fn owe_credit(&mut self, core: CoreId, credit: u16) {
+        self.credit_owed[core.index()] += u32::from(credit);
+        self.owes_credit |= credit > 0;
+    }
+
     /// Returns the credit owed in this turn, in one message per core.
     pub(in crate::session) fn return_credit(&mut self, local: CoreId, out: &mut Vec<Effect>) {
+        if !std::mem::take(&mut self.owes_credit) {
+            return;
+        }
         for (owed, core) in self.credit_owed.iter_mut().zip((0..).map(CoreId)) {
             let owed = std::mem::take(owed);
             if owed > 0 && core != local {
@@ -145,7 +156,6 @@ impl ServiceSide {
     }
 
     pub(in crate::session) fn next_timeout(&self) -> Option<Instant> {
-        let owes_credit = self.credit_owed.iter().any(|&owed| owed > 0);
         let parts = [
             self.registrations.next_timeout(),
             self.interests.next_timeout(),
@@ -153,7 +163,7 @@ impl ServiceSide {
             self.cluster.as_ref().map(|it| it.next_timeout()),
             self.degraded.next_timeout(),
             self.arrivals.next_timeout(),
-            owes_credit.then(Instant::default),
+            self.owes_credit.then(Instant::default),
         ];
         let next = parts.into_iter().flatten().min();
         if !self.has_override_timers() {

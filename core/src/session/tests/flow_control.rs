@@ -41,6 +41,26 @@ fn a_request_without_credit_waits_and_is_resumed_when_there_is_some() {
 }
 
 #[test]
+fn a_full_outbox_holds_up_only_the_requests_for_its_core() {
+    let mut node = TestSessionNode::new(3);
+    let (stalled, healthy) = (node.service_at(1), node.service_at(2));
+    let (waiting, other) = (node.open(0), node.open(0));
+    let outbox = |is_full| Event::OutboxFull { core: CoreId(1), is_full };
+    node.send(0, outbox(true));
+    node.run();
+
+    assert!(!node.engines[0].admit(waiting, &service(&stalled)));
+    assert!(node.engines[0].admit(other, &service(&healthy)));
+    node.run();
+    assert_eq!(node.resumed, []);
+    node.send(0, outbox(false));
+    node.run();
+
+    assert_eq!(node.resumed, [waiting]);
+    assert!(node.engines[0].admit(waiting, &service(&stalled)));
+}
+
+#[test]
 fn long_registrations_take_credit_by_their_bytes() {
     let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);

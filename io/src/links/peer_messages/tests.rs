@@ -13,10 +13,12 @@ use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
 use super::super::PeerListener;
+use super::super::tests::tls::Authority;
 use super::super::tests::{SECRET, identity, run, secret, until};
 use super::*;
 use crate::executor::rt;
 use crate::listener;
+use crate::tls::LinkTls;
 
 /// A node whose data cores all run on one executor.
 struct TestDataNode {
@@ -35,14 +37,14 @@ enum TestArrival {
 
 impl TestDataNode {
     fn start(id: u64, cores: u16) -> Self {
+        Self::with_tls(id, cores, None)
+    }
+
+    fn with_tls(id: u64, cores: u16, tls: Option<LinkTls>) -> Self {
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
-        let local = LinkEndpoint::new(identity(id, bound.address), secret(SECRET), None);
-        let start = |core| {
-            let wake_handle = WakeHandle::new().expect("a descriptor");
-            PeerMessenger::start(&local, CoreId(core), cores, wake_handle).expect("a descriptor")
-        };
-        let messengers = (0..cores).map(start).collect();
+        let local = LinkEndpoint::new(identity(id, bound.address), secret(SECRET), tls);
+        let messengers = (0..cores).map(|core| start_core(&local, core, cores)).collect();
         PeerListener::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
@@ -84,6 +86,27 @@ impl TestDataNode {
             })
             .collect()
     }
+}
+
+/// Starts the links of a core on the fastest transport of this host, with a task in place of its event loop.
+fn start_core(local: &Arc<LinkEndpoint>, core: u16, cores: u16) -> PeerMessenger {
+    let wake_handle = WakeHandle::new().expect("a descriptor");
+    let start = |kind| PeerMessenger::start(local, CoreId(core), cores, kind, wake_handle.clone());
+    let messenger = start(TransportKind::Ring).or_else(|_| start(TransportKind::Plain));
+    let messenger = messenger.expect("a descriptor");
+    let sockets = Rc::clone(&messenger.sockets);
+    rt::spawn(async move {
+        loop {
+            sockets.borrow_mut().poll();
+            sockets.borrow_mut().flush();
+            if sockets.borrow_mut().prepare_sleep() {
+                rt::sleep(Duration::from_micros(200)).await;
+            } else {
+                crate::runtime::yield_to_io().await;
+            }
+        }
+    });
+    messenger
 }
 
 fn numbered_message(number: u64) -> Box<PeerMessage> {
@@ -225,9 +248,7 @@ fn a_link_that_arrives_before_the_first_slot_table_is_not_refused() {
         one.connect_to(&other);
         until(|| one.cores[0].links.is_up(NodeId(2))).await;
 
-        let wake_handle = WakeHandle::new().expect("a descriptor");
-        let core = PeerMessenger::start(&other.local, CoreId(0), 1, wake_handle);
-        other.cores.push(core.expect("a descriptor"));
+        other.cores.push(start_core(&other.local, 0, 1));
 
         until(|| !other.cores[0].is_quiet()).await;
         let refused = other.local.link_table().counts().refused;
@@ -300,6 +321,32 @@ fn a_list_of_any_length_arrives_whole() {
             other.borrow().received(0) == [2]
         })
         .await;
+    });
+}
+
+#[test]
+fn long_and_short_messages_arrive_in_order_over_tls_after_a_pause() {
+    const MESSAGE_COUNT: u64 = 100;
+    run(|| async {
+        let authority = Authority::new();
+        let node = |id| TestDataNode::with_tls(id, 1, Some(authority.tls("*.prod", true)));
+        let (one, other) = (RefCell::new(node(1)), RefCell::new(node(2)));
+        one.borrow_mut().connect_to(&other.borrow());
+        link(&one, &other, 1).await;
+        let publishers = [publisher(1 << 20), publisher(10), publisher(100_000)];
+
+        for (number, publisher) in (0..MESSAGE_COUNT).zip(publishers.iter().cycle()) {
+            one.borrow_mut().cores[0].send([(NodeId(2), put(number, publisher))]);
+        }
+        until(|| other.borrow().cores[0].queues.inbox.borrow().was_full).await;
+        until(|| {
+            other.borrow_mut().take();
+            other.borrow().received(0).len() as u64 == MESSAGE_COUNT
+        })
+        .await;
+
+        assert_eq!(other.borrow().received(0), Vec::from_iter(0..MESSAGE_COUNT));
+        assert!(one.borrow().local.link_table().links().iter().all(|it| it.is_tls));
     });
 }
 

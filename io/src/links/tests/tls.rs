@@ -11,13 +11,13 @@ use super::*;
 use crate::tls::{LinkTls, TlsCredentials, TlsFiles};
 
 /// A certificate authority for nodes, with a directory for the files it signs.
-struct Authority {
+pub(in crate::links) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
 }
 
 impl Authority {
-    fn new() -> Self {
+    pub(in crate::links) fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
@@ -34,7 +34,7 @@ impl Authority {
     }
 
     /// The TLS settings of a node with a certificate for `name`.
-    fn tls(&self, name: &str, is_required: bool) -> LinkTls {
+    pub(in crate::links) fn tls(&self, name: &str, is_required: bool) -> LinkTls {
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

@@ -12,12 +12,14 @@ pub(super) enum RingOperation {
     Send = 3,
     Cancel = 4,
     Timer = 5,
+    /// Completes only if it fails.
+    TimerUpdate = 6,
 }
 
 impl RingOperation {
     /// Extracts the kind from user data.
     pub(super) fn of(user_data: u64) -> Option<Self> {
-        [Self::Accept, Self::Receive, Self::Send, Self::Cancel, Self::Timer]
+        [Self::Accept, Self::Receive, Self::Send, Self::Cancel, Self::Timer, Self::TimerUpdate]
             .into_iter()
             .find(|operation| *operation as u64 == user_data >> 56)
     }

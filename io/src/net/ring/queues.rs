@@ -65,6 +65,15 @@ impl RingQueues {
         unsafe { self.lane.push(entry) };
     }
 
+    /// Queues an update of the timer. It has no completion unless it fails, because that would end the
+    /// sleep that submits it.
+    #[expect(unsafe_code, reason = "the kernel reads the duration of the timer")]
+    pub(super) fn push_timer_update(&mut self, entry: squeue::Entry) {
+        let data = user_data(RingOperation::TimerUpdate, SocketKey { slot: 0, generation: 0 });
+        // SAFETY: the entry points to the boxed timer, which lives until the timer's own completion.
+        unsafe { self.lane.push(entry.flags(squeue::Flags::SKIP_SUCCESS).user_data(data)) };
+    }
+
     /// Cancels an operation. Its own completion shows the outcome.
     pub(super) fn cancel(&mut self, operation: RingOperation, key: SocketKey) {
         let entry = opcode::AsyncCancel::new(self.lane.target(user_data(operation, key))).build();
@@ -104,9 +113,22 @@ impl RingQueues {
     pub(super) fn next(&mut self) -> Option<Completion> {
         self.left_in_turn = self.left_in_turn.checked_sub(1)?;
         let completion = self.completions.pop_front()?;
-        self.in_flight =
-            self.in_flight.saturating_sub(usize::from(!cqueue::more(completion.flags)));
+        let has_ended = !cqueue::more(completion.flags)
+            && RingOperation::of(completion.user_data) != Some(RingOperation::TimerUpdate);
+        self.in_flight = self.in_flight.saturating_sub(usize::from(has_ended));
         Some(completion)
+    }
+
+    /// The next posted completion, if it is that of a send and no earlier turn has left any.
+    pub(super) fn next_sent(&mut self) -> Option<Completion> {
+        if self.left_in_round > 0 {
+            return None;
+        }
+        if self.completions.is_empty() {
+            self.lane.take(&mut self.completions, usize::MAX);
+        }
+        let operation = RingOperation::of(self.completions.front()?.user_data);
+        (operation == Some(RingOperation::Send)).then(|| self.next())?
     }
 
     /// Makes completions wake the core. Returns false if one is already waiting.

@@ -36,6 +36,10 @@ impl StoredInstances {
         })
     }
 
+    pub(crate) fn has_events(&self) -> bool {
+        !self.events.borrow().is_empty()
+    }
+
     pub(crate) fn take_events(&self) -> Vec<ProbeEvent> {
         self.events.take()
     }

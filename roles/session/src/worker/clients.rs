@@ -124,6 +124,7 @@ impl ClientIo for CoreIo {
 
     fn flush_sockets(&mut self) {
         self.frontends.bolt.flush();
+        self.frontends.bolt.finish_sends(&mut self.handler);
         self.frontends.apis.nacos.flush();
     }
 

@@ -7,10 +7,12 @@ use rollcall_core::support::budget::MemoryCharge;
 use rollcall_core::worker::{ClusterTopology, CoreSample};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::links::{LinkEndpoint, PeerMessenger};
+use rollcall_io::net::TransportKind;
 
 /// A core's links to other nodes.
 pub struct CoreLinks {
     local: Arc<LinkEndpoint>,
+    transport: TransportKind,
     wake_handle: WakeHandle,
     /// The memory of the send queues.
     charge: MemoryCharge,
@@ -20,14 +22,25 @@ pub struct CoreLinks {
 
 impl CoreLinks {
     /// `wake_handle` wakes the core when a message arrives.
-    pub fn new(local: Arc<LinkEndpoint>, wake_handle: WakeHandle, charge: MemoryCharge) -> Self {
-        Self { local, wake_handle, charge, messenger: None }
+    pub fn new(
+        local: Arc<LinkEndpoint>,
+        transport: TransportKind,
+        wake_handle: WakeHandle,
+        charge: MemoryCharge,
+    ) -> Self {
+        Self { local, transport, wake_handle, charge, messenger: None }
     }
 
     /// Keeps links from `core`, one of this node's `cores`, to the listed peers.
     pub(super) fn set_peers(&mut self, core: CoreId, cores: u16, topology: &ClusterTopology) {
         if self.messenger.is_none() {
-            match PeerMessenger::start(&self.local, core, cores, self.wake_handle.clone()) {
+            match PeerMessenger::start(
+                &self.local,
+                core,
+                cores,
+                self.transport,
+                self.wake_handle.clone(),
+            ) {
                 Ok(messenger) => self.messenger = Some(messenger),
                 Err(error) => {
                     tracing::error!(target: "rollcall::driver::neighbours", core = core.0, %error, "cannot start peer links; retrying with the next slot table");

@@ -94,6 +94,10 @@ impl NodeIo for CoreIo {
         self.mesh.has_room()
     }
 
+    fn is_outbox_full(&self, core: CoreId) -> bool {
+        self.mesh.is_full(MeshAddress::Core(core))
+    }
+
     fn receive(&mut self, mut take: impl FnMut(&mut Engine<ChangeTracer>, ChannelInput)) -> bool {
         let apis = &self.frontends.apis;
         self.mesh.receive(|from, message| {
@@ -133,9 +137,12 @@ impl NodeIo for CoreIo {
         self.mesh.queued(MeshAddress::Core(core)) > 0
     }
 
+    fn has_any_queued(&self) -> bool {
+        self.mesh.longest_core_outbox() > 0
+    }
+
     fn has_arrivals(&self) -> bool {
-        let messenger = self.links.as_ref().and_then(|it| it.messenger.as_ref());
-        messenger.is_some_and(|it| !it.is_quiet())
+        self.messenger().is_some_and(|it| !it.is_quiet())
     }
 
     fn take_arrivals(&mut self) -> Vec<PeerArrival> {
@@ -145,23 +152,24 @@ impl NodeIo for CoreIo {
 
     fn send_to_peers(&mut self) {
         let messages = &mut self.handler.engine.output.peers;
-        if messages.is_empty() {
-            return;
-        }
         match self.links.as_mut().and_then(|it| it.messenger.as_mut()) {
-            Some(messenger) => messenger.send(messages.drain(..)),
+            Some(messenger) => {
+                if !messages.is_empty() {
+                    messenger.send(messages.drain(..));
+                }
+                messenger.flush();
+            }
             // A new link triggers a resync, which covers these messages.
             None => messages.clear(),
         }
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        let messenger = self.links.as_ref().and_then(|it| it.messenger.as_ref());
-        messenger.is_some_and(|it| it.send_lease(node, message))
+        self.messenger().is_some_and(|it| it.send_lease(node, message))
     }
 
     fn poll_federation(&mut self) -> bool {
-        if self.frontends.federation.is_idle() || !self.has_room() {
+        if !self.can_take_federated_lists() {
             return false;
         }
         for list in self.frontends.federation.take_lists() {
