@@ -207,6 +207,8 @@ fn one_slow_or_large_write_is_not_a_failure() {
             node.disk.snapshot_size().set(256 << 20);
             node.raft.trigger().snapshot().await.expect("it runs");
         });
+        // Tasks run in any order, and a proposal that reached the disk first would keep the snapshot from starting.
+        Runtime::sleep(Duration::from_millis(1)).await;
         assert_tolerates_write(&world, leader, 12).await;
         assert_eq!(world.leader(), Some(leader));
     });
