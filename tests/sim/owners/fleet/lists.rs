@@ -7,7 +7,7 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
-use super::{SDKS, SERVICES};
+use super::{App, SDKS, SERVICES};
 use crate::owners::nodes::SimWorld;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,10 +87,22 @@ impl InstanceList {
 }
 
 impl SimWorld {
-    /// A node cannot know that a new subscriber holds another list of the same millisecond.
+    /// A node cannot know that a new subscriber holds another list of the same millisecond. That list has a
+    /// lower version, or the same one if the previous node failed before it had applied a changed override.
     pub(super) fn forget_same_millisecond(&mut self, app: usize, list: &InstanceList) {
-        let cached = &mut self.fleet.apps[app].consumer.cache[list.service];
-        cached.take_if(|it| it.ref_time == list.ref_time && it.version < list.version);
+        let apps = &mut self.fleet.apps;
+        let cached = apps[app].consumer.cache[list.service].as_ref();
+        let Some(cached) = cached.filter(|it| it.ref_time == list.ref_time) else {
+            return;
+        };
+        let differs_by_override = |(other, it): (usize, &App)| {
+            it.provider.overridden_at.is_some() && cached.healthy(other) != list.healthy(other)
+        };
+        if cached.version < list.version
+            || (cached.version == list.version && apps.iter().enumerate().any(differs_by_override))
+        {
+            apps[app].consumer.cache[list.service] = None;
+        }
     }
 
     /// The last write wins, except that the Go and Python SDKs take only a later list.
