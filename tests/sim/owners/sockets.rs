@@ -238,6 +238,10 @@ impl SimWorld {
         }
         let service = self.clients[client].publishers[index].service;
         let newest = self.newest(service, wire.node);
+        // A paused owner can confirm a change just before it learns of its removal and drops its only copy.
+        let installed = self.process(wire.node).installed.as_ref();
+        let has_dropped_slots =
+            installed.is_some_and(|(table, _)| table.session(self.node_ids[wire.node]).is_none());
         let one = &mut self.clients[client].publishers[index];
         if let Some((above, epoch)) = newest {
             let entry = one.is_registered.then_some((one.version, wire.number));
@@ -245,6 +249,7 @@ impl SimWorld {
         }
         // The registration of a stranded client may expire while its response is on the way.
         if one.is_registered
+            && !has_dropped_slots
             && wire.number > self.clients[client].stranded_through
             && let ClientResponse::Registered { register_id, version, .. } = answer
         {

@@ -95,12 +95,13 @@ impl SimWorld {
         let Some(cached) = cached.filter(|it| it.ref_time == list.ref_time) else {
             return;
         };
-        let differs_by_override = |(other, it): (usize, &App)| {
-            it.provider.overridden_at.is_some() && cached.healthy(other) != list.healthy(other)
+        let is_equal_or_overridden = |(other, it): (usize, &App)| {
+            cached.healthy(other) == list.healthy(other) || it.provider.overridden_at.is_some()
         };
-        if cached.version < list.version
-            || (cached.version == list.version && apps.iter().enumerate().any(differs_by_override))
-        {
+        let has_missed_override = self.crashes > 0
+            && cached.version == list.version
+            && apps.iter().enumerate().all(is_equal_or_overridden);
+        if cached.version < list.version || has_missed_override {
             apps[app].consumer.cache[list.service] = None;
         }
     }
