@@ -307,6 +307,6 @@ fn the_leader_stays_a_member_while_it_removes_dead_nodes_one_at_a_time() {
 fn rare_sequences_of_faults_stay_within_the_known_limits() {
     soak_seeds_hold(&[
         39_014_894, 40_003_592, 40_013_537, 41_007_369, 41_016_545, 41_016_701, 41_020_414,
-        42_007_489, 44_006_094, 45_010_461, 51_001_207, 53_000_976,
+        42_007_489, 44_006_094, 45_010_461, 51_001_207, 53_000_976, 53_003_487, 53_005_573,
     ]);
 }

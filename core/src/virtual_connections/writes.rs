@@ -47,6 +47,8 @@ struct WriteCall<C> {
     batched: usize,
     /// The first failure.
     outcome: Outcome,
+    /// Earlier calls that lost against a removal, and whose instance this call publishes in their place.
+    replaced: Vec<usize>,
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
@@ -67,7 +69,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.writes.batched += batched;
         // One part stands for this function, so that the call outlasts it.
         let call =
-            self.writes.calls.insert(WriteCall { call, unanswered: 1, batched, outcome: Ok(()) });
+            WriteCall { call, unanswered: 1, batched, outcome: Ok(()), replaced: Vec::new() };
+        let call = self.writes.calls.insert(call);
         let connection = self.connections.get_mut(id);
         let others =
             connection.map(|it| it.grants.remove_others(grant, |name| texts.contains_key(name)));
@@ -133,28 +136,42 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         // A removal stamped by a clock that runs ahead won, and a new request is stamped later. But
         // that must not undo an overlapping call that has changed or removed the instance.
-        let connection = self.connections.get(id);
-        if connection.is_none_or(|it| it.grants.latest_request(&grant, &name) == Some(number)) {
+        let latest = self
+            .connections
+            .get(id)
+            .map_or(Some(number), |connection| connection.grants.latest_request(&grant, &name));
+        if latest == Some(number) {
             if let Some(connection) = self.connections.get_mut(id) {
                 // With a date from before the stall, it would lose again.
                 connection.predates_stall = false;
             }
             let request = self.publish(id, &grant, &name, &text);
             self.add_part(id, call, request, None);
+        } else if let Some(&Pending::Write(later, _)) = latest.and_then(|it| self.pending.get(&it))
+        {
+            // Nothing is stored yet, so this part ends with the overlapping call.
+            return self.writes.calls[later].replaced.push(call);
         }
         self.end_part(call, Ok(()));
     }
 
+    /// Answers the call if this was its last part, and then the calls that it has replaced.
     fn end_part(&mut self, key: usize, outcome: Outcome) {
-        let call = &mut self.writes.calls[key];
-        call.unanswered -= 1;
-        if call.outcome.is_ok() {
-            call.outcome = outcome;
-        }
-        if call.unanswered == 0 {
-            let WriteCall { call, batched, outcome, .. } = self.writes.calls.remove(key);
-            self.writes.batched -= batched;
-            self.respond(call, outcome.map(|()| Reply::Done).map_err(Refusal::from));
+        let (mut next, mut waiting) = (Some((key, outcome)), Vec::new());
+        while let Some((key, outcome)) = next {
+            let call = &mut self.writes.calls[key];
+            call.unanswered -= 1;
+            if call.outcome.is_ok() {
+                call.outcome = outcome;
+            }
+            if call.unanswered == 0 {
+                let WriteCall { call, batched, outcome, replaced, .. } =
+                    self.writes.calls.remove(key);
+                self.writes.batched -= batched;
+                waiting.extend(replaced.into_iter().map(|it| (it, outcome.clone())));
+                self.respond(call, outcome.map(|()| Reply::Done).map_err(Refusal::from));
+            }
+            next = waiting.pop();
         }
     }
 }
