@@ -13,7 +13,9 @@ use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::gateway::{Caller, Grant, Protocol};
 use crate::model::names::{DataInfoId, Incarnation, NodeId};
+use crate::model::publisher::Precedence;
 use crate::protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
+use crate::session::RefusalReason;
 use crate::session::core_message::BarrierResult;
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7);
@@ -225,6 +227,24 @@ fn a_subscription_is_answered_although_an_overlapping_call_unsubscribes() {
     node.table.unsubscribe(id, read("a").service(), "");
 
     assert_eq!(node.run(5_000), ["a [x]"]);
+}
+
+#[test]
+fn a_registration_that_loses_against_a_removal_waits_for_the_call_that_overlaps_it() {
+    let mut node = Node::new();
+    let (id, publish) = (node.provider("y"), grant(Permission::Publish, "b"));
+    node.table.set_instances(id, &publish, &[instance("x")], "first");
+    let (number, Pending::Write(call, publication)) = node.table.pending.drain().next().unwrap()
+    else {
+        panic!("the registration waits for its response");
+    };
+    node.table.set_instances(id, &publish, &[instance("x")], "second");
+
+    let lost = Err(RefusalReason::Superseded { by: Precedence::LOWEST });
+    node.table.on_written(id, number, call, publication, lost);
+
+    assert!(node.table.next_effect().is_none(), "nothing is stored yet");
+    assert_eq!(node.run(50), ["first Done", "second Done"]);
 }
 
 #[test]
