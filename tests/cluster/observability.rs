@@ -1,5 +1,7 @@
 //! What operators see of services, clients and traffic is what there is.
 
+use std::cell::{Cell, RefCell};
+
 use rollcall_tests::dns::{DnsPort, RecordType, encode_query};
 use rollcall_tests::events::SseStream;
 use rollcall_tests::grpc::NacosGrpcClient;
@@ -71,23 +73,33 @@ fn the_metrics_of_pushes_and_of_the_event_loop_move() {
     reader.subscribe_all(&services);
     idle.register_ok(&Registration::new("shop", "idle").subscribe("dataCenter"));
 
-    for (version, value) in (1..).zip(["a", "b", "c", "d"]) {
-        reader.publish_all(&services, "provider", version, value);
-        reader.list_of(&[value]);
+    // The idle subscriber misses a version only once its core has sent it pushes, and that core may be late.
+    let (reader, version) = (RefCell::new(reader), Cell::new(0));
+    for name in [
+        "rollcall_pushes_replaced_total",
+        "rollcall_push_latency_seconds_count{stage=\"change_to_notice\"}",
+        "rollcall_push_latency_seconds_count{stage=\"notice_to_body\"}",
+    ] {
+        eventually(name, || {
+            version.update(|it| it + 1);
+            let (mut reader, value) = (reader.borrow_mut(), version.get().to_string());
+            reader.publish_all(&services, "provider", version.get(), &value);
+            reader.list_of(&[&value]);
+            node.metric(name) > 0
+        });
     }
     // A Bolt response without a body, to request 0x003fffff.
-    reader.send_bytes(&[1, 0, 0, 2, 1, 0, 63, 255, 255, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    reader
+        .borrow_mut()
+        .send_bytes(&[1, 0, 0, 2, 1, 0, 63, 255, 255, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     program::freeze(node.pid());
     std::thread::sleep(rollcall_core::limits::STALL_THRESHOLD);
     program::signal(node.pid(), "CONT");
 
     for name in [
         "rollcall_mesh_batches_total",
-        "rollcall_pushes_replaced_total",
         "rollcall_turns_late_total",
         "rollcall_dropped_total{reason=\"unknown_response\"}",
-        "rollcall_push_latency_seconds_count{stage=\"change_to_notice\"}",
-        "rollcall_push_latency_seconds_count{stage=\"notice_to_body\"}",
     ] {
         eventually(name, || node.metric(name) > 0);
     }
