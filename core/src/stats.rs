@@ -190,7 +190,7 @@ stats! {
         Counter "history_dropped_total" { history_dropped }
         /// Cores whose journal may have been missing recent changes at startup, and that recovered as after a power loss.
         Gauge "journal_gaps" { journal_gaps }
-        /// 1 if the admin settings file of an earlier run was missing at startup, else 0.
+        /// 1 if the operator settings file of an earlier run was missing at startup, else 0.
         Gauge "operators_lost" { operators_lost }
         /// Journal size in bytes: all files (disk), the uncompressed records of live publishers (live), and data not written yet (pending).
         Gauge "journal_bytes" by "of" {

@@ -325,7 +325,7 @@ fn log_directory_problems(directory: &DataDirectory, settings_lost: bool) {
         tracing::warn!(target: "rollcall::node", directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
     }
     if settings_lost {
-        tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: admin settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
+        tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: operator settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
     }
 }
 

@@ -269,7 +269,7 @@ fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
     for (node, reason) in [(&mut hurried, "second signal"), (&mut patient, "timeout")] {
         assert!(node.stop().success());
 
-        let unsaved = "stopping before the admin settings are saved; a restart without the cluster would use older ones";
+        let unsaved = "stopping before the operator settings are saved; a restart without the cluster would use older ones";
         eventually("the node logs it", || !node.logged(unsaved).is_empty());
         assert_eq!(node.logged(unsaved)[0]["reason"], reason);
     }

@@ -155,12 +155,12 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
     disk.fill();
     eventually("the settings cannot be saved", || {
         writer.write(&meta);
-        has_logged("cannot save the admin settings")
+        has_logged("cannot save the operator settings")
     });
     eventually("the node has the last change", || writer.has_last_confirmed(&guest));
     disk.make_room();
 
-    eventually("the settings are saved", || has_logged("saved the admin settings"));
+    eventually("the settings are saved", || has_logged("saved the operator settings"));
     guest.kill_now();
     let alone = Rollcall::on(Options::cores(1), &disk.data_dir());
     assert!(writer.has_last_confirmed(&alone));

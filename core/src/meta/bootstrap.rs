@@ -99,7 +99,7 @@ impl fmt::Display for BootstrapWait {
             ),
             Self::DuplicateNode { id, addresses } => write!(
                 f,
-                "{} lead to the same node {:016x}: list it once, or empty the copied data directory",
+                "{} have the same node id {:016x}: list each node once in [cluster] meta; if one data directory is a copy of the other, empty it",
                 addresses.join(" and "),
                 id.0
             ),

@@ -189,7 +189,7 @@ pub enum ClusterRefusal {
     #[serde(rename = "Operators")]
     Admin(MetaRefusal),
     /// The cluster already has admin settings, which take precedence.
-    #[error("the cluster already has admin settings")]
+    #[error("the cluster already has operator settings")]
     NotEmpty,
     /// The earlier pieces of a command are gone, so it must be proposed from its start.
     #[error("the transfer of a large change was interrupted; retry")]

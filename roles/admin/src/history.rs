@@ -98,7 +98,7 @@ pub(super) async fn search(
     if results.by_node.is_empty() {
         return Err(match node.facts().history {
             None => "the history is off; see [data] history_bytes_max".to_owned(),
-            Some(_) => "no node has searched its history in time; retry".to_owned(),
+            Some(_) => "no node returned its history in time; retry".to_owned(),
         });
     }
     let pages = results.by_node.into_iter().map(|(_, page)| page);

@@ -35,7 +35,7 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     oldest_format: FORMAT_1,
     // The file is read once. A commit that does not fit into the cache writes some pages twice.
     cache_bytes: 4 << 20,
-    remedy: "the file holds the admin settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
+    remedy: "the file holds the operator settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
              away to start without them",
 };
 const FORMAT_1: u32 = 1;
@@ -208,7 +208,7 @@ impl SettingsStore {
         tracing::warn!(
             target: "rollcall::control",
             file = %backup.display(),
-            "this cluster's admin settings replace those of the node's former cluster; a copy of those was saved"
+            "this cluster's operator settings replace those of the node's former cluster; a copy of those was saved"
         );
         Ok(())
     }

@@ -84,7 +84,7 @@ fn import_once(job: &ImportJob<'_>) -> Fallible {
     }
     if offline.has_pins() {
         warn(
-            "the offline states are pinned to wait for their instances; repeat the command after the move, so that their owners can lift them",
+            "the copied offline states are pinned, so only an operator can lift them; repeat the command after the instances have moved to Rollcall, which unpins them",
         );
     }
     if let Some(refusal) = obstacles::of_tokens(job) {

@@ -225,7 +225,7 @@ impl AdminSettings {
                     written.map(|it| it.map(|state| settings.written.replace(Some(state))));
                 if let Ok(Err(error)) = written {
                     let backoff = retries.get_or_insert_with(|| {
-                        tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
+                        tracing::warn!(target: "rollcall::control", %error, "cannot save the operator settings; a restart without the cluster would use older ones");
                         Backoff::default()
                     });
                     settings.is_dirty.set(true);
@@ -236,7 +236,7 @@ impl AdminSettings {
                 }
                 settings.saves.update(|saves| saves + 1);
                 if retries.take().is_some() {
-                    tracing::info!(target: "rollcall::control", "saved the admin settings after an earlier failure");
+                    tracing::info!(target: "rollcall::control", "saved the operator settings after an earlier failure");
                 }
             }
             settings.is_saving.set(false);
@@ -269,7 +269,7 @@ impl AdminSettings {
     pub(crate) async fn wait_until_saved(&self, is_hurried: impl Fn() -> bool) {
         if !self.flush(&is_hurried).await {
             let reason = if is_hurried() { "second signal" } else { "timeout" };
-            tracing::warn!(target: "rollcall::control", reason, "stopping before the admin settings are saved; a restart without the cluster would use older ones");
+            tracing::warn!(target: "rollcall::control", reason, "stopping before the operator settings are saved; a restart without the cluster would use older ones");
         }
     }
 
@@ -308,10 +308,10 @@ impl AdminSettings {
         let backup = store.unwrap_or_else(PoisonError::into_inner).back_up();
         match backup {
             Ok(file) => {
-                tracing::warn!(target: "rollcall::control", file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
+                tracing::warn!(target: "rollcall::control", file = %file.display(), "the cluster's operator settings replace this node's standalone settings; a copy of those was saved")
             }
             Err(error) => {
-                tracing::error!(target: "rollcall::control", %error, "the cluster's admin settings replace this node's standalone settings; cannot save a copy of those")
+                tracing::error!(target: "rollcall::control", %error, "the cluster's operator settings replace this node's standalone settings; cannot save a copy of those")
             }
         }
     }

@@ -27,7 +27,7 @@ pub enum Problem {
     CoreStalled(CoreId),
     /// The meta nodes were replaced by those of another cluster.
     #[error(
-        "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the admin settings from a backup"
+        "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the operator settings from a backup"
     )]
     ForeignCluster,
     /// The node has no leader, and reaches too few other nodes to use the slot table.

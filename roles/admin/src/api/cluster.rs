@@ -183,7 +183,9 @@ pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
         let Some(absent) = find_absent(&cluster, name)? else {
             let member = find(&cluster, name)?.label();
-            return Ok(Err(format!("node {member} is a member; drain and stop it first")));
+            return Ok(Err(format!(
+                "node {member} is a member that is not down or stopped; drain and stop it first"
+            )));
         };
         if absent.roles.meta {
             let (label, id) = (absent.label(), hex(absent.id.0));

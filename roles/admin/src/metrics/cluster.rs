@@ -30,7 +30,7 @@ pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterF
     );
     gauge(
         "cluster_in_step",
-        "1 if this node is a cluster member and has the current admin settings.",
+        "1 if this node is a cluster member and has the current operator settings.",
         cluster.is_up_to_date.into(),
     );
     gauge(

@@ -41,7 +41,7 @@ pub(super) fn choose(settings: &mut RawSettings, given: Option<PathBuf>) -> Path
 /// Why the node must stay in `default`. Data in `wanted` changes nothing: it may be an old copy.
 fn obstacle(wanted: &Path, default: &Path) -> Option<&'static str> {
     if wanted.is_relative() {
-        return Some("a service needs an absolute path");
+        return Some("the path is relative, and a systemd service needs an absolute one");
     }
     if default.try_exists().is_err() {
         return Some("this user cannot check whether it holds data");

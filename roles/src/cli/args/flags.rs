@@ -19,11 +19,11 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub config: Option<PathBuf>,
-    /// Number of data-plane cores, or `all`
+    /// Number of worker threads, or `all` for one per CPU
     /// [default: all] [env: ROLLCALL__NODE__CORES]
     #[arg(long, global = true, value_name = "N")]
     cores: Option<String>,
-    /// Socket transport: auto, ring or plain
+    /// Socket I/O: auto, ring (io_uring) or plain (system calls)
     /// [default: auto] [env: ROLLCALL__NODE__TRANSPORT]
     #[arg(long, global = true, value_name = "KIND")]
     transport: Option<String>,

@@ -71,7 +71,7 @@ fn lack_of_memory(metrics: &str) -> Option<String> {
         values.fold(0, u64::saturating_add)
     });
     (limit > 0 && held > limit / 2).then(|| {
-        format!("over half of the memory budget of {limit} bytes is in use, so the clients may not fit beside their placeholders; add memory or raise session.published_bytes_max")
+        format!("over half of the memory budget of {limit} bytes is in use, so the clients may not fit beside their placeholders; add memory or raise [session] published_bytes_max")
     })
 }
 

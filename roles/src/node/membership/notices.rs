@@ -20,7 +20,7 @@ pub(super) fn log(notice: &Notice, version: u64) {
             tracing::error!(target: "rollcall::cluster::membership", %refused, "the cluster refused this node; retrying");
         }
         Notice::Imported => {
-            tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone admin settings into the cluster");
+            tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone operator settings into the cluster");
         }
         Notice::RemovingUnresponsive(node) => {
             tracing::warn!(target: "rollcall::cluster::membership", node = id(node), name = &*node.name, address = &*node.advertised.links, "node is unresponsive; removing it from the cluster");

@@ -163,7 +163,7 @@ impl ClusterMember {
         let broken = self.raft_status().and_then(|health| health.fatal_error);
         let lost = || {
             let is_lost = self.leader().is_none();
-            is_lost.then(|| "no Raft leader: admin settings and membership cannot change, so failed nodes are not replaced and lists may be stale".to_owned())
+            is_lost.then(|| "no Raft leader: operator settings and membership cannot change, so failed nodes are not replaced and lists may be stale".to_owned())
         };
         let differences = self.machine().setting_differences().to_vec();
         broken.or_else(lost).into_iter().chain(differences).collect()
