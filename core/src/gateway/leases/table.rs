@@ -121,6 +121,9 @@ impl LeaseTable {
                 // A partner that was out of reach may have seen a deregistration.
                 lease.sharing.shared = None;
                 lease.sharing.reset_backoff();
+            } else if has_rejoined {
+                // The partner could not answer offers while this node was no member.
+                lease.sharing.reset_backoff();
             }
         });
         self.homes = homes;
