@@ -161,6 +161,11 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     service: &DataInfoId,
     hidden: &Publisher,
 ) {
+    // An old request has waited for the end of a partition. Its client may have moved on since, so the other claim is the newer one.
+    let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
+    if age_ms > limits::REPLACEMENT_AGE_MS_MAX {
+        return;
+    }
     let datum = writer.state.datums.get(service).into_iter();
     let outdated: Vec<_> = datum
         .flat_map(|it| it.claims_to(&hidden.register_id))

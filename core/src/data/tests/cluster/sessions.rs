@@ -1,6 +1,8 @@
 //! Tests of how owners handle resyncs, digests and lost sessions.
 
 use super::*;
+use crate::model::names::ConnectId;
+use crate::model::publisher::Precedence;
 use crate::model::tombstones::Tombstones;
 
 /// The range of all slots.
@@ -224,5 +226,37 @@ fn a_replayed_removal_hides_an_earlier_claim_but_not_a_client_that_has_started_a
             resyncs.contains(&living).then_some(1),
             "{resyncs:?}"
         );
+    }
+}
+
+#[test]
+fn only_a_recent_registration_replaces_a_later_one_of_a_lost_node() {
+    for (age_ms, listed_at) in [(1_000, B), (30_000, C)] {
+        let mut nodes = TestDataNodes::new();
+        let wall_ms = i64::try_from(nodes.now.wall_ms).expect("a small number");
+        let connect_id = ConnectId {
+            core: CoreId(0),
+            slot: ConnectId::FIRST_GATEWAY_SLOT,
+            generation: ConnectId::GRPC_GENERATION_BIT,
+        };
+        for (node, content, timestamp) in [(C, 1, wall_ms), (B, 2, wall_ms - age_ms)] {
+            let publisher = published(node, "p", content);
+            let publisher = Arc::new(Publisher {
+                holder: Holder { connect_id, ..publisher.holder },
+                precedence: Precedence { version: 1, timestamp, ..publisher.precedence },
+                ..publisher
+            });
+            let put = ToData::Put { data_info_id: id("s"), publisher, token: Token(1) };
+            nodes.send(node, A, PeerPayload::ToData(put));
+            nodes.deliver();
+        }
+
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&[A, B], |_| {});
+        nodes.deliver();
+
+        let datum = nodes.data(A).datum(&id("s")).expect("a list");
+        let listed = Vec::from_iter(datum.publishers().iter().map(|it| it.holder.node));
+        assert_eq!(listed, [listed_at]);
     }
 }
