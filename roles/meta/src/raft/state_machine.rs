@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
+use openraft::{AsyncRuntime, EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::{ClusterState, CommandResult, EncodedState};
 
@@ -17,7 +17,8 @@ use super::file::{RaftFile, RaftFileError};
 use super::log::storage_error;
 use super::succession::MemberNames;
 use super::types::{
-    Instant, LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
+    Instant, LogEntry, LogId, Membership, RaftSnapshotMeta, Runtime, Snapshot, StorageError,
+    TypeConfig,
 };
 
 /// The applied state, with its last log id and membership.
@@ -267,6 +268,11 @@ impl ClusterSnapshotBuilder {
 
 impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+        // A node that starts from a snapshot does not replay the writes before it, so their versions must be in the
+        // history by then. The settings file, which holds the history, is written at intervals.
+        if !self.applied.state.settings().configs().is_empty() {
+            Runtime::sleep(2 * limits::CONFIG_SAVE_INTERVAL).await;
+        }
         let meta = self.applied.meta();
         let failed =
             storage_error(ErrorSubject::Snapshot(Some(meta.signature())), ErrorVerb::Write);

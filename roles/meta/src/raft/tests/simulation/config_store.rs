@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
+use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, CommandPiece};
 use rollcall_core::meta::config_store::{
@@ -186,6 +187,27 @@ fn a_config_write_that_changes_nothing_does_not_enter_the_log() {
         }
 
         assert_eq!(last_index(), before);
+    });
+}
+
+#[test]
+fn a_snapshot_replaces_config_writes_only_after_their_history_was_due_to_be_saved() {
+    for_each_seed(|world| async move {
+        let leader = start_fast_cluster(&world).await;
+        let mut client = Client { world: Rc::clone(&world), id: 1, sequence: 0 };
+        assert_eq!(client.commit(put("a", "x", ConfigCondition::Any)).await.1, Ok(1));
+        let has_snapshot = |world: &World| {
+            let node = world.node(leader).expect("it runs");
+            node.raft.metrics().borrow().snapshot.is_some()
+        };
+
+        world.at_node(leader, |node| async move {
+            node.raft.trigger().snapshot().await.expect("it runs");
+        });
+
+        Runtime::sleep(limits::CONFIG_SAVE_INTERVAL).await;
+        assert!(!has_snapshot(&world));
+        world.until("a snapshot", CATCH_UP_TIMEOUT, has_snapshot).await;
     });
 }
 
