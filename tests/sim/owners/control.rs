@@ -206,7 +206,11 @@ impl SimWorld {
             Action::EnterGeneration(_) => {
                 (0..self.processes.len()).for_each(|other| self.cut(node, other))
             }
-            Action::InstallTable(table) => self.install_table(node, &table),
+            Action::InstallTable(table) => {
+                // A new owner issues versions at once, and those do not show what its copy had.
+                self.note_split_slots();
+                self.install_table(node, &table);
+            }
             Action::InstallSavedTable(table) => self.install_saved_table(node, &table),
             Action::RenewLease(leader) => {
                 let incarnation = self.process(node).me().incarnation;

@@ -13,7 +13,7 @@ use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
-use super::lists::InstanceList;
+use super::lists::{Consumer, InstanceList};
 use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
 use crate::owners::nodes::SimWorld;
 
@@ -203,14 +203,18 @@ impl SimWorld {
         }
     }
 
-    /// Whether a `/v1` lease has just lost its node, and
+    /// Whether a `/v1` lease has just lost its node to an exit or a partition, and also
     /// another node that may have had its copy, or the link for making that copy.
     fn may_lose_lease(&self, app: usize) -> bool {
-        if !matches!(SDKS[app], Sdk::V1(_)) || self.exited_at + self.step < self.now.monotonic {
+        let nodes = 0..self.processes.len();
+        let cut_off_at = nodes.clone().filter_map(|node| self.outage.alone_since(node));
+        let lost_at = cut_off_at.fold(self.exited_at, Instant::max);
+        if !matches!(SDKS[app], Sdk::V1(_)) || lost_at + self.step < self.now.monotonic {
             return false;
         }
-        let (healthy, lost): (Vec<_>, Vec<_>) = (0..self.processes.len())
-            .partition(|&node| self.is_healthy_member(self.node_ids[node]));
+        let (healthy, lost): (Vec<_>, Vec<_>) = nodes.partition(|&node| {
+            self.is_healthy_member(self.node_ids[node]) && self.outage.alone_since(node).is_none()
+        });
         let may_lack_copy = lost.len() >= self.processes.len().min(2)
             || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
         may_lack_copy && !healthy.into_iter().any(|node| self.is_published_by(app, node))
@@ -273,10 +277,34 @@ impl SimWorld {
         {
             return;
         }
-        for changed in
-            (0..SDKS.len()).filter(|it| cached.instances.get(it) != list.instances.get(it))
-        {
-            consumer.stale_until[changed] = self.now.monotonic + REFRESH_INTERVAL + SETTLE_TIME;
+        consumer.allow_stale(&cached.clone(), list, self.now.monotonic);
+    }
+
+    /// Such a node can also lack the change that the client has got from a node that has just failed. Its refresh then
+    /// replaces that change. Returns whether this is the case.
+    pub(super) fn excuse_if_refreshed_ahead(
+        &mut self,
+        app: usize,
+        node: usize,
+        cached: &InstanceList,
+        list: &InstanceList,
+    ) -> bool {
+        let now = self.now.monotonic;
+        let is_excused = self.skews_ms[node] >= REFRESH_SKEW_MS_MIN
+            && now.since(self.fleet.checks.unstable_at) < SETTLE_TIME
+            && !self.fleet.apps[app].grpc.go.has_stored_refresh[list.service];
+        if is_excused {
+            self.fleet.apps[app].consumer.allow_stale(cached, list, now);
+        }
+        is_excused
+    }
+}
+
+impl Consumer {
+    /// Lets the instances in which two lists differ be out of date until the next refresh.
+    fn allow_stale(&mut self, one: &InstanceList, other: &InstanceList, now: Instant) {
+        for app in (0..SDKS.len()).filter(|it| one.instances.get(it) != other.instances.get(it)) {
+            self.stale_until[app] = now + REFRESH_INTERVAL + SETTLE_TIME;
         }
     }
 }

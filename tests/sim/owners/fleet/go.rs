@@ -91,7 +91,10 @@ impl SimWorld {
             && list.encoded_time < cached.encoded_time
             && list.ref_time > cached.ref_time
         {
-            self.report(format!("a refresh replaces {cached:?} with the older {list:?}"));
+            let cached = cached.clone();
+            if !self.excuse_if_refreshed_ahead(app, node, &cached, &list) {
+                self.report(format!("a refresh replaces {cached:?} with the older {list:?}"));
+            }
         }
         if is_stored {
             let one = &mut self.fleet.apps[app];
