@@ -290,8 +290,9 @@ impl SimWorld {
         list: &InstanceList,
     ) -> bool {
         let now = self.now.monotonic;
-        let is_excused = self.skews_ms[node] >= REFRESH_SKEW_MS_MIN
-            && now.since(self.fleet.checks.unstable_at) < SETTLE_TIME
+        let is_ahead = |other_ms: &u64| self.skews_ms[node] >= other_ms + REFRESH_SKEW_MS_MIN;
+        let is_excused = self.skews_ms.iter().any(is_ahead)
+            && now.since(self.exited_at) < SETTLE_TIME
             && !self.fleet.apps[app].grpc.go.has_stored_refresh[list.service];
         if is_excused {
             self.fleet.apps[app].consumer.allow_stale(cached, list, now);
