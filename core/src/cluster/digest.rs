@@ -3,7 +3,7 @@
 //! They should never differ. If they do, the slot is resynchronized within seconds and the repair
 //! is counted.
 
-use std::ops::AddAssign;
+use std::ops::{AddAssign, Sub};
 
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,15 @@ impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
         self.count = self.count.wrapping_add(1);
         self.sum = self.sum.wrapping_add(publisher.digest());
+    }
+}
+
+/// The difference depends only on the claims that are not on both sides.
+impl Sub for ClaimDigest {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self { count: self.count.wrapping_sub(other.count), sum: self.sum.wrapping_sub(other.sum) }
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::ToSession;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::{Position, StreamPoint};
@@ -77,8 +78,8 @@ pub(in crate::data) struct ShardCluster {
     pub(super) resyncing: BTreeSet<Slot>,
     /// Each stays until its slot is complete.
     pub(super) interrupted_waits: BTreeMap<Slot, InterruptedWait>,
-    /// Sessions and slots whose last digest did not match the stored claims.
-    pub(super) mismatched: BTreeSet<(NodeId, Slot)>,
+    /// Sessions and slots whose last digest did not match the stored claims, and the difference.
+    pub(super) mismatched: BTreeMap<(NodeId, Slot), ClaimDigest>,
     /// The lists that need a new version if this node takes them over.
     pub(super) outdated: OutdatedLists,
     /// The slot at which `check_recovered` last failed. It is checked first the next time.
@@ -144,7 +145,7 @@ impl ShardCluster {
             released: BTreeSet::new(),
             resyncing: BTreeSet::new(),
             interrupted_waits: BTreeMap::new(),
-            mismatched: BTreeSet::new(),
+            mismatched: BTreeMap::new(),
             outdated: OutdatedLists::default(),
             unrecovered: None,
         }

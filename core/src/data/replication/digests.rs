@@ -1,7 +1,7 @@
 //! Anti-entropy between sessions and owners. Sessions send digests of their registrations. The
-//! owner requests a resync if a digest differs twice in a row, or once right after the slot moved.
+//! owner requests a resync if a digest has the same difference twice in a row, or any difference right after the slot moved.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::slots::Slot;
@@ -36,17 +36,22 @@ impl<'a> DigestChecker<'a> {
         let Some(incarnation) = cluster.table.session(node) else {
             return;
         };
-        // Messages in flight can explain a single mismatch.
-        let is_covered = |entry: &(NodeId, Slot)| entry.0 == node && digests.covers(entry.1);
-        let mismatched: BTreeSet<_> = cluster.mismatched.extract_if(.., is_covered).collect();
+        // A refusal in flight explains one mismatch, and the next refusal another. Only a divergence keeps its difference.
+        let is_covered = |&(session, slot): &(NodeId, Slot), _: &mut ClaimDigest| {
+            session == node && digests.covers(slot)
+        };
+        let mismatched: BTreeMap<_, _> = cluster.mismatched.extract_if(.., is_covered).collect();
         let reported = digests.slots.iter().map(|&(slot, _)| slot);
         let reported = reported.filter(|&slot| cluster.is_local(slot));
         // All other slots are empty on both sides.
         let slots: BTreeSet<_> = self.datums.slots().chain(reported).collect();
         for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
-            if !cluster.is_complete_owner(slot)
-                || has_digest(self.datums, slot, node, incarnation, digests.get(slot))
-            {
+            if !cluster.is_complete_owner(slot) {
+                continue;
+            }
+            let difference =
+                digests.get(slot) - stored_digest(self.datums, slot, node, incarnation);
+            if difference == ClaimDigest::default() {
                 continue;
             }
             // The session counts a refused claim until the refusal arrives, maybe after an outage.
@@ -54,8 +59,8 @@ impl<'a> DigestChecker<'a> {
             if cluster.owned(slot).is_some_and(|it| it.owes_refusal_to(node)) {
                 continue;
             }
-            if !mismatched.contains(&(node, slot)) {
-                cluster.mismatched.insert((node, slot));
+            if mismatched.get(&(node, slot)) != Some(&difference) {
+                cluster.mismatched.insert((node, slot), difference);
                 continue;
             }
             self.stats.divergences_repaired += 1;
@@ -74,7 +79,7 @@ impl<'a> DigestChecker<'a> {
         out: &mut Vec<Effect>,
     ) -> Option<Incarnation> {
         let incarnation = self.cluster.table.session(node)?;
-        if !has_digest(self.datums, slot, node, incarnation, digest) {
+        if stored_digest(self.datums, slot, node, incarnation) != digest {
             out.extend(self.cluster.request_resync(slot, node));
             return None;
         }
@@ -82,14 +87,13 @@ impl<'a> DigestChecker<'a> {
     }
 }
 
-/// Whether a session's claims in a slot have this digest.
-fn has_digest(
+/// The digest of a session's claims in a slot.
+fn stored_digest(
     datums: &DatumStore,
     slot: Slot,
     node: NodeId,
     incarnation: Incarnation,
-    expected: ClaimDigest,
-) -> bool {
+) -> ClaimDigest {
     let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
     let mut digest = ClaimDigest::default();
     for datum in datums.in_slot(slot) {
@@ -97,5 +101,5 @@ fn has_digest(
             digest += &**claim;
         }
     }
-    digest == expected
+    digest
 }

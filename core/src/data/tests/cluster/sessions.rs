@@ -176,6 +176,21 @@ fn a_divergence_between_owner_and_session_is_repaired() {
 }
 
 #[test]
+fn successive_refusals_in_flight_are_no_divergence() {
+    let mut nodes = TestDataNodes::new();
+    nodes.put(C, A, "held", 1);
+    nodes.deliver();
+    nodes.resync_requests.clear();
+
+    for refused in ["first", "second", "third"] {
+        nodes.send_digests(C, EVERY, &[published(C, "held", 1), published(C, refused, 1)]);
+    }
+
+    assert!(nodes.resync_requests.is_empty());
+    assert_eq!(nodes.data_mut(A).refresh_stats().divergences_repaired, 0);
+}
+
+#[test]
 fn a_refusal_that_waits_for_the_replica_is_no_divergence() {
     let mut nodes = TestDataNodes::new();
     nodes.deliver();
