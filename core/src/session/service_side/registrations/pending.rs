@@ -1,8 +1,11 @@
 //! Requests that wait for their response, and the work that the registrations leave to the service
 //! side.
 
+use std::time::Duration;
+
 use crate::cluster::exchange::{ToData, Token};
 use crate::history::CauseHint;
+use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, RegisterId};
 use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::refusal::RefusalReason;
@@ -25,6 +28,18 @@ impl PendingResponse {
         version: i64,
     ) -> Self {
         Self { origin, register_id, version, count_change: CountChange::Unchanged, intervals: 0 }
+    }
+
+    /// How long the request has waited, in whole resend intervals.
+    pub(super) fn waited(&self) -> Duration {
+        limits::RESEND_AFTER * u32::from(self.intervals)
+    }
+
+    /// Whether the client of this deregistration cannot have registered again, as far as clocks can tell. A gRPC client waits
+    /// for this response. The client of a lease may have got one from the lease machine.
+    pub(super) fn precludes_new_claim(&self) -> bool {
+        let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
+        self.origin.connect_id.is_grpc() || self.waited() < skew
     }
 
     pub(super) fn accepted(self) -> RegistrationAction {

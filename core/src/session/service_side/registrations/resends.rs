@@ -11,7 +11,7 @@ use crate::model::publisher::Precedence;
 use crate::session::refusal::RefusalReason;
 
 use super::SessionRegistrations;
-use super::pending::RegistrationAction;
+use super::pending::{PendingResponse, RegistrationAction};
 use super::unconfirmed::ChangeKind;
 
 impl SessionRegistrations {
@@ -144,10 +144,9 @@ impl SessionRegistrations {
             return;
         };
         pending.intervals += 1;
-        let waited = limits::RESEND_AFTER * u32::from(pending.intervals);
         if is_covered {
             actions.push(pending.accepted());
-        } else if is_crowded || waited >= limits::REGISTRATION_RESPONSE_TIMEOUT {
+        } else if is_crowded || pending.waited() >= limits::REGISTRATION_RESPONSE_TIMEOUT {
             actions.push(pending.refused(data_info_id, RefusalReason::Unconfirmed));
         } else {
             let core = pending.origin.connect_id.core;
@@ -173,7 +172,12 @@ impl SessionRegistrations {
             ChangeKind::Remove(removal) => {
                 let mut removal = removal.clone();
                 // A client that has its response may have registered again, so the removal spares later claims from then on.
-                if unconfirmed.is_unclaimed && unconfirmed.pending.is_some() {
+                if unconfirmed.is_unclaimed
+                    && unconfirmed
+                        .pending
+                        .as_ref()
+                        .is_some_and(PendingResponse::precludes_new_claim)
+                {
                     removal.precedence = Precedence::UNCLAIMED;
                 }
                 // The original successor may be gone, and a later registration must not be removed.

@@ -69,3 +69,31 @@ fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins(
 
     assert!(!tombstone.supersedes_late(fixture.put().1.precedence));
 }
+
+#[test]
+fn a_late_resend_of_a_lease_deregistration_spares_later_claims() {
+    let slot = ConnectId::FIRST_GATEWAY_SLOT;
+    let dated = Precedence::unversioned_at(NOW.wall_ms);
+    let cases = [
+        (0, 1, Precedence::UNCLAIMED),
+        (0, 3, dated),
+        (ConnectId::GRPC_GENERATION_BIT, 3, Precedence::UNCLAIMED),
+    ];
+    for (generation, seconds, expected) in cases {
+        let client = ConnectId { core: CoreId(0), slot, generation };
+        let mut fixture = ClusterFixture::publishing_on(client);
+        fixture.confirm();
+        let info = registration_info("s", "elsewhere", 1, ZONE);
+        fixture.request(ClientRequest::Withdraw(info, Cause::Deregistered));
+        fixture.advance(Duration::from_secs(seconds));
+        fixture.sent.clear();
+
+        fixture.hand_over(None);
+
+        let resent = fixture.sent.iter().find_map(|(_, sent)| match sent {
+            PeerPayload::ToData(ToData::Remove { removal, .. }) => Some(removal.precedence),
+            _ => None,
+        });
+        assert_eq!(resent, Some(expected), "{client:?} after {seconds} s");
+    }
+}
