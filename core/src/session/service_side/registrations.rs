@@ -321,7 +321,11 @@ impl SessionRegistrations {
         if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
             match change.next.and_then(|next| self.changes.find(next)) {
                 Some(next) => next.inherit(previous, pending.count_change),
-                None => self.ledger.roll_back(&data_info_id, &register_id, token, previous),
+                None => {
+                    if self.ledger.roll_back(&data_info_id, &register_id, token, previous) {
+                        self.resend_confirmed(&data_info_id, &register_id, actions);
+                    }
+                }
             }
             actions.push(pending.refused(data_info_id, bound.into()));
             return;

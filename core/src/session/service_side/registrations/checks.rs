@@ -84,7 +84,7 @@ impl SessionRegistrations {
     }
 
     /// Sends the active claim again, unless it was refused or is on its way.
-    fn resend_confirmed(
+    pub(super) fn resend_confirmed(
         &mut self,
         service: &DataInfoId,
         id: &RegisterId,

@@ -326,18 +326,19 @@ impl ClaimLedger {
     }
 
     /// Rolls back the claim sent with `token`, for which the owner had no room. The connection's
-    /// previous claim becomes active again, or else the highest claim of another connection.
+    /// previous claim becomes active again, or else the highest claim of another connection. Returns
+    /// true in that case, because the owner may never have stored that claim.
     pub(super) fn roll_back(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
         previous: Option<Arc<Publisher>>,
-    ) {
+    ) -> bool {
         let service = self.services.get_mut(data_info_id);
         let registration = service.and_then(|service| service.find_mut(&self.hasher, register_id));
         let Some(registration) = registration.filter(|it| it.last_token == token) else {
-            return;
+            return false;
         };
         let connect_id = registration.publisher.holder.connect_id;
         let before = registration.memory_bytes();
@@ -355,6 +356,7 @@ impl ClaimLedger {
         if !has_successor {
             self.drop_registration(data_info_id, register_id);
         }
+        has_successor && !had_claim
     }
 
     /// Gives the claim sent with `token` a new token for resending. Returns false if another claim

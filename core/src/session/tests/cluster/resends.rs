@@ -121,3 +121,23 @@ fn the_refusal_of_a_merged_registration_restores_the_last_confirmed_one() {
     assert!(matches!(responses[..], [ClientResponse::Refused(_), ClientResponse::Refused(_)]));
     assert_eq!(fixture.resync_to_next().claims[0].1.precedence.version, 1);
 }
+
+#[test]
+fn a_claim_that_replaces_a_refused_one_is_sent_to_the_owner() {
+    let mut fixture = ClusterFixture::publishing();
+    let (first_token, first) = fixture.put();
+    let connect_id = ConnectId { slot: fixture.client.slot + 1, ..fixture.client };
+    let (peer, local) = (([10, 0, 0, 1], 4001).into(), ([10, 0, 0, 100], 9600).into());
+    fixture.handle(Event::Opened { connect_id, stamp: 10, peer, local });
+    let (info, boxes) = (registration_info("s", ID, 1, ZONE), Some(first.boxes.clone()));
+    fixture.handle(request_event(connect_id, ClientRequest::Publisher { info, boxes }));
+    let (second_token, _) = fixture.put();
+    fixture.sent.clear();
+
+    for token in [first_token, second_token] {
+        let refused = Some(Denial::NoRoom(OwnerLimit::Memory { limit: 1 }));
+        fixture.reply(ToSession::Done { token, refused });
+    }
+
+    assert_eq!(fixture.put().1, first, "the owner has stored neither claim");
+}
