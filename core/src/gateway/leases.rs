@@ -18,7 +18,8 @@
 //!   the client to register again.
 //! - Every second renewal has the session check that the lease is listed.
 //! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
-//!   a copy, and publishes it when the home leaves the cluster. A registration waits for its copy.
+//!   a copy. When the home leaves the cluster, it offers the copy to the next node, and then publishes it.
+//!   A registration waits for its copy.
 //! - A deregistration goes to all nodes, because any of them may hold the lease. They remember it,
 //!   and reject later offers of the ended lease. It is also repeated to a node that has just left.
 

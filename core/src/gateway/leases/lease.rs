@@ -1,5 +1,6 @@
 //! The state of one lease on one node, and what is due for it next.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,6 +77,14 @@ pub(super) struct Dispute {
     asked: u8,
 }
 
+/// A state of a lease that a registration has replaced. The session keeps it if it refuses that registration.
+#[derive(Debug)]
+pub(super) struct ReplacedState {
+    terms: LeaseTerms,
+    publication: Publication,
+    is_overdue: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) holder: Caller,
@@ -91,6 +100,8 @@ pub(super) struct Lease {
     pub(super) is_extended: bool,
     /// The node has sent its clients away since the last renewal. Set when a deadline is due.
     pub(super) is_sent_away: bool,
+    /// The client has sent a request to this node. Otherwise the lease comes from an offer.
+    pub(super) has_request: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
     /// The node that has forwarded the registration was asked to repeat it.
@@ -99,10 +110,15 @@ pub(super) struct Lease {
     /// client can tell which is right.
     pub(super) dispute: Option<Box<Dispute>>,
     pub(super) publication: Publication,
+    /// The states before the pending registrations, oldest first. The limit on calls bounds their number.
+    pub(super) replaced: VecDeque<ReplacedState>,
     /// The number of renewals since the lease was last published or checked.
     pub(super) unchecked_renewals: u8,
     /// Until then, offers count as repeats of the one that made this home publish the lease.
     pub(super) handover_until: Instant,
+    /// Until then, a copy waits for its partner's response before it is published. The partner may
+    /// know of a deregistration that this node has missed.
+    pub(super) takes_over_at: Instant,
     pub(super) placement: Placement,
     pub(super) sharing: Sharing,
     /// The requests that this node has carried out.
@@ -121,12 +137,15 @@ impl Lease {
             is_overdue: false,
             is_extended: false,
             is_sent_away: false,
+            has_request: false,
             is_awaited: false,
             awaits_repeat: false,
             dispute: None,
             publication: Publication::Copy,
+            replaced: VecDeque::new(),
             unchecked_renewals: 0,
             handover_until: Instant::default(),
+            takes_over_at: Instant::default(),
             placement,
             sharing: Sharing::default(),
             traffic: ClientTraffic::default(),
@@ -135,6 +154,50 @@ impl Lease {
 
     pub(super) fn is_copy(&self) -> bool {
         self.publication == Publication::Copy
+    }
+
+    /// Remembers the published state, which a registration is about to replace.
+    pub(super) fn save_state(&mut self) {
+        if !self.is_copy() {
+            let Self { publication, is_overdue, .. } = *self;
+            let terms = self.terms.clone();
+            self.replaced.push_back(ReplacedState { terms, publication, is_overdue });
+        }
+    }
+
+    /// Records that the session has stored the latest publish.
+    pub(super) fn on_stored(&mut self, now: Instant, publication: Publication) {
+        (self.publication, self.replaced) = (publication, VecDeque::new());
+        if std::mem::take(&mut self.is_awaited) {
+            self.renewed_at = now;
+        }
+    }
+
+    /// Records the result of a publish that a later one has replaced. It is `None` for a refusal.
+    pub(super) fn on_replaced_result(&mut self, number: u64, result: Option<Publication>) {
+        let pending = Publication::Pending(number);
+        let Some(index) = self.replaced.iter().position(|it| it.publication == pending) else {
+            return;
+        };
+        match result {
+            Some(publication) => {
+                self.replaced[index].publication = publication;
+                self.replaced.drain(..index);
+            }
+            None => drop(self.replaced.remove(index)),
+        }
+    }
+
+    /// Returns to the state before the latest registration. Returns false if there is none.
+    pub(super) fn roll_back(&mut self, now: Instant) -> bool {
+        let Some(ReplacedState { terms, publication, is_overdue }) = self.replaced.pop_back()
+        else {
+            return false;
+        };
+        (self.terms, self.publication, self.is_overdue) = (terms, publication, is_overdue);
+        self.is_awaited = matches!(publication, Publication::Pending(_));
+        self.renewed_at = now;
+        true
     }
 
     /// The stamp of this lease's registration, if that has another text and is clearly later than `stamp`.
@@ -161,7 +224,7 @@ impl Lease {
     /// Restarts the timers for a request with this stamp.
     pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
-        self.renewed_at = now;
+        (self.renewed_at, self.has_request) = (now, true);
         (self.is_overdue, self.is_extended) = (false, false);
     }
 
@@ -227,7 +290,7 @@ impl Lease {
             return None;
         }
         if self.is_copy() && self.placement.is_first {
-            return Some(Instant::default());
+            return Some(self.takes_over_at);
         }
         let removed_after = self.terms.removed_after;
         let can_turn_unhealthy = !self.is_copy() && !self.is_overdue;
@@ -310,7 +373,7 @@ impl Lease {
         offered: SharedState,
         outcome: OfferOutcome,
     ) -> bool {
-        self.sharing.is_in_flight = false;
+        (self.sharing.is_in_flight, self.takes_over_at) = (false, Instant::default());
         let is_stored = matches!(outcome, OfferOutcome::Published | OfferOutcome::Stored);
         if is_stored {
             self.sharing.shared = Some(offered);
@@ -321,7 +384,7 @@ impl Lease {
             && self.is_misplaced()
             && !self.is_awaited;
         if is_handed_over {
-            self.publication = Publication::Copy;
+            (self.publication, self.has_request) = (Publication::Copy, false);
         }
         if is_stored && !self.is_misplaced() {
             self.sharing.reset_backoff();

@@ -119,7 +119,8 @@ impl LeaseTable {
             }
             if std::mem::replace(&mut lease.placement, placement) != placement {
                 // A partner that was out of reach may have seen a deregistration.
-                lease.sharing.shared = None;
+                let wait = placement.partner.map(|_| now + limits::NACOS_FORWARD_TIMEOUT);
+                (lease.sharing.shared, lease.takes_over_at) = (None, wait.unwrap_or_default());
                 lease.sharing.reset_backoff();
             } else if has_rejoined {
                 // The partner could not answer offers while this node was no member.
@@ -257,6 +258,9 @@ impl LeaseTable {
             ..Lease::new(write.caller.clone(), terms.clone(), placement)
         });
         self.store.update(&key, |lease| {
+            if !is_renewal {
+                lease.save_state();
+            }
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
             (lease.dispute, lease.awaits_repeat) = (None, false);
@@ -392,6 +396,10 @@ impl LeaseTable {
         let number = self.last_number;
         out.extend(self.store.update(&pending.key, |lease| {
             lease.publication = Publication::Pending(number);
+            // Only a client's own registration is rolled back. An offered state stays on its sender.
+            if pending.waiting.is_none() || pending.is_retry {
+                lease.replaced = VecDeque::new();
+            }
             lease.unchecked_renewals = 0;
             lease.is_awaited |= pending.waiting.is_some();
             LeaseEffect::Publish {
@@ -419,6 +427,10 @@ impl LeaseTable {
         // A request that a later one has overtaken still waits for its own success.
         let needs_retry =
             is_latest || pending.waiting.is_some() && lease.is_some_and(|it| !it.is_copy());
+        let exceeds_limit = matches!(
+            &result,
+            Err(PublishError::Refused(why)) if matches!(why.kind, RefusalKind::Busy | RefusalKind::TooLarge)
+        );
         let (publication, result) = match result {
             Ok(()) => (Some(Publication::Confirmed), Ok(())),
             Err(PublishError::Superseded(_)) if needs_retry && !pending.is_retry => {
@@ -430,15 +442,16 @@ impl LeaseTable {
             Err(PublishError::Unconfirmed(why)) => (Some(Publication::Unconfirmed), Err(why)),
             Err(PublishError::Superseded(why) | PublishError::Refused(why)) => (None, Err(why)),
         };
-        match publication {
-            _ if !is_latest => {}
-            Some(publication) => drop(self.store.update(&pending.key, |lease| {
-                lease.publication = publication;
-                if std::mem::take(&mut lease.is_awaited) {
-                    lease.renewed_at = now;
-                }
-            })),
-            None => self.remove(&pending.key, Cause::Refused, out),
+        let is_kept = self.store.update(&pending.key, |lease| {
+            match publication {
+                _ if !is_latest => lease.on_replaced_result(number, publication),
+                Some(publication) => lease.on_stored(now, publication),
+                None => return exceeds_limit && lease.roll_back(now),
+            }
+            true
+        });
+        if is_kept == Some(false) {
+            self.remove(&pending.key, Cause::Refused, out);
         }
         let (call, reply) = pending.waiting?;
         let is_registered = is_latest && result.is_ok();

@@ -264,6 +264,73 @@ fn a_superseded_registration_is_retried_once_and_a_refused_one_leaves_nothing() 
     }
 }
 
+fn over_limit(kind: RefusalKind) -> PublishError {
+    PublishError::Refused(Refusal::new(kind, "over the limit"))
+}
+
+#[test]
+fn a_change_that_exceeds_a_limit_leaves_the_lease_as_it_was() {
+    for (nodes, kind) in [(1, RefusalKind::Busy), (3, RefusalKind::TooLarge)] {
+        let mut cluster = TestCluster::new(nodes);
+        cluster.send(1, register(ADDRESS));
+
+        cluster.failures = [over_limit(kind)].into();
+        let reply = cluster.request(1, &caller(None), register("10.0.0.7:80?v=2"));
+
+        assert!(matches!(reply, Some(Err(refusal)) if refusal.kind == kind));
+        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+        assert_eq!(cluster.texts(), [ADDRESS]);
+        cluster.wait(15_000);
+        assert_eq!(cluster.texts(), [UNHEALTHY]);
+
+        cluster.failures = [over_limit(kind)].into();
+        cluster.request(1, &caller(None), register("10.0.0.7:80?v=2"));
+
+        assert_eq!(cluster.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+        assert_eq!(cluster.texts(), [ADDRESS]);
+        cluster.wait(30_000);
+        assert_eq!(cluster.removals, [Cause::HeartbeatTimeout]);
+    }
+}
+
+#[test]
+fn a_new_registration_that_exceeds_a_limit_leaves_nothing() {
+    let mut node = TestCluster::new(1);
+    node.failures = [over_limit(RefusalKind::Busy)].into();
+
+    assert!(matches!(node.request(1, &caller(None), put("one", 15)), Some(Err(_))));
+
+    assert!(node.is_empty());
+}
+
+#[test]
+fn overlapping_changes_leave_the_last_one_that_was_stored() {
+    const VALUES: [&str; 3] = ["two", "three", "four"];
+    let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+    for (order, stored_bits) in orders.into_iter().flat_map(|it| (0..8).map(move |bits| (it, bits)))
+    {
+        let is_stored = |index: usize| stored_bits >> index & 1 == 1;
+        let mut node = TestCluster::new(1);
+        node.send(1, put("one", 15));
+        node.unanswered = Some(Vec::new());
+        for value in VALUES {
+            node.request(1, &caller(None), put(value, 15));
+        }
+
+        let publishes = node.unanswered.take().expect("it is set");
+        for index in order {
+            let (at, number) = publishes[index];
+            let result = if is_stored(index) { Ok(()) } else { Err(over_limit(RefusalKind::Busy)) };
+            node.handle(at, LeaseEvent::Published(number, result));
+        }
+
+        let last = (0..VALUES.len()).rfind(|&it| is_stored(it)).map_or("one", |it| VALUES[it]);
+        assert_eq!(node.send(1, put(last, 15)), RENEWED, "{order:?}, {stored_bits:03b}");
+        node.wait(15_000);
+        assert_eq!(node.removals, [Cause::HeartbeatTimeout]);
+    }
+}
+
 #[test]
 fn overlapping_registrations_that_are_superseded_each_succeed() {
     let mut node = TestCluster::new(1);

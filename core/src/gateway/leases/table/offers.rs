@@ -134,10 +134,13 @@ impl LeaseTable {
             return;
         };
         if let OfferOutcome::Ended(stamp) = outcome
-            && self.store.get(&key).is_some_and(|it| it.stamp <= stamp)
+            && let Some(lease) = self.store.get(&key).filter(|it| it.stamp <= stamp)
         {
+            // A lease from an offer may have been published long after its deregistration. Another one
+            // would count from that publish, and end what the client has registered in between.
+            let cause = if lease.has_request { Cause::Deregistered } else { Cause::Moved };
             self.ended.insert(&key, stamp);
-            return self.remove(&key, Cause::Deregistered, out);
+            return self.remove(&key, cause, out);
         }
         let handed_over = self.store.update(&key, |lease| {
             let is_handed_over = lease.on_offered(now, offered, outcome);

@@ -144,7 +144,12 @@ impl TestCluster {
                 LeaseEffect::Publish { number, key, text, .. } => {
                     self.publishes += 1;
                     self.connections.insert((at, key.client.clone()));
-                    self.published.insert((key, at.node), text);
+                    let is_refused =
+                        matches!(self.failures.front(), Some(PublishError::Refused(_)));
+                    // The session keeps the previous text if it refuses a change.
+                    if !is_refused || !self.published.contains_key(&(Arc::clone(&key), at.node)) {
+                        self.published.insert((key, at.node), text);
+                    }
                     if let Some(unanswered) = &mut self.unanswered {
                         unanswered.push((at, number));
                     } else {

@@ -47,6 +47,55 @@ fn the_copy_takes_over_when_the_home_dies_and_keeps_the_deadline() {
 }
 
 #[test]
+fn a_copy_that_has_missed_the_deregistration_is_never_published() {
+    for silent in 1..=2 {
+        let (mut cluster, home) = with_provider();
+        cluster.unlinked = vec![NodeId((home.0 + silent - 1) % 3 + 1)];
+        assert_eq!(cluster.send(home.0, delete()), LeaseReply::Ended);
+        let publishes = cluster.publishes;
+
+        cluster.kill(home);
+        cluster.unlinked.clear();
+        cluster.wait(2_000);
+
+        assert_eq!((cluster.texts().len(), cluster.publishes), (0, publishes));
+    }
+}
+
+#[test]
+fn a_copy_that_learns_of_the_deregistration_late_withdraws_only_itself() {
+    let mut causes = Vec::new();
+    for unlinked in 1..=2 {
+        let (mut cluster, home) = with_provider();
+        cluster.unlinked = vec![NodeId((home.0 + unlinked - 1) % 3 + 1)];
+        cluster.send(home.0, delete());
+        cluster.removals.clear();
+
+        cluster.unlinked = (1..=3).map(NodeId).collect();
+        cluster.kill(home);
+        cluster.wait(1_000);
+        cluster.unlinked.clear();
+        cluster.wait(5_000);
+
+        assert!(cluster.texts().is_empty());
+        causes.append(&mut cluster.removals);
+    }
+
+    assert_eq!(causes, [Cause::Moved]);
+}
+
+#[test]
+fn a_copy_waits_only_a_second_for_a_silent_node() {
+    let (mut cluster, home) = with_provider();
+    cluster.silent = (1..=3).map(NodeId).collect();
+
+    cluster.kill(home);
+    cluster.wait(1_000);
+
+    assert_eq!(cluster.texts(), ["one"]);
+}
+
+#[test]
 fn a_home_that_has_restarted_gets_its_leases_back() {
     let (mut cluster, home) = with_provider();
 
@@ -381,7 +430,8 @@ fn a_provider_outlives_a_home_that_dies_right_after_its_response() {
     cluster.send(1, put("one", 300));
 
     cluster.kill(cluster.holder());
-    cluster.wait(100);
+    // One step asks the next node, and another publishes the copy.
+    cluster.wait(200);
 
     assert_eq!(cluster.texts(), ["one"]);
 }
