@@ -304,10 +304,30 @@ fn the_leader_stays_a_member_while_it_removes_dead_nodes_one_at_a_time() {
 }
 
 #[test]
+fn a_lease_stays_listed_when_a_full_node_refuses_its_change() {
+    soak_seeds_hold(&[58_006_781]);
+}
+
+#[test]
+fn a_deregistration_that_reaches_only_the_next_owner_spares_a_later_lease() {
+    soak_seeds_hold(&[59_002_921]);
+}
+
+#[test]
+fn refusals_in_flight_count_as_no_divergence() {
+    soak_seeds_hold(&[59_003_335]);
+}
+
+#[test]
+fn a_copy_that_has_missed_a_deregistration_spares_a_later_lease() {
+    soak_seeds_hold(&[60_017_935]);
+}
+
+#[test]
 fn rare_sequences_of_faults_stay_within_the_known_limits() {
     soak_seeds_hold(&[
         39_014_894, 40_003_592, 40_013_537, 41_007_369, 41_016_545, 41_016_701, 41_020_414,
         42_007_489, 44_006_094, 45_010_461, 51_001_207, 53_000_976, 53_003_487, 53_005_573,
-        54_001_750, 55_001_468, 55_006_667, 56_010_080, 56_018_386,
+        54_001_750, 55_001_468, 55_006_667, 56_010_080, 56_018_386, 60_017_984,
     ]);
 }

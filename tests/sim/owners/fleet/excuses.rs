@@ -15,6 +15,7 @@ use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
 use super::lists::{Consumer, InstanceList};
 use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
+use crate::owners::OutageKind;
 use crate::owners::nodes::SimWorld;
 
 /// Clocks that differ by less cannot make a refresh overtake the next change.
@@ -116,16 +117,34 @@ impl SimWorld {
             result,
             Ok(Reply::Lease(LeaseReply::Registered { .. } | LeaseReply::Renewed { .. }))
         );
-        // The grace period of a lost lease goes on if only an isolated node gets its renewal.
-        if confirms
-            && std::mem::take(&mut provider.is_lease_lost)
-            && self.outage.alone_since(call.target.node).is_some()
-        {
+        if !confirms {
+            return;
+        }
+        let is_lease_lost = std::mem::take(&mut provider.is_lease_lost);
+        if self.outage.alone_since(call.target.node).is_none() {
+            provider.renewed_at = call.sent_at;
+        } else if is_lease_lost || self.expires_before_next_renewal(call.app, result) {
+            // Neither a grace period nor a TTL restarts if only an isolated node gets the request.
             return self.excuse(call.app);
         }
-        if confirms && call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
+        let provider = &mut self.fleet.apps[call.app].provider;
+        if call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
             provider.confirmed_at.get_or_insert(self.now.monotonic);
         }
+    }
+
+    /// Whether a `/v1` provider has changed its value at a node that is cut off until it cannot renew elsewhere in time.
+    /// That node sends a renewal on to the others, but must accept a change, because the client may reach no other.
+    fn expires_before_next_renewal(&self, app: usize, result: &CallResult) -> bool {
+        let (Sdk::V1(ttl), Ok(Reply::Lease(LeaseReply::Registered { interval_ms }))) =
+            (SDKS[app], result)
+        else {
+            return false;
+        };
+        let renews_at = self.now.monotonic + Duration::from_millis((*interval_ms).into());
+        self.outage.victim_of(OutageKind::LostMajority).is_none()
+            && renews_at.since(self.fleet.apps[app].provider.renewed_at) + SETTLE_TIME
+                > Duration::from_secs(ttl)
     }
 
     /// Begins and ends the excuses of this tick.
@@ -217,7 +236,10 @@ impl SimWorld {
         });
         let may_lack_copy = lost.len() >= self.processes.len().min(2)
             || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
-        may_lack_copy && !healthy.into_iter().any(|node| self.is_published_by(app, node))
+        // A node that has survived the others is alone, but no other node serves without its leases.
+        let mut serving =
+            healthy.into_iter().chain(self.outage.victim_of(OutageKind::LostMajority));
+        may_lack_copy && !serving.any(|node| self.is_published_by(app, node))
     }
 
     /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.

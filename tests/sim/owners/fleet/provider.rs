@@ -44,6 +44,8 @@ pub(super) struct Provider {
     /// When it was last excused, and when a node first confirmed it after that.
     pub(super) excused_at: Instant,
     pub(super) confirmed_at: Option<Instant>,
+    /// When the last lease request was sent that a node in touch with the others has confirmed.
+    pub(super) renewed_at: Instant,
 }
 
 impl Provider {
@@ -67,6 +69,7 @@ impl Provider {
             excused_until: Instant::default(),
             excused_at: Instant::default(),
             confirmed_at: None,
+            renewed_at: Instant::default(),
         }
     }
 
