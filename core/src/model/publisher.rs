@@ -333,9 +333,16 @@ impl Publishers {
         publisher: Arc<Publisher>,
         should_retain: impl FnOnce(&Publisher) -> bool,
     ) -> Result<Option<Arc<Publisher>>, NotReplaced> {
-        let mut zones = self.zones.iter_mut();
-        let existing = zones
-            .find_map(|zone| zone.entries.get_mut(ZoneEntry::order_for(&publisher.register_id)));
+        let mut vacancy = None;
+        let existing = self.zones.iter_mut().find_map(|zone| {
+            let found = zone.entries.find_mut(ZoneEntry::order_for(&publisher.register_id));
+            if let Err(position) = found
+                && zone.name == publisher.zone
+            {
+                vacancy = Some(position);
+            }
+            found.ok()
+        });
         let moved = match existing.map(|found| &mut found.publisher) {
             Some(existing) if should_retain(existing) => return Err(NotReplaced),
             Some(existing) if existing.zone == publisher.zone => {
@@ -356,7 +363,10 @@ impl Publishers {
                 &mut self.zones[found]
             }
         };
-        zone.entries.replace(ZoneEntry::new(publisher));
+        match vacancy {
+            Some(vacancy) => zone.entries.insert(vacancy, ZoneEntry::new(publisher)),
+            None => drop(zone.entries.replace(ZoneEntry::new(publisher))),
+        }
         Ok(moved)
     }
 

@@ -19,6 +19,13 @@ pub struct SmallSet<T> {
     len: usize,
 }
 
+/// The position at which a missing item belongs. It is valid until the set changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Vacancy {
+    run: usize,
+    index: usize,
+}
+
 impl<T> Default for SmallSet<T> {
     fn default() -> Self {
         Self { runs: SmallVec::new(), len: 0 }
@@ -51,16 +58,32 @@ impl<T: Ord> SmallSet<T> {
 
     /// Returns the wanted item. The caller must not change its sort order.
     pub fn get_mut(&mut self, order: impl Fn(&T) -> Ordering) -> Option<&mut T> {
-        let (run, index) = self.search(order);
-        index.ok().map(|index| &mut self.runs[run][index])
+        self.find_mut(order).ok()
+    }
+
+    /// Like [`Self::get_mut`], but returns the position of a missing item, which saves its insertion a search.
+    #[inline]
+    pub(crate) fn find_mut(&mut self, order: impl Fn(&T) -> Ordering) -> Result<&mut T, Vacancy> {
+        match self.search(order) {
+            (run, Ok(index)) => Ok(&mut self.runs[run][index]),
+            (run, Err(index)) => Err(Vacancy { run, index }),
+        }
     }
 
     /// Inserts an item, and returns the equal item that it replaces.
     pub fn replace(&mut self, item: T) -> Option<T> {
-        let (run, index) = match self.search(|it| it.cmp(&item)) {
-            (run, Ok(index)) => return Some(mem::replace(&mut self.runs[run][index], item)),
-            (run, Err(index)) => (run, index),
-        };
+        match self.find_mut(|it| it.cmp(&item)) {
+            Ok(equal) => Some(mem::replace(equal, item)),
+            Err(vacancy) => {
+                self.insert(vacancy, item);
+                None
+            }
+        }
+    }
+
+    /// Inserts the item that [`Self::find_mut`] has not found.
+    #[inline]
+    pub(crate) fn insert(&mut self, Vacancy { run, index }: Vacancy, item: T) {
         if self.is_empty() {
             self.runs.push(Vec::new());
         }
@@ -75,7 +98,6 @@ impl<T: Ord> SmallSet<T> {
             items.shrink_to_fit();
             self.runs.insert(run + 1, upper_half);
         }
-        None
     }
 
     /// Removes and returns the wanted item.
