@@ -548,12 +548,14 @@ impl Machine for Leases {
     fn next_timeout(&self) -> Option<Instant> {
         let offer = self.table.next_offer_at();
         let offer = offer.filter(|_| self.has_room_for_offers());
-        let timeouts = [self.next_due_at(), self.calls.next_deadline(), offer];
+        let timeouts =
+            [self.next_due_at(), self.calls.next_deadline(), offer, self.table.takeover_at()];
         timeouts.into_iter().flatten().min().map(|at| at - CLOCK_LEAD)
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<LeaseEffect>) {
         let (now, first) = (now.monotonic + CLOCK_LEAD, out.len());
+        self.table.release_copies_if_due(now);
         for _ in 0..limits::LEASES_DUE_PER_TURN {
             if let Some((number, call)) = self.calls.take_overdue(now) {
                 self.on_overdue(now, number, call, out);

@@ -36,7 +36,7 @@ pub enum Cause {
     HeartbeatResumed = 12,
     /// A persistent instance passed its health probes again.
     ProbePassed = 13,
-    /// An update of the lease was refused, which ends the lease.
+    /// The lease has ended because its node could not publish it again.
     Refused = 14,
     /// A client changed an override.
     Client = 15,

@@ -81,6 +81,8 @@ pub(super) struct Dispute {
 #[derive(Debug)]
 pub(super) struct ReplacedState {
     terms: LeaseTerms,
+    stamp: u64,
+    registered_stamp: u64,
     publication: Publication,
     is_overdue: bool,
 }
@@ -110,15 +112,15 @@ pub(super) struct Lease {
     /// client can tell which is right.
     pub(super) dispute: Option<Box<Dispute>>,
     pub(super) publication: Publication,
-    /// The states before the pending registrations, oldest first. The limit on calls bounds their number.
+    /// The states before the pending registrations, oldest first.
     pub(super) replaced: VecDeque<ReplacedState>,
     /// The number of renewals since the lease was last published or checked.
     pub(super) unchecked_renewals: u8,
     /// Until then, offers count as repeats of the one that made this home publish the lease.
     pub(super) handover_until: Instant,
-    /// Until then, a copy waits for its partner's response before it is published. The partner may
-    /// know of a deregistration that this node has missed.
-    pub(super) takes_over_at: Instant,
+    /// This copy waits for its partner's response before it is published. The partner may know of a
+    /// deregistration that this node has missed.
+    pub(super) awaits_partner: bool,
     pub(super) placement: Placement,
     pub(super) sharing: Sharing,
     /// The requests that this node has carried out.
@@ -145,7 +147,7 @@ impl Lease {
             replaced: VecDeque::new(),
             unchecked_renewals: 0,
             handover_until: Instant::default(),
-            takes_over_at: Instant::default(),
+            awaits_partner: false,
             placement,
             sharing: Sharing::default(),
             traffic: ClientTraffic::default(),
@@ -156,13 +158,27 @@ impl Lease {
         self.publication == Publication::Copy
     }
 
-    /// Remembers the published state, which a registration is about to replace.
+    /// Whether a registration only renews this lease, as that of a provider does if it repeats the value.
+    pub(super) fn is_renewed_by(&self, terms: &LeaseTerms, caller: &Caller) -> bool {
+        terms.unhealthy_after.is_none()
+            && self.publication == Publication::Confirmed
+            && self.terms.text == terms.text
+            && !self.awaits_repeat
+            && self.holder.login == caller.login
+    }
+
+    /// Remembers the state that a registration is about to replace.
     pub(super) fn save_state(&mut self) {
-        if !self.is_copy() {
-            let Self { publication, is_overdue, .. } = *self;
-            let terms = self.terms.clone();
-            self.replaced.push_back(ReplacedState { terms, publication, is_overdue });
-        }
+        let Self { stamp, registered_stamp, publication, is_overdue, .. } = *self;
+        let state = ReplacedState {
+            terms: self.terms.clone(),
+            stamp,
+            registered_stamp,
+            publication,
+            is_overdue,
+        };
+        // Bounded by `LEASE_CALLS_MAX`: one for each pending publish.
+        self.replaced.push_back(state);
     }
 
     /// Records that the session has stored the latest publish.
@@ -190,13 +206,16 @@ impl Lease {
 
     /// Returns to the state before the latest registration. Returns false if there is none.
     pub(super) fn roll_back(&mut self, now: Instant) -> bool {
-        let Some(ReplacedState { terms, publication, is_overdue }) = self.replaced.pop_back()
-        else {
+        let Some(state) = self.replaced.pop_back() else {
             return false;
         };
-        (self.terms, self.publication, self.is_overdue) = (terms, publication, is_overdue);
-        self.is_awaited = matches!(publication, Publication::Pending(_));
-        self.renewed_at = now;
+        (self.terms, self.is_overdue) = (state.terms, state.is_overdue);
+        // The earlier text must not outrank what other nodes have received since.
+        (self.stamp, self.registered_stamp) = (state.stamp, state.registered_stamp);
+        self.publication = state.publication;
+        self.is_awaited = matches!(state.publication, Publication::Pending(_));
+        // The request still counts as a renewal, also for the copy.
+        (self.renewed_at, self.sharing.shared) = (now, None);
         true
     }
 
@@ -289,13 +308,25 @@ impl Lease {
         if self.is_awaited {
             return None;
         }
-        if self.is_copy() && self.placement.is_first {
-            return Some(self.takes_over_at);
+        if self.is_copy() && self.placement.is_first && !self.awaits_partner {
+            return Some(Instant::default());
         }
         let removed_after = self.terms.removed_after;
         let can_turn_unhealthy = !self.is_copy() && !self.is_overdue;
         let unhealthy_after = self.terms.unhealthy_after.filter(|_| can_turn_unhealthy);
         Some(self.renewed_at + unhealthy_after.map_or(removed_after, |it| it.min(removed_after)))
+    }
+
+    /// Records the placement after a change of the nodes.
+    pub(super) fn move_to(&mut self, placement: Placement) {
+        self.placement = placement;
+        // A partner that was out of reach may have seen a deregistration.
+        self.sharing.shared = None;
+        self.sharing.reset_backoff();
+        self.awaits_partner = self.is_copy()
+            && placement.is_first
+            && placement.partner.is_some()
+            && self.terms.needs_copy();
     }
 
     /// Whether this node publishes a lease whose home is another node.
@@ -373,7 +404,7 @@ impl Lease {
         offered: SharedState,
         outcome: OfferOutcome,
     ) -> bool {
-        (self.sharing.is_in_flight, self.takes_over_at) = (false, Instant::default());
+        (self.sharing.is_in_flight, self.awaits_partner) = (false, false);
         let is_stored = matches!(outcome, OfferOutcome::Published | OfferOutcome::Stored);
         if is_stored {
             self.sharing.shared = Some(offered);

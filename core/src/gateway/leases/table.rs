@@ -44,6 +44,8 @@ pub(super) struct LeaseTable {
     sending_on_until: Instant,
     /// Until when forwarded requests may have been on their way since before a partition or a stall.
     healing_until: Instant,
+    /// When copies stop waiting for their partners. Overload does not postpone this, because a grace period is running.
+    takeover_at: Option<Instant>,
     is_stopping: bool,
     /// Added to all deadlines while renewals may go to nodes that are out of reach.
     delay: Duration,
@@ -85,6 +87,7 @@ impl LeaseTable {
             healing_until: Instant::default(),
             moving_until: Instant::default(),
             sending_on_until: Instant::default(),
+            takeover_at: None,
             is_stopping: false,
             delay: Duration::ZERO,
         }
@@ -117,11 +120,11 @@ impl LeaseTable {
             if may_lack_changes {
                 lease.doubt();
             }
-            if std::mem::replace(&mut lease.placement, placement) != placement {
-                // A partner that was out of reach may have seen a deregistration.
-                let wait = placement.partner.map(|_| now + limits::NACOS_FORWARD_TIMEOUT);
-                (lease.sharing.shared, lease.takes_over_at) = (None, wait.unwrap_or_default());
-                lease.sharing.reset_backoff();
+            if lease.placement != placement {
+                lease.move_to(placement);
+                if lease.awaits_partner {
+                    self.takeover_at.get_or_insert(now + limits::NACOS_FORWARD_TIMEOUT);
+                }
             } else if has_rejoined {
                 // The partner could not answer offers while this node was no member.
                 lease.sharing.reset_backoff();
@@ -224,14 +227,8 @@ impl LeaseTable {
     ) -> Option<Result<LeaseReply, Refusal>> {
         let key = LeaseKey::new(&write.request, write.caller.owner_tag());
         let existing = self.store.get(&key);
-        // A provider renews by repeating its registration.
-        let is_renewal = terms.unhealthy_after.is_none()
-            && existing.is_some_and(|it| {
-                it.publication == Publication::Confirmed
-                    && it.terms.text == terms.text
-                    && !it.awaits_repeat
-                    && it.holder.login == write.caller.login
-            });
+        let is_renewal = existing.is_some_and(|it| it.is_renewed_by(terms, &write.caller));
+        let is_change = existing.is_some() && !is_renewal;
         // The other nodes are about to drop this lease, so its client must go there as with a heartbeat.
         let is_sent_on = now < self.sending_on_until && existing.is_some();
         if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
@@ -258,7 +255,7 @@ impl LeaseTable {
             ..Lease::new(write.caller.clone(), terms.clone(), placement)
         });
         self.store.update(&key, |lease| {
-            if !is_renewal {
+            if is_change {
                 lease.save_state();
             }
             lease.holder = write.caller.clone();
@@ -442,16 +439,13 @@ impl LeaseTable {
             Err(PublishError::Unconfirmed(why)) => (Some(Publication::Unconfirmed), Err(why)),
             Err(PublishError::Superseded(why) | PublishError::Refused(why)) => (None, Err(why)),
         };
-        let is_kept = self.store.update(&pending.key, |lease| {
-            match publication {
-                _ if !is_latest => lease.on_replaced_result(number, publication),
-                Some(publication) => lease.on_stored(now, publication),
-                None => return exceeds_limit && lease.roll_back(now),
+        match publication {
+            _ if !is_latest => {
+                self.store.update(&pending.key, |it| it.on_replaced_result(number, publication));
             }
-            true
-        });
-        if is_kept == Some(false) {
-            self.remove(&pending.key, Cause::Refused, out);
+            Some(stored) => drop(self.store.update(&pending.key, |it| it.on_stored(now, stored))),
+            None if exceeds_limit => self.roll_back(now, &pending.key, out),
+            None => self.remove(&pending.key, Cause::Refused, out),
         }
         let (call, reply) = pending.waiting?;
         let is_registered = is_latest && result.is_ok();
@@ -466,6 +460,20 @@ impl LeaseTable {
         }
         out.extend(response);
         None
+    }
+
+    /// Undoes a registration that exceeds a limit. The session has kept the previous one, if it had any.
+    fn roll_back(&mut self, now: Instant, key: &Arc<LeaseKey>, out: &mut Effects) {
+        let restored = self
+            .store
+            .update(key, |it| it.roll_back(now).then(|| (it.publication, it.holder.clone())));
+        match restored.flatten() {
+            None => self.remove(key, Cause::Refused, out),
+            Some((Publication::Copy, holder)) => self.withdraw(key, holder, Cause::Refused, out),
+            // An overlapping registration may have been stored while it was not the latest.
+            Some((Publication::Confirmed, _)) => self.end_other_clusters(key, out),
+            Some((Publication::Pending(_) | Publication::Unconfirmed, _)) => {}
+        }
     }
 
     /// As in Nacos, an address has one instance of a service, and a registration can move it to

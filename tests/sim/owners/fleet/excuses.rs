@@ -122,29 +122,28 @@ impl SimWorld {
         }
         let is_lease_lost = std::mem::take(&mut provider.is_lease_lost);
         if self.outage.alone_since(call.target.node).is_none() {
-            provider.renewed_at = call.sent_at;
-        } else if is_lease_lost || self.expires_before_next_renewal(call.app, result) {
-            // Neither a grace period nor a TTL restarts if only an isolated node gets the request.
+            (provider.renewed_at, provider.has_isolated_registration) = (Some(call.sent_at), false);
+        } else if is_lease_lost {
+            // The grace period of a lost lease goes on if only an isolated node gets its renewal.
             return self.excuse(call.app);
+        } else if !self.outage.is_at(call.target.node, OutageKind::LostMajority) {
+            provider.has_isolated_registration |=
+                matches!(result, Ok(Reply::Lease(LeaseReply::Registered { .. })));
         }
-        let provider = &mut self.fleet.apps[call.app].provider;
         if call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
             provider.confirmed_at.get_or_insert(self.now.monotonic);
         }
     }
 
-    /// Whether a `/v1` provider has changed its value at a node that is cut off until it cannot renew elsewhere in time.
-    /// That node sends a renewal on to the others, but must accept a change, because the client may reach no other.
-    fn expires_before_next_renewal(&self, app: usize, result: &CallResult) -> bool {
-        let (Sdk::V1(ttl), Ok(Reply::Lease(LeaseReply::Registered { interval_ms }))) =
-            (SDKS[app], result)
-        else {
+    /// Whether the TTL of a `/v1` provider ends in this moment because it has registered at a node that is cut off.
+    /// That node sends a renewal on to the others, but must accept a registration: the client may reach no other.
+    fn expires_in_partition(&self, app: usize) -> bool {
+        let provider = &self.fleet.apps[app].provider;
+        let (Sdk::V1(ttl), Some(renewed_at)) = (SDKS[app], provider.renewed_at) else {
             return false;
         };
-        let renews_at = self.now.monotonic + Duration::from_millis((*interval_ms).into());
-        self.outage.victim_of(OutageKind::LostMajority).is_none()
-            && renews_at.since(self.fleet.apps[app].provider.renewed_at) + SETTLE_TIME
-                > Duration::from_secs(ttl)
+        provider.has_isolated_registration
+            && (self.now.monotonic + self.step).since(renewed_at).as_secs() == ttl
     }
 
     /// Begins and ends the excuses of this tick.
@@ -157,7 +156,10 @@ impl SimWorld {
             let is_lease_lost = is_disturbed && self.may_lose_lease(app);
             self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
             // Only the longest TTL lets the next renewal come after the grace period.
-            if is_disturbed && self.predates_end(app) || is_lease_lost && sdk == Sdk::V1(90) {
+            if is_disturbed && self.predates_end(app)
+                || is_lease_lost && sdk == Sdk::V1(90)
+                || self.expires_in_partition(app)
+            {
                 self.excuse(app);
             }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];

@@ -45,7 +45,9 @@ pub(super) struct Provider {
     pub(super) excused_at: Instant,
     pub(super) confirmed_at: Option<Instant>,
     /// When the last lease request was sent that a node in touch with the others has confirmed.
-    pub(super) renewed_at: Instant,
+    pub(super) renewed_at: Option<Instant>,
+    /// A node that is cut off has accepted a registration since then.
+    pub(super) has_isolated_registration: bool,
 }
 
 impl Provider {
@@ -69,7 +71,8 @@ impl Provider {
             excused_until: Instant::default(),
             excused_at: Instant::default(),
             confirmed_at: None,
-            renewed_at: Instant::default(),
+            renewed_at: None,
+            has_isolated_registration: false,
         }
     }
 

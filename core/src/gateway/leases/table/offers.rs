@@ -17,6 +17,17 @@ impl LeaseTable {
         self.store.next_offer().map(|(at, _)| *at)
     }
 
+    pub(in crate::gateway::leases) fn takeover_at(&self) -> Option<Instant> {
+        self.takeover_at
+    }
+
+    /// Lets the copies take over whose partners have not responded in time.
+    pub(in crate::gateway::leases) fn release_copies_if_due(&mut self, now: Instant) {
+        if self.takeover_at.take_if(|at| *at <= now).is_some() {
+            self.store.update_all(|_, lease| lease.awaits_partner = false);
+        }
+    }
+
     /// Takes the next lease that is due to be passed to its partner node.
     pub(in crate::gateway::leases) fn take_offer(&mut self, now: Instant) -> Option<OutgoingOffer> {
         let (_, key) = self.store.next_offer().filter(|(at, _)| *at <= now)?.clone();
@@ -136,8 +147,8 @@ impl LeaseTable {
         if let OfferOutcome::Ended(stamp) = outcome
             && let Some(lease) = self.store.get(&key).filter(|it| it.stamp <= stamp)
         {
-            // A lease from an offer may have been published long after its deregistration. Another one
-            // would count from that publish, and end what the client has registered in between.
+            // A lease from an offer may have been published long after its end. A second deregistration
+            // would be dated at that publish, and would end a later registration of the client.
             let cause = if lease.has_request { Cause::Deregistered } else { Cause::Moved };
             self.ended.insert(&key, stamp);
             return self.remove(&key, cause, out);

@@ -48,9 +48,9 @@ fn the_copy_takes_over_when_the_home_dies_and_keeps_the_deadline() {
 
 #[test]
 fn a_copy_that_has_missed_the_deregistration_is_never_published() {
-    for silent in 1..=2 {
+    for unlinked in 1..=2 {
         let (mut cluster, home) = with_provider();
-        cluster.unlinked = vec![NodeId((home.0 + silent - 1) % 3 + 1)];
+        cluster.unlinked = vec![NodeId((home.0 + unlinked - 1) % 3 + 1)];
         assert_eq!(cluster.send(home.0, delete()), LeaseReply::Ended);
         let publishes = cluster.publishes;
 
@@ -85,14 +85,35 @@ fn a_copy_that_learns_of_the_deregistration_late_withdraws_only_itself() {
 }
 
 #[test]
-fn a_copy_waits_only_a_second_for_a_silent_node() {
-    let (mut cluster, home) = with_provider();
-    cluster.silent = (1..=3).map(NodeId).collect();
+fn a_copy_outlasts_a_change_that_its_node_refuses() {
+    for unlinked in 1..=2 {
+        let (mut cluster, home) = with_provider();
+        cluster.unlinked = vec![home];
+        cluster.failures = [over_limit(RefusalKind::Busy)].into();
 
-    cluster.kill(home);
+        let reply =
+            cluster.request((home.0 + unlinked - 1) % 3 + 1, &caller(None), put("two", 300));
+        cluster.kill(home);
+        cluster.wait(1_000);
+
+        assert!(matches!(reply, Some(Err(_))));
+        assert_eq!(cluster.texts(), ["one"]);
+    }
+}
+
+#[test]
+fn a_refused_change_does_not_put_the_previous_value_above_a_later_one() {
+    let (mut cluster, home) = with_provider();
+    cluster.unlinked = vec![home];
+    cluster.send(other_than(home), put("two", 300));
     cluster.wait(1_000);
 
-    assert_eq!(cluster.texts(), ["one"]);
+    cluster.failures = [over_limit(RefusalKind::Busy)].into();
+    cluster.request(home.0, &caller(None), put("three", 300));
+    cluster.unlinked.clear();
+    cluster.wait(10_000);
+
+    assert_eq!((cluster.holder(), cluster.texts()), (home, vec!["two"]));
 }
 
 #[test]

@@ -201,3 +201,17 @@ fn a_dead_instance_turns_unhealthy_later_only_with_both_a_slow_and_a_silent_node
         assert_eq!(cluster.texts(), [UNHEALTHY]);
     }
 }
+
+#[test]
+fn a_copy_waits_only_a_second_for_a_slow_node() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, put("one", 300));
+    cluster.set_overloaded(true);
+    cluster.wait_linked(1);
+    cluster.silent = (1..=3).map(NodeId).collect();
+
+    cluster.kill(cluster.holder());
+    cluster.wait_linked(1);
+
+    assert_eq!(cluster.texts(), ["one"]);
+}

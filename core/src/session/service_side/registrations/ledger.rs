@@ -327,7 +327,7 @@ impl ClaimLedger {
 
     /// Rolls back the claim sent with `token`, for which the owner had no room. The connection's
     /// previous claim becomes active again, or else the highest claim of another connection. Returns
-    /// true in that case, because the owner may never have stored that claim.
+    /// true if another connection's claim becomes active, which the owner may never have stored.
     pub(super) fn roll_back(
         &mut self,
         data_info_id: &DataInfoId,
