@@ -46,6 +46,8 @@ const PUSHES_PER_RESPONSE: usize = 4;
 const EVENT_BATCH: usize = 16;
 /// Pending session effects at which they are routed, while they are still in the L1 cache.
 const EFFECT_BATCH: usize = 64;
+/// The capacity that a queue keeps after a burst.
+const QUEUE_CAPACITY_KEPT: usize = 256;
 
 /// What an engine needs to know to join a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -389,6 +391,15 @@ impl<O: Observer> Engine<O> {
         self.session.serve_degraded(self.now, &self.data, &mut self.session_effects);
         self.session.handle_timeout(self.now, &mut self.session_effects);
         self.settle();
+    }
+
+    /// Releases the memory that the queues have needed for a burst, such as a change of all slots.
+    pub fn shrink_queues(&mut self) {
+        self.session_effects.shrink_to(QUEUE_CAPACITY_KEPT);
+        self.routing.shrink_to(QUEUE_CAPACITY_KEPT);
+        self.data_effects.shrink_to(QUEUE_CAPACITY_KEPT);
+        self.output.peers.shrink_to(QUEUE_CAPACITY_KEPT);
+        self.output.owner_reports.shrink_to(QUEUE_CAPACITY_KEPT);
     }
 
     /// When something is due next, unless an input comes first.

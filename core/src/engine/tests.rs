@@ -145,3 +145,15 @@ fn overload_extends_the_grace_period_of_a_closed_connection() {
         assert_eq!(engine.data().stored_amount().publishers, publishers);
     }
 }
+
+#[test]
+fn queues_give_up_the_memory_of_a_burst() {
+    let mut engine = engine();
+    engine.data_effects.reserve(100_000);
+    engine.output.peers.reserve(100_000);
+
+    engine.shrink_queues();
+
+    assert!(engine.data_effects.capacity() <= QUEUE_CAPACITY_KEPT);
+    assert!(engine.output.peers.capacity() <= QUEUE_CAPACITY_KEPT);
+}

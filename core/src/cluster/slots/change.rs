@@ -127,27 +127,19 @@ impl SlotTable {
             TableChange::Release { node, slots } => {
                 self.change_rows(slots, |row| row.release(*node))
             }
-            TableChange::InSync(in_sync_reports) => {
-                let mut changed = false;
-                for in_sync in in_sync_reports {
-                    let is_alive =
-                        self.incarnation_of(in_sync.learner) == Some(in_sync.incarnation);
-                    let row = self.row_mut(in_sync.slot);
-                    changed |= is_alive && row.is_some_and(|row| row.promote(in_sync, since));
-                }
-                changed
+            TableChange::InSync(reports) => {
+                let is_alive =
+                    |it: &&InSyncReport| self.incarnation_of(it.learner) == Some(it.incarnation);
+                let alive: Vec<_> =
+                    reports.iter().filter(is_alive).map(|it| (it.slot, it)).collect();
+                self.rows.update(alive, |row, report| row.promote(report, since))
             }
             TableChange::Move(slots) => self.change_rows(slots, SlotRow::hand_over),
             TableChange::Settled(slots) => {
                 self.change_rows(slots, SlotRow::forget_previous_replicas)
             }
             TableChange::Complete(reports) => {
-                let mut changed = false;
-                for report in reports {
-                    let row = self.row_mut(report.slot);
-                    changed |= row.is_some_and(|row| row.complete(report.epoch));
-                }
-                changed
+                self.rows.update(reports.iter().map(|it| (it.slot, it.epoch)), SlotRow::complete)
             }
         };
         self.set_version_if(since, changed)
@@ -175,12 +167,14 @@ impl SlotTable {
         slots: &[Slot],
         mut change: impl FnMut(&mut SlotRow) -> bool,
     ) -> bool {
-        let mut changed = false;
-        for slot in slots {
-            let row = self.row_mut(*slot);
-            changed |= row.is_some_and(&mut change);
-        }
-        changed
+        self.rows.update(slots.iter().map(|&slot| (slot, ())), |row, ()| change(row))
+    }
+
+    fn change_all_rows(&mut self, mut change: impl FnMut(&mut SlotRow, Slot)) {
+        self.rows.update(self.count.slots().map(|slot| (slot, slot)), |row, slot| {
+            change(row, slot);
+            true
+        });
     }
 
     /// Adds a node's incarnation, and sets the table's version to `since`. Any earlier incarnation
@@ -197,19 +191,18 @@ impl SlotTable {
             let index = self.sessions.partition_point(|it| it.node < node.id);
             self.sessions.insert(index, session);
         }
-        if is_alone {
-            // The last owner left no successor, so the new node must resync with all sessions.
-            for row in self.rows_mut() {
+        self.change_all_rows(|row, _| {
+            if is_alone {
+                // The last owner left no successor, so the new node must resync with all sessions.
                 row.set_owner(node.id, false);
             }
-        }
-        let rows = self.rows_mut();
-        if node.roles.data && node.has_previous_data {
-            // The current owner of such a slot has not served it yet.
-            rows.filter(|row| row.had_more(node.id)).for_each(|row| row.set_owner(node.id, false));
-        } else {
-            rows.for_each(|row| row.previous_replicas.retain(|previous| previous.node != node.id));
-        }
+            if !(node.roles.data && node.has_previous_data) {
+                row.previous_replicas.retain(|previous| previous.node != node.id);
+            } else if row.had_more(node.id) {
+                // The current owner of such a slot has not served it yet.
+                row.set_owner(node.id, false);
+            }
+        });
         let index = self.nodes.partition_point(|other| other.id < node.id);
         let state = if is_alone { NodeState::Working } else { node.state };
         self.nodes.insert(index, SlotTableNode { state, ..node });
@@ -220,14 +213,14 @@ impl SlotTable {
     /// outdated. Each slot stays with its owner as after a failover, and all replicas become
     /// followers.
     pub fn start_generation(&mut self, since: TableVersion) {
-        for row in self.rows_mut() {
+        self.change_all_rows(|row, _| {
             row.set_owner(row.owner, false);
             row.epoch = Epoch::first_of(since.generation);
             let replicas: Vec<_> = row.holders().skip(1).collect();
             let follow = |(index, node)| SlotFollower { node, since, is_learner: index == 0 };
             row.first_replica = None;
             row.followers = replicas.into_iter().enumerate().map(follow).collect();
-        }
+        });
         self.version = since;
     }
 
@@ -250,9 +243,7 @@ impl SlotTable {
         self.nodes.retain(|other| other.id != node);
         self.sessions.retain(|session| session.node != node);
         let successors = Successors::of(&self.nodes);
-        for (slot, row) in self.count().slots().zip(self.rows_mut()) {
-            row.on_node_down(node, since, slot, &successors);
-        }
+        self.change_all_rows(|row, slot| row.on_node_down(node, since, slot, &successors));
     }
 
     fn set_state(&mut self, id: NodeId, state: NodeState) -> bool {

@@ -4,8 +4,6 @@
 //! ones. Peer messages are fenced by their slot's epoch, never by the table version, because most
 //! tables leave most slots unchanged.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use super::assigner::TargetAssignment;
@@ -13,7 +11,10 @@ use super::{InvalidSlotCount, Slot, SlotCount};
 use crate::cluster::link::Roles;
 use crate::model::names::{DataInfoId, Incarnation, NodeId};
 
+mod rows;
 mod wire;
+
+use rows::SharedRows;
 
 /// The version of a slot table. A higher version replaces a lower one.
 #[derive(
@@ -78,7 +79,7 @@ pub struct SessionNode {
 }
 
 /// An asynchronous replica of a slot. The owner does not wait for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotFollower {
     /// The replica's node.
     pub node: NodeId,
@@ -90,7 +91,7 @@ pub struct SlotFollower {
 }
 
 /// A node that had a slot when it went down, and may still have the data when it returns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PreviousReplica {
     /// The node.
     pub node: NodeId,
@@ -112,7 +113,7 @@ pub enum Completeness {
 }
 
 /// The assignment of one slot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotRow {
     /// The node that applies changes to the slot's services.
     pub owner: NodeId,
@@ -153,9 +154,7 @@ pub struct SlotTable {
     /// Sorted by node id.
     pub(super) sessions: Vec<SessionNode>,
     pub(super) count: SlotCount,
-    /// One row per slot, in chunks of [`CHUNK_ROWS`]. Every core has a table and a change touches
-    /// few rows, so unchanged chunks are shared.
-    rows: Vec<Arc<[SlotRow]>>,
+    pub(super) rows: SharedRows,
 }
 
 /// Why the parts of a slot table do not form a valid table.
@@ -179,9 +178,6 @@ pub enum InvalidSlotTable {
     #[error(transparent)]
     SlotCount(#[from] InvalidSlotCount),
 }
-
-/// The number of rows in a chunk, which the next table shares if none of them changed.
-const CHUNK_ROWS: usize = 64;
 
 impl TableVersion {
     /// Returns the version of the next table.
@@ -270,6 +266,11 @@ impl SlotRow {
     /// Returns this node's entry if it is an asynchronous follower or the learner.
     pub fn follower(&self, node: NodeId) -> Option<&SlotFollower> {
         self.followers.iter().find(|follower| follower.node == node)
+    }
+
+    /// Returns this node's entry if it is a follower that the owner does not wait for.
+    pub fn asynchronous_follower(&self, node: NodeId) -> Option<&SlotFollower> {
+        self.follower(node).filter(|follower| !follower.is_learner)
     }
 
     /// Returns the follower that is catching up to become the first replica.
@@ -370,38 +371,22 @@ impl SlotTable {
 
     /// The row of a slot, or `None` if the table has fewer slots. Use this for slot numbers from outside.
     pub fn find_row(&self, slot: Slot) -> Option<&SlotRow> {
-        self.rows.get(slot.index() / CHUNK_ROWS)?.get(slot.index() % CHUNK_ROWS)
+        self.rows.get(slot)
     }
 
     /// The row of a slot that is known to be in the table.
     pub fn row(&self, slot: Slot) -> &SlotRow {
-        &self.rows[slot.index() / CHUNK_ROWS][slot.index() % CHUNK_ROWS]
+        &self.rows[slot]
     }
 
     /// Iterates over the slots and their rows, in order.
     pub fn rows(&self) -> impl Iterator<Item = (Slot, &SlotRow)> {
-        self.count.slots().zip(self.rows.iter().flat_map(|chunk| &**chunk))
+        self.count.slots().zip(self.rows.iter())
     }
 
     /// Iterates over the slots whose rows differ from `former`, a table with the same slot count.
-    /// Shared chunks are skipped.
     pub fn changed_since<'a>(&'a self, former: &'a Self) -> impl Iterator<Item = Slot> + 'a {
-        let chunks = self.rows.iter().zip(&former.rows).enumerate();
-        let chunks = chunks.filter(|(_, (chunk, before))| !Arc::ptr_eq(chunk, before));
-        chunks.flat_map(|(index, (chunk, before))| {
-            let slots = (index * CHUNK_ROWS..).map(|slot| Slot(slot as u16));
-            let rows = slots.zip(chunk.iter().zip(&**before));
-            rows.filter(|(_, (row, before))| row != before).map(|(slot, _)| slot)
-        })
-    }
-
-    pub(super) fn row_mut(&mut self, slot: Slot) -> Option<&mut SlotRow> {
-        let chunk = self.rows.get_mut(slot.index() / CHUNK_ROWS)?;
-        Arc::make_mut(chunk).get_mut(slot.index() % CHUNK_ROWS)
-    }
-
-    pub(super) fn rows_mut(&mut self) -> impl Iterator<Item = &mut SlotRow> {
-        self.rows.iter_mut().flat_map(Arc::make_mut)
+        self.rows.changed_since(&former.rows)
     }
 
     fn checked(
@@ -424,7 +409,7 @@ impl SlotTable {
             nodes,
             sessions,
             count: SlotCount::try_from(count)?,
-            rows: rows.chunks(CHUNK_ROWS).map(Arc::from).collect(),
+            rows: SharedRows::new(rows),
         })
     }
 }

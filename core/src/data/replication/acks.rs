@@ -5,9 +5,8 @@
 //! acknowledged, because they are flow-controlled.
 
 use crate::cluster::peer_message::PeerPayload;
-use crate::cluster::slots::{Epoch, Slot, SlotFollower, SlotRow, SlotTable, TableVersion};
+use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::data::Effect;
-use crate::model::names::NodeId;
 
 use super::cluster::ShardCluster;
 
@@ -19,7 +18,7 @@ pub(super) fn is_awaited(
     owner_table: TableVersion,
 ) -> bool {
     let row = cluster.table.row(slot);
-    let follower = asynchronous_follower(row, cluster.identity.me.node);
+    let follower = row.asynchronous_follower(cluster.identity.me.node);
     // The role is the same in all tables from `since` to the current one.
     let tables = follower.map(|it| it.since..=cluster.table.version());
     row.epoch != epoch || tables.is_none_or(|it| !it.contains(&owner_table))
@@ -32,8 +31,8 @@ pub(super) fn after_promotion(
     previous: &SlotTable,
 ) -> Option<Effect> {
     let (me, row) = (cluster.identity.me.node, cluster.table.row(slot));
-    asynchronous_follower(previous.row(slot), me)?;
-    if !row.has_replica_on(me) || asynchronous_follower(row, me).is_some() {
+    previous.row(slot).asynchronous_follower(me)?;
+    if !row.has_replica_on(me) || row.asynchronous_follower(me).is_some() {
         return None;
     }
     let replica = cluster.roles(slot).replica.as_ref();
@@ -41,8 +40,4 @@ pub(super) fn after_promotion(
     let (attempt, position) = replica.progress()?;
     let content = PeerPayload::ReplicaAck { attempt, position };
     Some(cluster.to_peer(row.owner, slot, row.epoch, content))
-}
-
-fn asynchronous_follower(row: &SlotRow, node: NodeId) -> Option<&SlotFollower> {
-    row.follower(node).filter(|it| !it.is_learner)
 }

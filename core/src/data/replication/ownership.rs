@@ -338,7 +338,8 @@ impl ReplicaStreams {
             let mut followers = row.followers.iter();
             !has_seen_all && followers.any(|it| it.node == node && it.since > previous_version)
         };
-        let previous = std::mem::take(&mut self.all);
+        let replica_count = row.holders().count() - 1;
+        let previous = std::mem::replace(&mut self.all, Vec::with_capacity(replica_count));
         let mut started = Vec::new();
         for node in row.holders().skip(1) {
             let Some(incarnation) = table.node(node).map(|node| node.incarnation) else {

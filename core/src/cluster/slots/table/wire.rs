@@ -43,8 +43,8 @@ struct WireRow {
 impl From<SlotTable> for WireTable {
     fn from(table: SlotTable) -> Self {
         let SlotTable { version, nodes, sessions, count: _, rows } = table;
-        let rows = || rows.iter().flat_map(|part| &**part);
-        let mut node_ids: Vec<_> = rows()
+        let mut node_ids: Vec<_> = rows
+            .iter()
             .flat_map(|row| {
                 let previous_replicas = row.previous_replicas.iter().map(|previous| previous.node);
                 row.holders().chain(row.handoff_from).chain(previous_replicas)
@@ -57,7 +57,7 @@ impl From<SlotTable> for WireTable {
                 node_ids.binary_search(&node).expect("every node of a row is in the node list");
             u16::try_from(index).expect("node indices fit in u16")
         };
-        let rows = rows().map(|row| WireRow {
+        let rows = rows.iter().map(|row| WireRow {
             owner: index(row.owner),
             epoch: row.epoch,
             is_clean_takeover: row.is_clean_takeover,
