@@ -202,6 +202,7 @@ impl Data {
         self.state.count_names();
         self.frozen_at = None;
         self.state.retention.enter_cluster(now.monotonic);
+        self.state.journal.enter_cluster();
         let cluster = Box::new(ShardCluster::new(identity, table, self.state.capacity.memory()));
         Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
     }

@@ -46,6 +46,12 @@ impl Instant {
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// The first later time that is a multiple of `period`. Timers that use one period expire together.
+    pub(crate) fn next_multiple_of(self, period: Duration) -> Self {
+        let period_nanos = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX).max(1);
+        Self(self.0 - self.0 % period_nanos) + period
+    }
 }
 
 impl Add<Duration> for Instant {

@@ -13,6 +13,7 @@ pub mod client_move;
 mod congestion;
 mod departures;
 mod effect;
+mod follower_batches;
 mod gateway;
 mod handover;
 mod host;
@@ -214,9 +215,13 @@ impl<R> WorkerMachine<R> {
             ToCore::CutOff(is_cut_off) => gateway::update(host, |it| it.set_cut_off(is_cut_off)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),
             ToCore::Load(load) => self.admission.on_cluster_load(host, load),
-            ToCore::Probe => self.admission.on_probe(host),
+            ToCore::Probe => {
+                host.engine_mut().shrink_queues();
+                self.admission.on_probe(host);
+            }
             ToCore::Stop => {
                 host.engine_mut().handle_data_event(data::Event::Seal);
+                self.peers.on_stop(turn_time(host));
                 self.stops_at = Some(turn_time(host) + SEAL_TIMEOUT);
             }
         }
@@ -234,6 +239,7 @@ impl<R> WorkerMachine<R> {
             host.engine().next_timeout(),
             host.engine().data().history_due_at(),
             host.gateway_timeout(),
+            self.peers.next_timeout(),
             self.departures.next_timeout(),
             self.probe_rounds.next_timeout(),
             self.stops_at,
@@ -377,7 +383,7 @@ impl<R> WorkerMachine<R> {
             host.report(CoreReport::EndOverride(Box::new(ending)));
         }
         drain(host, |it| &mut it.owner_reports, |host, it| host.report(CoreReport::Owner(it)));
-        host.send_to_peers();
+        self.peers.send(host);
         host.report_health();
     }
 

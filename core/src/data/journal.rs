@@ -74,6 +74,8 @@ pub struct Journal {
     active: Option<ActiveSegment>,
     /// The deadline for writing the pending records.
     write_by: Option<Instant>,
+    /// The shard is in a cluster, where a replica normally has each acknowledged change too.
+    is_in_cluster: bool,
     segments: SegmentSet,
     usage: JournalUsage,
     task: Option<JournalTask>,
@@ -118,6 +120,7 @@ impl Journal {
             version_limit: VersionLimit::new(floor),
             active: None,
             write_by: None,
+            is_in_cluster: false,
             gap_marker: if existing.has_gap { GapMarker::Set } else { GapMarker::None },
             usage: JournalUsage::new(existing.records),
             segments: SegmentSet::new(existing),
@@ -173,6 +176,11 @@ impl Journal {
     pub(super) fn mark_complete(&mut self) {
         self.complete_in_boot = self.options.boot_id;
         self.wants_snapshot = true;
+    }
+
+    /// Lengthens the batches of the records that no push waits for.
+    pub(super) fn enter_cluster(&mut self) {
+        self.is_in_cluster = true;
     }
 
     /// Takes the reports since the last call.
@@ -389,11 +397,19 @@ impl Journal {
         })
     }
 
+    fn batch_ends_at(&self, now: Instant) -> Instant {
+        if self.is_in_cluster {
+            now.next_multiple_of(limits::CLUSTER_BATCH_PERIOD)
+        } else {
+            now + limits::JOURNAL_GATHER_MAX
+        }
+    }
+
     fn write(&mut self, now: Instant, has_waiters: bool, out: &mut Vec<Effect>) {
         if self.gate.in_flight().is_some() {
             return;
         }
-        self.write_by = self.write_by.or(Some(now + limits::JOURNAL_GATHER_MAX));
+        self.write_by = self.write_by.or_else(|| Some(self.batch_ends_at(now)));
         if !has_waiters && self.write_due_at().is_none_or(|at| at > now) {
             return;
         }

@@ -64,8 +64,8 @@ pub const SLOW_DISK_MARGIN: Duration = Duration::from_millis(10);
 pub const SLOW_DISK_BYTES_PER_SECOND: f64 = 10e6;
 /// Slow writes are forgotten after this long without another.
 pub const SLOW_DISK_MEMORY: Duration = Duration::from_secs(10);
-/// Changes that no push waits for are batched for this long. A write costs 6 µs of CPU however
-/// small it is.
+/// A standalone node batches changes for this long, unless a push waits for them. A write costs 6 µs of
+/// CPU however small it is.
 pub const JOURNAL_GATHER_MAX: Duration = Duration::from_millis(4);
 /// Size of a journal batch. Its records share one checksum, store their common fields once, and are
 /// lost together.

@@ -91,6 +91,13 @@ pub const PEER_OUTBOX_MESSAGES_MAX: usize = 4 * SERVICES_PER_CORE_MAX;
 /// Maximum bytes that one core queues for a node beyond one copy of the current state, such as
 /// removals. Beyond it, the link is closed.
 pub const PEER_OUTBOX_OBSOLETE_BYTES_MAX: usize = 32 << 20;
+/// On a cluster node, the work that no client waits for is batched in periods of this length: journal writes, and
+/// changes for asynchronous followers. Their wake-ups would otherwise cost more than the work itself.
+pub const CLUSTER_BATCH_PERIOD: Duration = Duration::from_millis(20);
+/// Maximum number of messages that a core holds back for asynchronous followers.
+pub const FOLLOWER_BATCH_MESSAGES_MAX: usize = 64;
+/// How long a core holds back no message after a new slot table. The steps of a slot move follow each other sooner.
+pub const FOLLOWER_BATCH_PAUSE: Duration = Duration::from_secs(3);
 /// The messages for a node are merged once one of them has waited this long.
 pub const PEER_OUTBOX_MERGE_AFTER: Duration = Duration::from_millis(50);
 /// A link is closed when a message has waited this long without progress of the link.

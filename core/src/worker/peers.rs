@@ -9,9 +9,13 @@ use std::vec;
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::leases::LeaseEvent;
 use crate::limits;
+use crate::machine::Instant;
 use crate::model::names::{CoreId, Incarnation, NodeId};
 
-use super::{ClusterTopology, PeerArrival, SiblingMessage, WorkerEffect, WorkerHost, gateway};
+use super::follower_batches::FollowerBatches;
+use super::{
+    ClusterTopology, PeerArrival, SiblingMessage, WorkerEffect, WorkerHost, gateway, turn_time,
+};
 
 const ARRIVALS_PER_CLOCK_READ: usize = 32;
 
@@ -24,11 +28,35 @@ pub(super) struct PeerDriver {
     sessions: Vec<HomeCandidate>,
     /// The nodes that this node cannot reach while it is isolated.
     unreachable: Vec<NodeId>,
+    batches: FollowerBatches,
 }
 
 impl PeerDriver {
     pub(super) fn new(cores: u16) -> Self {
-        Self { cores, unhandled: None, sessions: Vec::new(), unreachable: Vec::new() }
+        Self {
+            cores,
+            unhandled: None,
+            sessions: Vec::new(),
+            unreachable: Vec::new(),
+            batches: FollowerBatches::default(),
+        }
+    }
+
+    /// Passes the engine's messages to the links, except those that wait for a batch.
+    pub(super) fn send(&mut self, host: &mut impl WorkerHost) {
+        let now = turn_time(host);
+        self.batches.exchange(now, &mut host.engine_mut().output.peers);
+        host.send_to_peers();
+    }
+
+    /// Holds back no message any more, because the core is about to exit.
+    pub(super) fn on_stop(&mut self, now: Instant) {
+        self.batches.pause(now);
+    }
+
+    /// When the messages that wait for a batch must be sent.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.batches.next_timeout()
     }
 
     /// Whether messages of an earlier turn are left, and can be handled.
@@ -60,6 +88,7 @@ impl PeerDriver {
         topology: &Arc<ClusterTopology>,
     ) {
         host.perform(WorkerEffect::Labels(topology));
+        self.batches.set_table(turn_time(host), &topology.table);
         let engine = host.engine_mut();
         engine.data_mut().set_session_grace(topology.grace);
         if topology.is_saved {

@@ -672,7 +672,7 @@ fn a_publisher_adopted_from_a_list_outranks_a_resynced_removal_in_the_journal() 
     };
     nodes.send(B, B, PeerPayload::Resync(list));
     nodes.deliver();
-    nodes.now.monotonic = nodes.now.monotonic + limits::JOURNAL_GATHER_MAX;
+    nodes.now.monotonic = nodes.now.monotonic + limits::CLUSTER_BATCH_PERIOD;
     nodes.deliver();
 
     assert_eq!(nodes.stored(B), ["p"]);

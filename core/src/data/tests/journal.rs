@@ -638,3 +638,22 @@ fn an_operation_in_flight_at_a_disk_failure_is_not_a_second_failure() {
 
     assert_eq!(node.data.journal().degraded_reason(), None);
 }
+
+#[test]
+fn a_cluster_node_writes_unwatched_changes_at_the_end_of_the_period() {
+    let mut node = JournaledShard::new();
+    node.data.state.journal.enter_cluster();
+    let period = limits::CLUSTER_BATCH_PERIOD;
+    node.advance((node.now.monotonic + period).next_multiple_of(period).since(node.now.monotonic));
+    // A quiet journal writes at once.
+    node.put("s", publisher("a", 1, 1, "one"));
+    node.settle();
+    assert_eq!(node.data.journal().pending_bytes(), 0);
+
+    node.put("s", publisher("b", 1, 1, "two"));
+    node.advance(period - Duration::from_millis(1));
+    assert!(node.data.journal().pending_bytes() > 0);
+
+    node.advance(Duration::from_millis(1));
+    assert_eq!(node.data.journal().pending_bytes(), 0);
+}
