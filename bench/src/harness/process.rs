@@ -52,6 +52,13 @@ pub(crate) fn threads(pid: u32) -> Vec<Thread> {
     threads.collect()
 }
 
+/// The CPU time of the threads in which a Java process compiles its code. Zero for other processes.
+pub(crate) fn compiler_time(pid: u32) -> Duration {
+    // The kernel shortens `C1 CompilerThread0` and `C2 CompilerThread0` to 15 characters.
+    let is_compiler = |it: &Thread| it.name.ends_with(" CompilerThre");
+    threads(pid).into_iter().filter(is_compiler).map(|it| it.ran).sum()
+}
+
 /// A snapshot of the CPU counters of a process's threads.
 #[derive(Debug, Default)]
 pub(crate) struct ThreadTimes {
@@ -122,6 +129,21 @@ mod tests {
         busy.join().expect("it only counts");
 
         assert!(cpu_time(me) - start >= Duration::from_millis(20));
+    }
+
+    #[test]
+    fn only_the_compiler_threads_of_java_count_as_compilers() {
+        let time_within = |name: &str| {
+            let thread = std::thread::Builder::new().name(name.to_owned()).spawn(|| {
+                // The kernel adds up the time of a thread when that leaves its CPU.
+                std::thread::sleep(Duration::from_millis(1));
+                compiler_time(std::process::id())
+            });
+            thread.expect("a thread").join().expect("it only reads")
+        };
+
+        assert_eq!(time_within("GC Thread#0"), Duration::ZERO);
+        assert!(time_within("C2 CompilerThread0") > Duration::ZERO);
     }
 
     /// The largest process id on Linux.

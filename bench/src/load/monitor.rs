@@ -27,6 +27,8 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_millis(800);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     pub(super) cpu_seconds: f64,
+    /// The part of that time in which a Java server has compiled its code.
+    pub(super) compiler_seconds: f64,
     pub(super) memory_mib: f64,
 }
 
@@ -143,9 +145,13 @@ fn subtract_previous(
     readings: &mut BTreeMap<String, Usage>,
 ) {
     for (name, usage) in servers {
-        let before = readings.insert(name.clone(), *usage).unwrap_or(*usage).cpu_seconds;
+        let before = readings.insert(name.clone(), *usage).unwrap_or(*usage);
         // A restart resets the counter.
-        usage.cpu_seconds -= if before <= usage.cpu_seconds { before } else { 0.0 };
+        if before.cpu_seconds <= usage.cpu_seconds {
+            usage.cpu_seconds -= before.cpu_seconds;
+        }
+        // A compiler thread may exit.
+        usage.compiler_seconds = (usage.compiler_seconds - before.compiler_seconds).max(0.0);
     }
 }
 
@@ -154,6 +160,7 @@ async fn read_servers(run: &Run, link: &Rc<HttpLink>) -> BTreeMap<String, Usage>
     for &pid in &cluster.pids {
         let usage = Usage {
             cpu_seconds: process::cpu_time(pid).as_secs_f64(),
+            compiler_seconds: process::compiler_time(pid).as_secs_f64(),
             memory_mib: process::resident_kib(pid) as f64 / 1024.0,
         };
         usages.extend((usage.memory_mib > 0.0).then(|| (format!("pid {pid}"), usage)));
@@ -175,6 +182,7 @@ async fn scrape(link: Rc<HttpLink>, node: usize, port: u16) -> Option<Usage> {
     let metrics = Metrics::new(within(SCRAPE_TIMEOUT, link.metrics(node, port)).await.ok()?);
     Some(Usage {
         cpu_seconds: metrics.sum("rollcall_cpu_milliseconds_total", &[])? / 1e3,
+        compiler_seconds: 0.0,
         memory_mib: metrics.sum("rollcall_resident_bytes", &[])? / f64::from(1 << 20),
     })
 }

@@ -54,6 +54,8 @@ pub(super) struct OperationResult {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct ServerResult {
     pub(super) cpu_seconds: f64,
+    #[serde(default)]
+    compiler_cpu_seconds: f64,
     pub(super) peak_memory_mib: f64,
 }
 
@@ -147,6 +149,7 @@ impl RunResult {
             "bytes_received_per_client_per_second": each(Counter::BytesReceived, clients.len()),
             "bytes_sent_per_client_per_second": each(Counter::BytesSent, clients.len()),
             "server_cpu_seconds": sum(|it| it.cpu_seconds),
+            "server_compiler_cpu_seconds": sum(|it| it.compiler_cpu_seconds).filter(|it| *it > 0.0),
             "server_peak_memory_mib": sum(|it| it.peak_memory_mib),
             "generator_cpu_seconds": rounded(outcome.window.client.cpu.as_secs_f64()),
             "generator_threads": outcome.run.threads.len(),
@@ -195,7 +198,9 @@ impl RunResult {
             }
             plot("server_memory_mib", name, usage.memory_mib);
             let server = self.servers.entry(name.clone()).or_default();
-            server.cpu_seconds += usage.cpu_seconds * share_under_load(outcome, sample);
+            let share = share_under_load(outcome, sample);
+            server.cpu_seconds += usage.cpu_seconds * share;
+            server.compiler_cpu_seconds += usage.compiler_seconds * share;
             server.peak_memory_mib = server.peak_memory_mib.max(rounded(usage.memory_mib));
         }
     }
