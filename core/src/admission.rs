@@ -219,7 +219,7 @@ impl<T> AdmissionControl<T> {
         let is_short_of_memory = self.waiting_bytes() >= self.bytes_max / 4 * 3;
         let waiting_max =
             if is_short_of_memory { 1 } else { limits::ADMISSION_WAITING_PER_CONNECTION_MAX };
-        self.waiting[class.index()].pause_at(source, waiting_max)
+        self.waiting[class.index()].pause_at(self.now, source, waiting_max)
     }
 
     /// Appends the waiting requests that start in this turn, and those that are refused.

@@ -1,5 +1,5 @@
-//! Load and limits: load never causes a registration to be refused, and a request over a limit gets
-//! an explicit error.
+//! Load and limits: a client that sends a long burst is slowed down instead of refused, and a request
+//! over a limit gets an explicit error.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -20,9 +20,8 @@ use serde_json::{Value as Json, json};
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
 
-/// Writes a burst of requests at once and reads all responses. Returns the time until the last
-/// response.
-fn burst(mut client: RawClient, place: usize) -> Duration {
+/// The request ids and the bytes of one client's burst.
+fn encode_burst(client: &mut RawClient, place: usize) -> (Vec<u32>, Vec<u8>) {
     let requests: Vec<_> = (0..BURST)
         .map(|number| {
             let registration = Registration::new(
@@ -32,17 +31,22 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
             client.request(&registration.publish(Some(&[format!("value {number}").into()])))
         })
         .collect();
-    let ids: Vec<_> = requests.iter().map(|request| request.id).collect();
-    let bytes: Vec<u8> = requests.iter().flat_map(Frame::encode).collect();
+    let ids = requests.iter().map(|request| request.id).collect();
+    (ids, requests.iter().flat_map(Frame::encode).collect())
+}
+
+/// Writes a burst of requests at once and reads all responses. Returns the time until the last
+/// response.
+fn burst(mut client: RawClient, (ids, bytes): (Vec<u32>, Vec<u8>)) -> Duration {
     let mut writer = client.writer();
     let started = Instant::now();
     let writing =
         std::thread::spawn(move || writer.write_all(&bytes).expect("the node keeps reading"));
     let answers: Vec<_> = ids.into_iter().map(|id| client.response(id)).collect();
     let took = started.elapsed();
-    for answer in answers {
+    for (number, answer) in answers.iter().enumerate() {
         let answer = RegisterResult::of(&Value::decode(&answer.content));
-        assert!(answer.success && !answer.refused, "{answer:?}");
+        assert!(answer.success && !answer.refused, "request {number}: {answer:?}");
     }
     writing.join().expect("all was written");
     took
@@ -50,12 +54,15 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
 
 fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(cores: usize) {
     let node = Rollcall::start(cores);
-    let clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
+    let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
+    // Threads that are still encoding would take the node's CPU.
+    let encoded: Vec<_> =
+        clients.iter_mut().enumerate().map(|(place, client)| encode_burst(client, place)).collect();
 
     let bursts: Vec<_> = clients
         .into_iter()
-        .enumerate()
-        .map(|(place, client)| std::thread::spawn(move || burst(client, place)))
+        .zip(encoded)
+        .map(|(client, encoded)| std::thread::spawn(move || burst(client, encoded)))
         .collect();
     let times: Vec<_> =
         bursts.into_iter().map(|burst| burst.join().expect("none was refused")).collect();

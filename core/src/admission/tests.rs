@@ -410,6 +410,22 @@ fn a_client_that_is_paused_is_not_refused_too() {
 }
 
 #[test]
+fn the_end_of_a_paused_burst_is_not_refused_but_a_much_later_request_is() {
+    let (mut control, traits) = (control(), registration(1));
+    control.begin_turn(at(0), &unconfirmed(0));
+    while !control.try_pause(traits.source, traits.class) {
+        assert_eq!(control.hold(at(0), traits, 0), Ok(()));
+    }
+    release(&mut control, at(100), unconfirmed(0));
+    assert!(!control.has_waiting());
+
+    for (held_at_ms, decision) in [(200, Start(1)), (60_000, Refuse(1))] {
+        assert_eq!(control.hold(at(held_at_ms), traits, 1), Ok(()));
+        assert_eq!(release(&mut control, at(held_at_ms + 5_000), unconfirmed(0)), [decision]);
+    }
+}
+
+#[test]
 fn batches_of_stored_writes_do_not_grow_without_end() {
     const WRITE_MS: u32 = 20;
     let (mut control, mut conditions) = (control::<()>(), TurnConditions::default());

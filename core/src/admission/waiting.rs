@@ -50,7 +50,7 @@ struct WaitingRequest<T> {
 struct SourceQueue<T> {
     requests: VecDeque<WaitingRequest<T>>,
     deregistrations: usize,
-    /// Its transport has stopped reading since the queue was last empty.
+    /// Its transport has stopped reading, for these requests or for earlier ones of the same burst.
     was_paused: bool,
     line: Line,
     /// Identifies its entry in that line. Its entries with other tickets are outdated.
@@ -83,13 +83,21 @@ struct WaitingTotals {
 #[derive(Debug)]
 pub(super) struct WaitingRequests<T> {
     sources: SeededMap<RequestSource, SourceQueue<T>>,
+    /// Until when the requests of a source belong to a burst that was paused. Its queue can run empty
+    /// while the end of the burst is still in its socket. An entry is removed when its connection closes.
+    paused_bursts: SeededMap<RequestSource, Instant>,
     lines: Lines,
     totals: WaitingTotals,
 }
 
 impl<T> WaitingRequests<T> {
     pub(super) fn new(seed: Seed) -> Self {
-        Self { sources: seed.map(), lines: Lines::default(), totals: WaitingTotals::default() }
+        Self {
+            sources: seed.map(),
+            paused_bursts: seed.map(),
+            lines: Lines::default(),
+            totals: WaitingTotals::default(),
+        }
     }
 
     #[inline]
@@ -111,12 +119,15 @@ impl<T> WaitingRequests<T> {
     }
 
     /// Marks a source as paused if this many of its requests wait. Returns whether it did.
-    pub(super) fn pause_at(&mut self, source: RequestSource, len: usize) -> bool {
+    pub(super) fn pause_at(&mut self, now: Instant, source: RequestSource, len: usize) -> bool {
         let Some(queue) = self.sources.get_mut(&source).filter(|it| it.requests.len() >= len)
         else {
             return false;
         };
         queue.was_paused = true;
+        if queue.requests.len() >= limits::ADMISSION_WAITING_PER_CONNECTION_MAX {
+            self.paused_bursts.insert(source, now + limits::ADMISSION_PAUSED_BURST_TTL);
+        }
         true
     }
 
@@ -124,7 +135,7 @@ impl<T> WaitingRequests<T> {
         let queue = self.sources.entry(traits.source).or_insert_with(|| SourceQueue {
             requests: VecDeque::new(),
             deregistrations: 0,
-            was_paused: false,
+            was_paused: self.paused_bursts.get(&traits.source).is_some_and(|&until| now < until),
             line: Line::Single,
             ticket: 0,
         });
@@ -289,6 +300,7 @@ impl<T> WaitingRequests<T> {
 
     /// Drops the requests of a source, and returns the deregistrations among them.
     pub(super) fn remove_source(&mut self, source: RequestSource) -> Vec<T> {
+        self.paused_bursts.remove(&source);
         let mut deregistrations = Vec::new();
         if let Some(mut queue) = self.sources.remove(&source) {
             while let Some(is_kept) = queue.requests.front().map(|it| it.traits.is_deregistration) {

@@ -73,6 +73,8 @@ pub const ADMISSION_COPIES_MAX: u64 = ADMISSION_COPIES_PER_START * ADMISSION_REG
 pub const ADMISSION_DECODES_PER_START: u64 = 4;
 /// A Bolt connection with this many waiting requests is not read, as a gRPC client cannot open more calls.
 pub const ADMISSION_WAITING_PER_CONNECTION_MAX: usize = 128;
+/// For this long afterwards, its requests count as the rest of that burst, and are not refused for their wait.
+pub const ADMISSION_PAUSED_BURST_TTL: Duration = Duration::from_secs(20);
 /// The memory of a waiting request, apart from its content.
 pub const ADMISSION_REQUEST_OVERHEAD_BYTES: usize = 256;
 /// Larger requests do not get the memory that is reserved for clients that would not retry. One connection
