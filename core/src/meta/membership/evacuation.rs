@@ -76,9 +76,14 @@ impl Evacuation {
             // The other nodes of the cluster are no better.
             None | Some(Problem::ForeignCluster | Problem::Founding) => false,
             Some(_) => {
+                // A joining node may only be waiting for a dead member. That member sends no reports, so
+                // the leader does not list it as unready.
+                let is_better = |node: &NodeRecord| {
+                    reporter.is_ready(node.id) && !health.awaits_links_to(turn.time, node.id)
+                };
                 health.has_been_unready(turn.time, limits::UNREADY_MOVE_DELAY)
                     && self.is_due(turn.time, limits::UNREADY_MOVE_INTERVAL)
-                    && other_sessions(turn).any(|node| reporter.is_ready(node.id))
+                    && other_sessions(turn).any(is_better)
                     && turn.has_leader()
                     && turn.state().nodes().any(|node| node.roles.data)
             }

@@ -170,6 +170,13 @@ impl Health {
         self.links.is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }
 
+    /// Whether this node is joining, and its links to this peer do not work yet.
+    pub(super) fn awaits_links_to(&self, time: SteadyTime, node: NodeId) -> bool {
+        self.problem == Some(Problem::Joining)
+            && self.links.is_watched(node)
+            && !self.is_linked_to(time, node)
+    }
+
     /// The peers that have been silent for at least this long, not counting an outage or a lack of CPU.
     pub(super) fn faulty_peers(&self, time: SteadyTime, at_least: Duration) -> Vec<SilentPeer> {
         let mut peers = self.links.silent(time, at_least);

@@ -131,6 +131,11 @@ impl LinkWatch {
         })
     }
 
+    /// Whether this node needs links to a peer.
+    pub(super) fn is_watched(&self, node: NodeId) -> bool {
+        self.peers.contains_key(&node)
+    }
+
     /// Whether the links to a peer have worked within this time.
     pub(super) fn is_working(&self, time: SteadyTime, node: NodeId, within: Duration) -> bool {
         let until = self.peers.get(&node).and_then(PeerContact::worked_until);

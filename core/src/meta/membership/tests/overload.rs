@@ -87,6 +87,29 @@ fn a_silent_node_is_removed_later_only_if_a_node_is_slow() {
 }
 
 #[test]
+fn two_returning_nodes_do_not_send_their_clients_to_a_dead_one_whose_removal_is_delayed() {
+    let mut cluster = TestCluster::of_three();
+    for node in 0..2 {
+        cluster.nodes[node].faults.insert(Fault::Dead);
+    }
+    cluster.leader = None;
+    cluster.run(8_000);
+    assert_eq!(problem(&cluster, 2), Some(Problem::Isolated));
+
+    cluster.restart(options(1));
+    cluster.leader = Some(1);
+    run_with(&mut cluster, SLOW, 5_000);
+    assert!(cluster.is_member(0));
+    assert_eq!(problem(&cluster, 2), Some(Problem::Joining));
+    run_with(&mut cluster, SLOW, 5_000);
+
+    for node in 1..3 {
+        assert_eq!(problem(&cluster, node), None);
+        assert_eq!(cluster.nodes[node].moves, [0; 0], "n{node}");
+    }
+}
+
+#[test]
 fn a_silent_leader_gets_no_second_extension_after_the_election() {
     let mut cluster = cluster_with(SLOW);
     cluster.nodes[0].faults.insert(Fault::CutOff);
