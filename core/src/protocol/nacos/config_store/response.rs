@@ -83,13 +83,8 @@ impl QueriedConfig<'_> {
     pub fn encoded_bytes_max(&self) -> usize {
         /// The names of the fields, and the time.
         const FIXED_BYTES: usize = 128;
-        let width = |byte| match byte {
-            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
-            ..b' ' => 6,
-            _ => 1,
-        };
         let texts = [self.content, self.md5, self.content_type, self.encrypted_data_key];
-        FIXED_BYTES + texts.into_iter().flat_map(str::bytes).map(width).sum::<usize>()
+        FIXED_BYTES + texts.into_iter().map(escaped_len_max).sum::<usize>()
     }
 
     /// Encodes a comma, the fields and the closing brace of the response, into a buffer of this capacity.
@@ -100,6 +95,20 @@ impl QueriedConfig<'_> {
         json[0] = b',';
         json
     }
+}
+
+/// The most bytes that a text takes in a JSON string.
+fn escaped_len_max(text: &str) -> usize {
+    /// The sum of such a chunk fits in a byte, which lets the compiler use vector instructions.
+    const CHUNK_BYTES: usize = 48;
+    let added_by = |&byte: &u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 1_u8,
+        ..b' ' => 5,
+        _ => 0,
+    };
+    let chunks = text.as_bytes().chunks(CHUNK_BYTES);
+    let added = chunks.map(|chunk| usize::from(chunk.iter().map(added_by).sum::<u8>()));
+    text.len() + added.sum::<usize>()
 }
 
 /// Encodes the response to a query, from the result of [`QueriedConfig::encode`].
@@ -160,6 +169,17 @@ mod tests {
         assert!(entry.encode(0).len() <= entry.encoded_bytes_max());
         assert_eq!(response["lastModified"], 7);
         assert_eq!(response.get("tag"), None);
+    }
+
+    #[test]
+    fn the_measured_size_of_a_text_covers_its_escapes() {
+        for character in (0..=0xff_u8).map(char::from) {
+            let text = character.to_string().repeat(200);
+            let encoded = serde_json::to_string(&text).expect("a string").len() - 2;
+            // These two have short escapes, but are too rare to be measured exactly.
+            let expected = if matches!(character, '\x08' | '\x0c') { 3 * encoded } else { encoded };
+            assert_eq!(escaped_len_max(&text), expected, "{character:?}");
+        }
     }
 
     #[test]
