@@ -429,10 +429,10 @@ impl<'a> Replicator<'a> {
         if retention.cluster_graces.is_replayed_due(ended_through) {
             let slots = self.cluster.complete_slots();
             let report = expiry::expire_replayed(&mut self.writer(), now, &slots);
-            if matches!(report, DataReport::RestartGraceExtended { .. }) {
+            if !matches!(report, Some(DataReport::RestartGraceEnded { .. })) {
                 self.cluster.unsent_deadlines.extend(slots);
             }
-            out.push(Effect::Report(report));
+            out.extend(report.map(Effect::Report));
         }
         for slot in due.unwrap_or_else(|| self.cluster.complete_slots()) {
             if self.cluster.is_complete_owner(slot) {

@@ -46,6 +46,8 @@ pub(super) struct Retention {
     return_grace: Duration,
     /// The number of listed publishers that await their client.
     awaited_count: usize,
+    /// The restart grace period does not end before this time, because publishers are still returning.
+    returning_until: Instant,
     /// The number of publishers removed because their client did not come back.
     expired_count: usize,
     /// An operator has paused the expiry of grace periods.
@@ -68,6 +70,7 @@ impl Default for Retention {
             session_grace: limits::GRACE,
             return_grace: limits::RESTART_GRACE,
             awaited_count: 0,
+            returning_until: Instant::default(),
             expired_count: 0,
             is_paused: false,
             grace_extension: Duration::ZERO,
@@ -122,6 +125,12 @@ impl Retention {
     pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut ShardCapacity) {
         self.awaited_count -= datum.awaited_count as usize;
         datum.awaited().for_each(|it| capacity.release_awaited(it.weight()));
+    }
+
+    /// An awaited publisher has returned. Its client may be about to register more.
+    pub(super) fn on_publisher_returned(&mut self, now: Now) {
+        let wait = limits::RESTART_GRACE_AFTER_RETURN.min(self.return_grace);
+        self.returning_until = now.monotonic + wait;
     }
 
     pub(super) fn start_restart_grace(&mut self, now: Instant) {

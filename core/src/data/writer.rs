@@ -299,7 +299,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
         };
         if let Some(old) = old.filter(|old| old.awaits_client()) {
-            self.restart().on_no_longer_awaited(now, id, &old);
+            self.restart().on_no_longer_awaited(now, id, &old, cause);
         }
     }
 

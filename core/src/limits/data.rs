@@ -41,6 +41,9 @@ pub const RESTART_GRACE: Duration = Duration::from_secs(40);
 /// The restart grace period is extended up to this long while most restored publishers are still
 /// missing.
 pub const RESTART_GRACE_MAX: Duration = Duration::from_secs(600);
+/// Within that limit, it also lasts this long after each return of a publisher. A slow client registers its
+/// publishers one by one, and may not have finished.
+pub const RESTART_GRACE_AFTER_RETURN: Duration = Duration::from_secs(5);
 /// Minimum number of restored publishers for which the restart grace period may be extended.
 pub const RESTART_GRACE_PUBLISHERS_MIN: usize = 20;
 /// A new owner ends no grace period sooner than this after the takeover. A client may have returned in

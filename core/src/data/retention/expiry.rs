@@ -31,12 +31,12 @@ pub(in crate::data) fn expire_sessions(
 }
 
 /// Removes the replayed publishers that have not come back, or extends their grace period. `slots` are
-/// all that this shard serves.
+/// all that this shard serves. Returns no report if the period goes on because publishers are still returning.
 pub(in crate::data) fn expire_replayed(
     writer: &mut ShardWriter<'_, impl Topology>,
     now: Now,
     slots: &[Slot],
-) -> DataReport {
+) -> Option<DataReport> {
     let state = &mut *writer.state;
     let mut counts = ReplayedCounts { listed: 0, missing: 0 };
     let mut missing = Vec::new();
@@ -51,14 +51,18 @@ pub(in crate::data) fn expire_replayed(
             missing.push((service, awaited));
         }
     }
-    let grace = state.retention.return_grace;
+    let (grace, returning_until) = (state.retention.return_grace, state.retention.returning_until);
+    let ended_through = state.retention.ended_through(now);
     let graces = &mut state.retention.cluster_graces;
     if let Some(report) = graces.try_extend(now.monotonic, grace, counts) {
-        return report;
+        return Some(report);
+    }
+    if counts.missing > 0 && graces.try_postpone(ended_through, returning_until) {
+        return None;
     }
     let awaited = graces.end_replayed();
     for (service, register_ids) in missing {
         writer.restart().remove_all(now, &service, register_ids, Cause::GraceExpired);
     }
-    DataReport::RestartGraceEnded { removed: counts.missing, awaited }
+    Some(DataReport::RestartGraceEnded { removed: counts.missing, awaited })
 }

@@ -322,6 +322,15 @@ impl GracePeriods {
         Some(DataReport::RestartGraceExtended { missing, awaited })
     }
 
+    /// Postpones the end of that grace period to `until`, within its limit. Returns false if that time has passed.
+    pub(super) fn try_postpone(&mut self, now: Instant, until: Instant) -> bool {
+        let Some(replayed) = &mut self.replayed else {
+            return false;
+        };
+        replayed.deadline = until.min(replayed.deadline_max).max(replayed.deadline);
+        now < replayed.deadline
+    }
+
     /// Ends that grace period, and returns the number of publishers that it awaited.
     pub(super) fn end_replayed(&mut self) -> usize {
         self.replayed.take().map_or(0, |it| it.awaited)

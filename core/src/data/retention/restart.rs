@@ -117,9 +117,13 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         now: Now,
         data_info_id: &DataInfoId,
         publisher: &Publisher,
+        cause: Cause,
     ) {
         let state = &mut *self.writer.state;
         state.capacity.release_awaited(publisher.weight());
+        if !matches!(cause, Cause::GraceExpired | Cause::Operator | Cause::Revoked) {
+            state.retention.on_publisher_returned(now);
+        }
         let Some(datum) = state.datums.get_mut(data_info_id) else {
             return;
         };
@@ -198,7 +202,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                 return;
             }
             let (missing, awaited) = (retention.awaited_count, grace.replayed());
-            match grace.poll_end(ended_through, missing) {
+            match grace.poll_end(ended_through, missing, retention.returning_until) {
                 None => return,
                 Some(GraceStep::Extended) => {
                     out.push(Effect::Report(DataReport::RestartGraceExtended { missing, awaited }));

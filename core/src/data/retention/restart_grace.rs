@@ -3,7 +3,7 @@
 //!
 //! Clients need up to ten seconds to find a restarted server. Publishers that are not back when the
 //! period ends are removed. If most are missing, the network is the more likely cause, and the
-//! period is extended.
+//! period is extended. It also goes on while publishers keep returning.
 
 use std::time::Duration;
 
@@ -76,14 +76,24 @@ impl RestartGrace {
     }
 
     /// The next step of ending the period, given the number of publishers still awaited. Returns
-    /// `None` before the deadline.
-    pub(in crate::data) fn poll_end(&mut self, now: Instant, missing: usize) -> Option<GraceStep> {
+    /// `None` before the deadline, which moves to `returning_until` if that is later.
+    pub(in crate::data) fn poll_end(
+        &mut self,
+        now: Instant,
+        missing: usize,
+        returning_until: Instant,
+    ) -> Option<GraceStep> {
         let deadline = self.deadline.filter(|deadline| *deadline <= now)?;
         if !self.is_over && self.is_most_missing(missing) && deadline < self.deadline_max {
             let longer = (deadline + self.grace).max(now);
             self.deadline = Some(longer.min(self.deadline_max));
             self.is_extended = true;
             return Some(GraceStep::Extended);
+        }
+        let not_before = returning_until.min(self.deadline_max);
+        if !self.is_over && missing > 0 && now < not_before {
+            self.deadline = Some(not_before);
+            return None;
         }
         self.is_over = true;
         Some(self.services.pop().map_or(GraceStep::Finished, GraceStep::Expired))

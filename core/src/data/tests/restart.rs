@@ -77,6 +77,27 @@ fn missing_publishers_are_removed_after_the_grace_in_one_notice() {
 }
 
 #[test]
+fn the_grace_lasts_while_a_slow_client_is_still_registering_its_publishers() {
+    let mut node = JournaledShard::new();
+    for number in 0..19 {
+        node.put("s", publisher(&format!("p{number}"), 1, 1, "here"));
+    }
+    node.settle();
+    let mut node = node.kill();
+
+    node.advance(Duration::from_secs(10));
+    for number in 0..18 {
+        node.advance(Duration::from_secs(3));
+        assert_eq!(node.stored("s"), 19, "before publisher {number}");
+        node.put("s", publisher(&format!("p{number}"), 2, 1, "here"));
+        node.settle();
+    }
+    node.advance(Duration::from_secs(5));
+
+    assert_eq!(node.reports, [DataReport::RestartGraceEnded { removed: 1, awaited: 19 }]);
+}
+
+#[test]
 fn a_grace_begins_when_clients_can_come_back() {
     let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "here"));

@@ -139,6 +139,21 @@ fn a_rolling_restart_does_not_extend_the_grace_period_of_replayed_publishers() {
 }
 
 #[test]
+fn replayed_publishers_stay_listed_while_a_slow_client_is_still_registering_them() {
+    let mut nodes = with_replayed(35);
+    run_for(&mut nodes, 3 * SECOND / 2);
+
+    for number in 35..59 {
+        run_for(&mut nodes, 3 * SECOND);
+        assert_eq!(nodes.stored(A).len(), 60, "before publisher {number}");
+        nodes.put(C, A, &format!("p{number}"), 2);
+    }
+
+    let deadline = nodes.now.monotonic + 5 * SECOND;
+    assert_shrinks_at(&mut nodes, deadline, 60, 59);
+}
+
+#[test]
 fn a_new_owner_waits_until_the_same_limit_while_most_replayed_publishers_are_missing() {
     let mut nodes = with_replayed(5);
     let deadline = nodes.now.monotonic + limits::RESTART_GRACE_MAX;
