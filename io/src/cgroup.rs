@@ -1,4 +1,4 @@
-//! Reads the resource limits of this process's cgroups, from its own group up to the root.
+//! Finds the directories of this process's cgroups, from its own group up to the root.
 //!
 //! The name of a mount point does not follow from its controllers: `cpuacct,cpu` may be mounted at
 //! `cpu,cpuacct`, at `cpu` or outside `/sys`. The mount table has the answer.
@@ -8,12 +8,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 const USUAL_ROOT: &str = "/sys/fs/cgroup";
-
-/// The lowest limit that `read` finds in the directory of any group up to the root.
-pub(crate) fn lowest_limit<T: Ord>(controller: &str, read: fn(&Path) -> Option<T>) -> Option<T> {
-    let directories = directories(controller, &own_groups(), &mount_table());
-    directories.iter().filter_map(|it| read(it)).min()
-}
 
 /// This process's groups, with one line for each hierarchy.
 pub(crate) fn own_groups() -> String {

@@ -2,9 +2,8 @@
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
-use std::path::Path;
 
-use crate::cgroup;
+use crate::memory_limit;
 
 /// The kernel generates a new id at each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -23,11 +22,7 @@ pub fn memory_bytes() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| parse_kib_line("MemTotal:", &text));
-    let of_groups = cgroup::lowest_limit("memory", |group| {
-        read_limit(&group.join("memory.max"))
-            .or_else(|| read_limit(&group.join("memory.limit_in_bytes")))
-    });
-    [machine, of_groups].into_iter().flatten().min()
+    [machine, memory_limit::of_this_process()].into_iter().flatten().min()
 }
 
 /// The resident memory of this process.
@@ -40,11 +35,6 @@ pub fn resident_bytes() -> Option<u64> {
 pub fn program_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     parse_kib_line("RssFile:", &status)
-}
-
-/// Reads a limit from a cgroup file. `max` means none.
-fn read_limit(file: &Path) -> Option<u64> {
-    fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 /// Finds a `/proc` line with a value in kB, and returns it in bytes.

@@ -38,6 +38,7 @@ pub mod links;
 pub mod listener;
 mod locked_memory;
 pub mod log_limit;
+mod memory_limit;
 pub mod mesh;
 pub mod net;
 mod peer_socket;
