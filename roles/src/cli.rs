@@ -21,6 +21,7 @@ pub mod journal;
 mod no_match;
 pub mod output;
 mod output_file;
+mod password_text;
 mod service_unit;
 pub mod shell;
 pub mod sofaregistry;

@@ -14,7 +14,8 @@ use crate::cli::admin_commands::{add_key_path, escaped, key_lines};
 use crate::cli::args::{KeyPermissions, PeriodEnd};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, warn};
+use crate::cli::password_text::likely_mistakes;
 
 /// More than any password or signing key, so the node refuses what is cut off here.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
@@ -41,7 +42,7 @@ impl CommandClient {
         anyway: bool,
         file: &Path,
     ) -> Result<Output, Error> {
-        let body = secret_body("password", file)?;
+        let body = password_body(file)?;
         let added = self.post_for_data(&add_key_path(name, permissions, anyway), &body)?;
         if added.is_none_or(|it| it["hasPassword"] != true) {
             let why = "this node's release stored the key without the password; repeat the command when all nodes are upgraded";
@@ -57,7 +58,7 @@ impl CommandClient {
         overlap: PeriodEnd,
         file: Option<&Path>,
     ) -> Result<Output, Error> {
-        let body = file.map(|it| secret_body("password", it)).transpose()?;
+        let body = file.map(password_body).transpose()?;
         let path = format!("/api/access/rotate?name={}&{}", escaped(name), overlap.parameter());
         let rotated: RotatedKey =
             self.data(self.post_for_data(&path, &body.unwrap_or_default())?)?;
@@ -72,8 +73,8 @@ impl CommandClient {
     /// Makes all nodes accept the tokens that Nacos signed with the key in a file.
     pub fn accept_nacos_tokens(&self, file: &Path, until: PeriodEnd) -> Result<Output, Error> {
         let path = format!("/api/access/nacos-tokens/accept?{}", until.parameter());
-        let accepted: AcceptedTokens =
-            self.data(self.post_for_data(&path, &secret_body("secretKey", file)?)?)?;
+        let body = json!({ "secretKey": read_secret(file)? }).to_string();
+        let accepted: AcceptedTokens = self.data(self.post_for_data(&path, &body)?)?;
         Ok(Output::line(format!(
             "Nacos tokens of imported users are accepted until {}",
             utc(accepted.until_ms)
@@ -87,8 +88,23 @@ impl CommandClient {
     }
 }
 
-/// A JSON object with the text of a file, or of standard input for `-`, without its line end.
-fn secret_body(field: &str, path: &Path) -> Result<String, Error> {
+/// A JSON object with the password in a file. Warns of characters that may not be meant.
+fn password_body(path: &Path) -> Result<String, Error> {
+    let password = read_secret(path)?;
+    let mistakes = likely_mistakes(&password);
+    if !mistakes.is_empty() {
+        let source = if path == Path::new("-") { Path::new("standard input") } else { path };
+        warn(&format!(
+            "the password from {} {}; it is sent exactly as written",
+            source.display(),
+            mistakes.join(" and ")
+        ));
+    }
+    Ok(json!({ "password": password }).to_string())
+}
+
+/// The text of a file, or of standard input for `-`, without its line end.
+fn read_secret(path: &Path) -> Result<String, Error> {
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
         std::io::stdin().take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes)
@@ -98,5 +114,5 @@ fn secret_body(field: &str, path: &Path) -> Result<String, Error> {
     read.map_err(|error| Error::input(format!("cannot read {}: {error}", path.display())))?;
     let text = saved_text::decode(bytes)
         .map_err(|why| Error::input(format!("{} {why}", path.display())))?;
-    Ok(json!({ field: text.trim_end_matches(['\r', '\n']) }).to_string())
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

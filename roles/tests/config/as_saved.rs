@@ -42,6 +42,24 @@ fn the_file_the_token_and_the_secret_are_read_in_any_encoding_and_from_any_direc
 }
 
 #[test]
+fn quotes_in_the_file_of_a_key_or_of_the_cluster_secret_cause_a_warning() {
+    let file = tempfile::NamedTempFile::new().expect("a private file");
+    let path = file.path().to_str().expect("text");
+    let key = format!("orders:{TOKEN}");
+    fs::write(&file, format!("\"{key}\" \r\n")).expect("a file of ours");
+
+    let variables = [variable("ROLLCALL__ADMIN__TOKEN_FILE", path)];
+    let command = Config::load_for_command(None, variables, []).expect("valid");
+    let node = load(&[("ROLLCALL__CLUSTER__SECRET_FILE", path)]).expect("valid");
+    let unquoted = load(&[("ROLLCALL__CLUSTER__SECRET", &key)]).expect("valid");
+
+    assert!(command.admin.token.is_some_and(|it| it.reveal() == key));
+    assert!(command.input_warnings.concat().contains("are ignored"));
+    assert!(node.cluster.secret != unquoted.cluster.secret);
+    assert!(node.input_warnings.concat().contains("part of the cluster secret"));
+}
+
+#[test]
 fn a_token_overrides_the_token_file_of_an_earlier_source_only() {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     fs::write(&file, "[admin]\ntoken_file = \"missing\"").expect("a file of ours");

@@ -67,7 +67,11 @@ fn a_fleet_logs_in_with_one_password_and_a_guesser_does_not_end_its_tokens() {
         logins.map(|it| it.join().expect("no panic").expect("a token"))
     });
 
-    with_file(&shop.secret, add);
+    let again = with_file(&shop.secret, |file| {
+        run_access(&node, &["add-key", "shop", "--subscribe", "*", "--password-file", file])
+    });
+    let warning = String::from_utf8_lossy(&again.stderr);
+    assert!(again.status.success() && warning.contains("ends with whitespace"), "{again:?}");
     let guess = |number: usize| send(&node, &user("shop", &number.to_string()), "GET", LIST).status;
     assert_eq!(guess(0), 403);
     assert!((1..40).any(|number| guess(number) == 429));

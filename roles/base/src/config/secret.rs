@@ -82,6 +82,7 @@ pub(super) fn read_token(settings: &mut RawSettings) -> (Option<MaskedString>, O
         }
         Some(Source::File(origin, path)) => {
             let text = read_text(&path).map_err(|error| format!("cannot be read: {error}"));
+            let text = text.map(|text| without_quotes_of_key(text, &path, settings));
             let invalid = || format!("must contain only the token: {TOKEN}");
             let token = text.and_then(|text| token(&text).ok_or_else(invalid));
             let reject =
@@ -89,6 +90,18 @@ pub(super) fn read_token(settings: &mut RawSettings) -> (Option<MaskedString>, O
             (token.map_err(reject).ok(), Some(path))
         }
     }
+}
+
+/// A node ignores quotes around the admin token, but not around the `NAME:SECRET` of an access key.
+fn without_quotes_of_key(text: String, path: &Path, settings: &mut RawSettings) -> String {
+    let trimmed = saved_text::trim(&text);
+    let unquoted = saved_text::unquote(trimmed);
+    if !settings.is_for_command || unquoted == trimmed || !unquoted.contains(':') {
+        return text;
+    }
+    settings
+        .warn(format!("the quotes around the text in {} are ignored; remove them", path.display()));
+    unquoted.to_owned()
 }
 
 pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecret {
@@ -108,7 +121,9 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
                 let text = saved_text::decode(bytes.clone()).ok();
                 let text = text.filter(|text| text.is_ascii() && text.as_bytes() != bytes);
                 configured.undecoded = text.as_ref().and_then(|_| secret(&bytes).ok());
-                secret(text.as_ref().map_or(&bytes[..], String::as_bytes))
+                let bytes = text.as_ref().map_or(&bytes[..], String::as_bytes);
+                warn_of_quoted_secret(bytes, &path, settings);
+                secret(bytes)
             });
             let reject =
                 |why: String| settings.reject_text(origin, path.display().to_string(), &why);
@@ -117,6 +132,16 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
         }
     }
     configured
+}
+
+/// The quotes cannot be dropped, because the secrets of all access keys are derived from them too.
+fn warn_of_quoted_secret(bytes: &[u8], path: &Path, settings: &mut RawSettings) {
+    if str::from_utf8(bytes.trim_ascii()).is_ok_and(|it| saved_text::unquote(it) != it) {
+        settings.warn(format!(
+            "the quotes in {} are part of the cluster secret; all nodes must have them, or none",
+            path.display()
+        ));
+    }
 }
 
 fn secret(bytes: &[u8]) -> Result<Secret, String> {
