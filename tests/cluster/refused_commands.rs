@@ -455,6 +455,24 @@ fn a_node_refuses_every_command_without_valid_credentials() {
     }
     let wrong = run("backup", at, Some("another-token-of-some-length"));
     assert_refused("backup", &wrong, "", "authentication failed");
+
+    let (publish, subscribe) = ("publish shop 127.0.0.1:80 --while true", "subscribe shop --once");
+    let (wrong_key, unmatched) = ("orders:not-the-secret-of-it", "match no access key");
+    for line in [publish, subscribe] {
+        assert_refused(line, &run(line, at, Some(TOKEN)), "", "admin token cannot publish");
+        assert_refused(line, &run(line, at, Some(wrong_key)), "", unmatched);
+    }
+    let opened = run("access add-key anonymous --publish * --subscribe *", at, Some(TOKEN));
+    assert!(opened.status.success(), "{opened:?}");
+    for (line, token, warning) in [
+        (publish, TOKEN, "registered as anonymous"),
+        (publish, wrong_key, unmatched),
+        (subscribe, wrong_key, unmatched),
+    ] {
+        let output = run(line, at, Some(token));
+        let is_warned = String::from_utf8_lossy(&output.stderr).contains(warning);
+        assert!(output.status.success() && is_warned, "{line}: {output:?}");
+    }
 }
 
 #[test]

@@ -72,6 +72,13 @@ fn a_selection_takes_effect_or_is_reported() {
     let pin = Cli::line("instance offline shop 127.0.0.7:80 --pin");
     assert_eq!(pin.at(at).ok(), "");
     for route in ["/v1/instances/shop?", "/v1/history/shop?", "/api/instances?service=shop&"] {
+        for alias in ["namespaceId=prod", "tenant=prod"] {
+            let path = format!("{route}{alias}");
+            eventually(&path, || http::get(at, &path).body.contains("127.0.0.7:80"));
+            let other_group = http::get(at, &format!("{path}&groupName=east"));
+            assert!(other_group.status == 200 && !other_group.body.contains("127.0.0.7:80"));
+            assert_eq!(other_group.header("warning"), None, "{path}");
+        }
         let path = format!("{route}namespace=prod");
         eventually(&path, || http::get(at, &path).body.contains("127.0.0.7:80"));
         assert_eq!(http::get(at, &format!("{path}&instanceId=dev")).status, 400);

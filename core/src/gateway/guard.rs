@@ -302,6 +302,8 @@ impl Guard {
         check_service(service)?;
         if self.allows_caller(caller, permission, service) {
             Ok(Grant::new(caller, permission, service, false))
+        } else if caller.is_operator && caller.principal.is_none() {
+            Err(admin_token_denied())
         } else {
             Err(denied(caller))
         }
@@ -451,6 +453,14 @@ fn denied(caller: &Caller) -> Refusal {
     let name = caller.principal.as_ref().map_or(ANONYMOUS, |it| &it.name);
     let message =
         format!("permission denied for {name}; grant access with `rollcall access add-key`");
+    Refusal::new(RefusalKind::Denied, message)
+}
+
+/// A registration or subscription ends with the key that allowed it, so each needs one.
+fn admin_token_denied() -> Refusal {
+    let message = format!(
+        "permission denied for {ANONYMOUS}; the admin token cannot publish or subscribe, so use an access key from `rollcall access add-key`"
+    );
     Refusal::new(RefusalKind::Denied, message)
 }
 

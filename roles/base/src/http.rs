@@ -8,6 +8,7 @@ pub mod instances;
 pub mod json_stream;
 pub mod params;
 pub mod reply;
+pub mod scope;
 pub mod time;
 
 /// Whether a path belongs to the `/v1` API.

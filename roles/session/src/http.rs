@@ -2,7 +2,8 @@
 //! library.
 //!
 //! It is served on the Nacos HTTP port and on the session role's admin port. Parameters come only
-//! from the query, and every route accepts `?group=`, and `?namespace=` or `?instanceId=`.
+//! from the query, and every route accepts `?group=`, and `?namespace=` or `?instanceId=`. The
+//! Nacos spellings `groupName`, `namespaceId` and `tenant` work too.
 //!
 //! ```text
 //! GET    /v1/services                        list service names
@@ -29,7 +30,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use hyper::header::{
-    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING, WARNING,
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING,
+    WARNING,
 };
 use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_echo;
@@ -37,7 +39,7 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::{history, reply};
 use rollcall_core::admission::WorkClass;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::gateway::{Caller, Grant, Protocol, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_io::clock::Clock;
@@ -53,12 +55,22 @@ use routes::V1Route;
 pub(super) use routes::allowed_methods;
 
 const OPENAPI_JSON: &str = include_str!("../../openapi.json");
+const UNMATCHED_CREDENTIALS: &str = "permission denied for anonymous; the credentials match no access key, because they are wrong or have expired";
 
 /// A request whose head is valid and whose client is authenticated.
 pub(super) struct V1Call {
     route: V1Route,
     query: V1Query,
     caller: Caller,
+    unused_credential: Option<UnusedCredential>,
+}
+
+/// Why a request with credentials has only the permissions of `anonymous`, although keys exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnusedCredential {
+    AdminToken,
+    /// They are wrong or have expired.
+    Unmatched,
 }
 
 impl V1Call {
@@ -73,12 +85,31 @@ impl V1Call {
         })
     }
 
-    /// Adds a warning to the response if a parameter had no effect.
+    /// Adds a warning to the response for each part of the request that may not have the intended
+    /// effect.
     pub(super) fn warn_of_ignored(&self, method: &Method, response: &mut HttpResponse) {
         let headers = response.headers_mut();
         let is_stream = headers.get(CONTENT_TYPE).is_some_and(|it| it == lists::EVENT_STREAM);
-        if let Some(warning) = self.query.warning(self.route.parameters(method, is_stream)) {
-            headers.insert(WARNING, warning);
+        let of_query = self.query.warning(self.route.parameters(method, is_stream));
+        let of_name = self.route.service().and_then(|it| self.query.name_warning(it));
+        for warning in
+            [of_query.as_deref(), of_name, self.credential_warning(method)].into_iter().flatten()
+        {
+            if let Ok(value) = HeaderValue::try_from(format!("299 - \"{warning}\"")) {
+                headers.append(WARNING, value);
+            }
+        }
+    }
+
+    fn credential_warning(&self, method: &Method) -> Option<&'static str> {
+        let is_registration = matches!(self.route, V1Route::Provider(..)) && method == Method::PUT;
+        match self.unused_credential? {
+            UnusedCredential::AdminToken => is_registration.then_some(
+                "the admin token is not an access key, so the provider is registered as anonymous",
+            ),
+            UnusedCredential::Unmatched => {
+                Some("the credentials match no access key, so the request counts as anonymous")
+            }
         }
     }
 }
@@ -101,7 +132,14 @@ impl HttpApi {
         let query = V1Query::parse(head.uri.query())?;
         let credentials = query.credentials();
         let caller = self.gateway.authenticate_http(Protocol::V1, head, peer, &credentials)?;
-        let call = V1Call { route, query, caller };
+        let is_unused = caller.principal.is_none()
+            && !self.gateway.guard().borrow().is_open()
+            && (head.headers.contains_key(AUTHORIZATION) || query.has_credentials());
+        let unused_credential = is_unused.then_some(match caller.is_operator {
+            true => UnusedCredential::AdminToken,
+            false => UnusedCredential::Unmatched,
+        });
+        let call = V1Call { route, query, caller, unused_credential };
         // An operator needs no permission on a service to change its overrides.
         let is_exempt = call.caller.is_operator && matches!(call.route, V1Route::Override(..));
         if head.method == Method::PUT && !is_exempt {
@@ -168,7 +206,13 @@ impl HttpApi {
         name: &str,
     ) -> Result<Grant, HttpError> {
         let service = call.query.service_id(&self.gateway, name)?;
-        Ok(self.gateway.authorize(&call.caller, permission, &service)?)
+        let is_unmatched = call.unused_credential == Some(UnusedCredential::Unmatched);
+        match self.gateway.authorize(&call.caller, permission, &service) {
+            Err(refusal) if is_unmatched && refusal.kind == RefusalKind::Denied => {
+                Err(HttpError(StatusCode::FORBIDDEN, UNMATCHED_CREDENTIALS.to_owned()))
+            }
+            result => Ok(result?),
+        }
     }
 }
 

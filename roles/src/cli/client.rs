@@ -2,9 +2,12 @@
 
 use std::ops::{Deref, DerefMut};
 
-use rollcall_base::admin_client::AdminClient;
+use rollcall_base::admin_client::{AdminClient, AdminResponse};
 use rollcall_base::config::Config;
 use rollcall_io::tls::TlsClientFiles;
+
+use crate::cli::output::warn;
+use crate::cli::status::StatusError;
 
 /// An [`AdminClient`] with the operations of the command line.
 #[derive(Clone, Debug)]
@@ -19,6 +22,19 @@ impl CommandClient {
     /// A client without credentials.
     pub(super) fn anonymous(address: String, trust: Option<TlsClientFiles>) -> Self {
         Self(AdminClient::anonymous(address, trust))
+    }
+
+    /// The body of a response of the `/v1` API. If the node carried out the request, this prints its
+    /// warnings, such as that it did not use the credentials.
+    pub(super) fn accept_and_warn(
+        &self,
+        mut response: AdminResponse,
+        path: &str,
+    ) -> Result<String, StatusError> {
+        let warnings = std::mem::take(&mut response.warnings);
+        let body = response.accept(self, path)?;
+        warnings.iter().for_each(|it| warn(it));
+        Ok(body)
     }
 }
 

@@ -330,7 +330,7 @@ pub(super) fn request(
     };
     let accept_v1 = |response: AdminResponse| match response.message() {
         Some(message) if response.status == 404 => Err(StatusError::Refused(message)),
-        _ => response.accept(client, &routes.v1.1),
+        _ => client.accept_and_warn(response, &routes.v1.1),
     };
     // A key tries `/v1` first, so that its commands are not logged as refused admin requests.
     if has_key(client) {

@@ -49,6 +49,21 @@ fn caller_of(principal: Option<Principal>) -> Caller {
 }
 
 #[test]
+fn a_refusal_names_the_admin_token_only_to_its_holder() {
+    let guard = guard(&[("a", key(&["*"], &["*"], 1))]);
+
+    for is_operator in [true, false] {
+        let caller = Caller { is_operator, ..caller_of(None) };
+        for permission in [Permission::Publish, Permission::Subscribe] {
+            let refusal =
+                guard.authorize(&caller, permission, &service("shop")).expect_err("no key");
+
+            assert_eq!(refusal.message.contains("admin token"), is_operator, "{refusal}");
+        }
+    }
+}
+
+#[test]
 fn grants_and_stored_ids_end_by_the_same_rule() {
     let (all, shop) = (key(&["*"], &[], 1), service("shop"));
     let before = guard(&[("a", all.clone()), ("b", all.clone())]);

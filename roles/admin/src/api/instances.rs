@@ -30,10 +30,9 @@ pub(crate) enum OverrideAction {
 
 /// The service that the parameters `service`, `namespace` or `instanceId`, and `group` name.
 pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
-    let part = |name| params.raw(name).unwrap_or_default();
-    match part("service") {
+    match params.raw("service").unwrap_or_default() {
         "" => Err(ApiError::missing("service")),
-        name => Ok(DataInfoId::new(name, params.instance_id()?, part("group"))),
+        name => Ok(DataInfoId::new(name, params.instance_id()?, params.group()?)),
     }
 }
 
@@ -63,7 +62,7 @@ pub(crate) async fn list_overrides(
 ) -> Result<HttpResponse, ApiError> {
     let params = &call.params;
     let named = params.raw("service").map(|_| service(params)).transpose()?;
-    let (instance_id, group) = (params.instance_id()?, params.raw("group").unwrap_or_default());
+    let (instance_id, group) = (params.instance_id()?, params.group()?);
     let mut rows = Vec::new();
     for (service, address, stored) in sorted_overrides(&node.meta()) {
         let is_in_scope = ["", service.instance_id()].contains(&instance_id)

@@ -83,11 +83,14 @@ impl ServiceSearch {
         Ok(Self {
             service: text("service"),
             named: text("named"),
-            instance_id: match params.raw("namespace") {
-                Some(_) => params.instance_id()?.to_owned(),
-                None => text("instanceId"),
+            instance_id: match (params.raw("namespace"), params.raw("instanceId")) {
+                (None, Some(id)) if !id.is_empty() => text("instanceId"),
+                _ => params.instance_id()?.to_owned(),
             },
-            group: text("group"),
+            group: match params.raw("group") {
+                Some(group) if !group.is_empty() => text("group"),
+                _ => params.group()?.to_owned(),
+            },
             address: text("address"),
             health: params.value("health").map(HealthFilter::parse).transpose()?,
             order: order.unwrap_or_default(),

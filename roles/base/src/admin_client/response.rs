@@ -16,6 +16,8 @@ use crate::admin_client::port_hint::PortHint;
 /// The longest response that is read: room for a backup of the largest settings and
 /// configuration entries, in which a byte may take six.
 const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
+/// How many warnings of one response are kept.
+const WARNINGS_MAX: usize = 4;
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
@@ -25,6 +27,8 @@ pub struct AdminResponse {
     /// The HTTP status code.
     pub status: u16,
     body: String,
+    /// The texts of the `Warning` headers.
+    pub warnings: Vec<String>,
     /// Where the node serves the paths that this port does not.
     pub(super) hint: Option<PortHint>,
     /// The port in `hint`, if the node could not be reached there.
@@ -78,6 +82,7 @@ impl AdminResponse {
         // A backup can take hundreds of megabytes, so the body is not copied.
         let (start, length) = (bytes.len() - response.body.len(), body.map(<[u8]>::len));
         let hint = PortHint::find(&bytes[..start]);
+        let warnings = warnings(&bytes[..start]);
         bytes.drain(..start);
         bytes.truncate(length.ok_or_else(incomplete)?);
         let body = match String::from_utf8(bytes) {
@@ -85,7 +90,7 @@ impl AdminResponse {
             Err(_) if status == 200 => return Err(not_a_node("the response is not UTF-8")),
             Err(_) => String::new(),
         };
-        Ok(Self { status, body, hint, unreached_port: None })
+        Ok(Self { status, body, warnings, hint, unreached_port: None })
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
@@ -121,6 +126,16 @@ impl AdminResponse {
             FailureFields::default()
         }
     }
+}
+
+/// The texts of the `Warning` headers that a node adds to the head of a response.
+fn warnings(head: &[u8]) -> Vec<String> {
+    let head = String::from_utf8_lossy(head);
+    let headers = head.lines().filter_map(|line| line.split_once(':'));
+    let values = headers.filter(|(name, _)| name.eq_ignore_ascii_case("warning"));
+    let texts =
+        values.filter_map(|(_, value)| value.trim().strip_prefix("299 - \"")?.strip_suffix('"'));
+    texts.take(WARNINGS_MAX).map(quoted).collect()
 }
 
 /// The error for a refused request. `message` is the node's own explanation.

@@ -21,7 +21,7 @@ pub fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiEr
     let limit = limit.ok().filter(|it| (1..=most).contains(it));
     Ok(HistoryFilter {
         service: text("service").map(str::to_owned),
-        group: text("group").map(str::to_owned),
+        group: Some(params.group()?).filter(|it| !it.is_empty()).map(str::to_owned),
         instance_id: Some(params.instance_id()?).filter(|it| !it.is_empty()).map(str::to_owned),
         address: address.map_err(|why| invalid("address", format!("is invalid: {why}")))?,
         app: text("app").map(str::to_owned),

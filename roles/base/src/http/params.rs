@@ -7,10 +7,10 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::http::{ParameterError, Parameters, parameters};
-use rollcall_core::protocol::nacos::tools;
 use serde_json::Value;
 
 use crate::http::reply::{ApiError, check_type};
+use crate::http::scope;
 
 /// Decoded parameter names and values.
 #[derive(Debug, Default)]
@@ -75,9 +75,14 @@ impl Params {
         self.value(name).ok_or(ApiError::missing(name))
     }
 
-    /// See [`instance_id`].
+    /// See [`scope::instance_id`].
     pub fn instance_id(&self) -> Result<&str, ApiError> {
-        Ok(instance_id(self.raw("instanceId"), self.0.single("namespace")?)?)
+        Ok(scope::instance_id(&self.0)?)
+    }
+
+    /// See [`scope::group`].
+    pub fn group(&self) -> Result<&str, ApiError> {
+        Ok(scope::group(&self.0)?)
     }
 
     /// The value of a parameter that is a finite number, if there is one.
@@ -97,21 +102,6 @@ impl Params {
     ) -> Result<Option<T>, ApiError> {
         self.0.single(name)?;
         Ok(self.value(name).map(|it| parse(name, it)).transpose()?)
-    }
-}
-
-/// The instance id that a request selects, either literally or by its Nacos name. It is empty if
-/// the request has neither.
-pub fn instance_id<'a>(
-    literal: Option<&'a str>,
-    namespace: Option<&'a str>,
-) -> Result<&'a str, ParameterError> {
-    match (literal.unwrap_or_default(), namespace) {
-        ("", Some(name)) => Ok(tools::instance_id(name)),
-        (id, Some(name)) if !name.is_empty() && tools::instance_id(name) != id => {
-            Err(ParameterError::invalid("namespace", "the namespace that instanceId selects", name))
-        }
-        (id, _) => Ok(id),
     }
 }
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use hyper::HeaderMap;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::HeaderName;
 use rollcall_base::config::redaction::redact_echo;
-use rollcall_base::http::params;
+use rollcall_base::http::scope;
 use rollcall_core::gateway::check_name;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::names::{DEFAULT_GROUP, DataInfoId};
 use rollcall_core::protocol::http::{ParameterError, Parameters, entity_tags};
 use rollcall_core::protocol::nacos::Form;
 
@@ -45,22 +45,36 @@ impl V1Query {
 
     /// The requested instance id and group. Each may be empty for the default.
     pub(super) fn scope(&self) -> Result<(&str, &str), HttpError> {
-        let instance_id = params::instance_id(self.name("instanceId")?, self.name("namespace")?)?;
-        Ok((instance_id, self.name("group")?.unwrap_or_default()))
+        for parameter in SCOPE {
+            check_name(parameter, self.0.single(parameter)?.unwrap_or_default())?;
+        }
+        let (instance_id, group) = (scope::instance_id(&self.0)?, scope::group(&self.0)?);
+        check_name("namespace", instance_id)?;
+        check_name("group", group)?;
+        Ok((instance_id, group))
     }
 
-    fn name(&self, parameter: &'static str) -> Result<Option<&str>, HttpError> {
-        let name = self.0.single(parameter)?;
-        check_name(parameter, name.unwrap_or_default())?;
-        Ok(name)
+    /// Whether the query has a token or a password.
+    pub(super) fn has_credentials(&self) -> bool {
+        self.0.pairs().any(|(name, value)| CREDENTIALS.contains(&name) && !value.is_empty())
     }
 
-    /// The `Warning` header for the parameters that have no effect. `own` are those of the route.
-    pub(super) fn warning(&self, own: &[&str]) -> Option<HeaderValue> {
-        let is_used =
-            |name: &&str| SCOPE.contains(name) || own.contains(name) || CREDENTIALS.contains(name);
-        let ignored =
-            Vec::from_iter(self.0.pairs().map(|(name, _)| name).filter(|it| !is_used(it)));
+    /// The warning for a service name that seems to include its group, as it may on Nacos.
+    pub(super) fn name_warning(&self, service: &str) -> Option<&'static str> {
+        let is_grouped =
+            service.contains("@@") && matches!(scope::group(&self.0), Ok("" | DEFAULT_GROUP));
+        is_grouped.then_some("@@ is part of the service name here; give the group separately")
+    }
+
+    /// The warning for the parameters that have no effect. `own` are those of the route.
+    pub(super) fn warning(&self, own: &[&str]) -> Option<String> {
+        let is_used = |&(name, value): &(&str, &str)| {
+            SCOPE.contains(&name)
+                || own.contains(&name)
+                || CREDENTIALS.contains(&name)
+                || scope::is_effective_alias(&self.0, name, value)
+        };
+        let ignored = Vec::from_iter(self.0.pairs().filter(|it| !is_used(it)).map(|it| it.0));
         if ignored.is_empty() {
             return None;
         }
@@ -70,10 +84,7 @@ impl V1Query {
         let ignored: String =
             redact_echo(&ignored.join(", ")).chars().take(IGNORED_CHARS_MAX).map(plain).collect();
         let used = [&SCOPE[..], own].concat().join(", ");
-        HeaderValue::try_from(format!(
-            "299 - \"ignored parameters: {ignored}; this request takes {used}\""
-        ))
-        .ok()
+        Some(format!("ignored parameters: {ignored}; this request takes {used}"))
     }
 
     /// The id of the service `name` in the requested group and namespace.
@@ -135,6 +146,18 @@ mod tests {
         assert_eq!(values("after=&other=x"), ([30, 0], None));
         assert_eq!(values("ttl=1&wait=600&after=7"), ([1, 60], Some(7)));
         assert_eq!(values("after=W/%227%22").1, Some(7));
+    }
+
+    #[test]
+    fn a_spelling_of_nacos_is_used_or_named_in_the_warning() {
+        let parse = |query| V1Query::parse(Some(query)).expect("valid");
+        let used = parse("namespaceId=dev&groupName=G");
+        let overridden = parse("tenant=dev&namespace=prod&clusterName=c");
+
+        assert_eq!((used.scope().ok(), used.warning(&[])), (Some(("dev", "G")), None));
+        assert!(overridden.warning(&[]).is_some_and(|it| it.contains(": tenant, clusterName;")));
+        assert!(overridden.name_warning("G@@shop").is_some());
+        assert_eq!((used.name_warning("a@@b"), overridden.name_warning("shop")), (None, None));
     }
 
     #[test]

@@ -54,7 +54,11 @@ pub fn publish(
     if nodes.count() > 1 {
         nodes.set_timeout(RENEW_TIMEOUT);
     }
-    nodes.request(renew)?;
+    // Each renewal would repeat the warnings of the registration.
+    nodes.request(|node| {
+        let response = node.send("PUT", &renew_path, "")?;
+        node.confirmed(&node.accept_and_warn(response, &renew_path)?).map(drop)
+    })?;
     nodes.set_timeout(RENEW_TIMEOUT);
     report(&format!("registered {provider} for {} at {}", service.service, nodes.current()));
     if let Some((forwarder, command)) = forwarder.zip(command) {

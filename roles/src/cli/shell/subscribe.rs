@@ -51,8 +51,10 @@ pub fn subscribe(
     as_json: bool,
 ) -> Result<(), Error> {
     let first = path(service, "", "");
-    let mut list =
-        nodes.request(|node| ProviderList::parse(node, node.request("GET", &first, "")?))?;
+    let mut list = nodes.request(|node| {
+        let response = node.send("GET", &first, "")?;
+        ProviderList::parse(node, node.accept_and_warn(response, &first)?)
+    })?;
     if list.providers.is_empty() {
         let wanted = ScopedName::from(&service.id());
         let near = nodes.request(|node| Ok(node.near_services(&wanted)))?;
