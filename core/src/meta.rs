@@ -43,7 +43,7 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
 use config_store::{
     BatchContext, CONFIG_PROTOCOL, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal,
-    ConfigResult, HistoryCursor,
+    ConfigResult, HistoryCursor, RECORD_PROTOCOL,
 };
 
 /// The first link protocol whose nodes can read [upgraded](MetaCommand::Upgrade) settings.
@@ -121,6 +121,9 @@ pub enum MetaCommand {
     Upgrade(HistoryCursor),
     /// A `ConfigBatch` whose changes enter the history. It needs upgraded settings.
     RecordedBatch(ConfigBatch, BatchContext),
+    /// Like `Upgrade`, but also stores configuration entries as records for good, which gray versions
+    /// need. Since link protocol 9.
+    UseRecords(HistoryCursor),
 }
 
 impl MetaCommand {
@@ -131,10 +134,11 @@ impl MetaCommand {
 
     /// The first link protocol that has the command. It selects the format of the files that store it.
     ///
-    /// Every supported release can read every command, so nothing holds one back. A command above the
-    /// lowest supported protocol needs a leader that admits it only once all members can read it.
+    /// The leader admits a command above the lowest supported protocol only once all members can read it.
     pub fn protocol(&self) -> u8 {
         match self {
+            Self::UseRecords(_) => RECORD_PROTOCOL,
+            _ if self.config_commands().iter().any(ConfigCommand::needs_records) => RECORD_PROTOCOL,
             Self::Upgrade(_) | Self::RecordedBatch(..) => UPGRADE_PROTOCOL,
             Self::Config(command) if command.needs_upgrade() => UPGRADE_PROTOCOL,
             Self::Config(_) | Self::ConfigBatch(_) => CONFIG_PROTOCOL,
@@ -159,13 +163,15 @@ impl MetaCommand {
 
     /// Returns the keys of the configuration entries that the command may change.
     pub fn config_keys(&self) -> Vec<ConfigKey> {
-        let commands = match self {
+        self.config_commands().iter().flat_map(ConfigCommand::keys).cloned().collect()
+    }
+
+    fn config_commands(&self) -> &[ConfigCommand] {
+        match self {
             Self::Config(command) => std::slice::from_ref(command),
-            Self::ConfigBatch(batch) | Self::RecordedBatch(batch, _) => batch.commands.as_slice(),
+            Self::ConfigBatch(batch) | Self::RecordedBatch(batch, _) => &batch.commands,
             _ => &[],
-        };
-        let keys = commands.iter().flat_map(ConfigCommand::keys);
-        keys.cloned().collect()
+        }
     }
 
     /// Returns whether the command removes the registrations of the affected clients.
@@ -204,6 +210,7 @@ impl MetaCommand {
             | Self::Config(_)
             | Self::ConfigBatch(_)
             | Self::Upgrade(_)
+            | Self::UseRecords(_)
             | Self::RecordedBatch(..) => None,
         }
     }

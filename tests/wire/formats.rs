@@ -25,7 +25,8 @@ use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
 use rollcall_core::meta::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
-    ConfigPart, ConfigRefusal, ConfigVersion, HistoryCursor, VersionSummary,
+    ConfigPart, ConfigRefusal, ConfigVersion, EntryRecord, GrayChange, GrayRule, HistoryCursor,
+    VersionSummary,
 };
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::planner::NodeCondition;
@@ -134,7 +135,7 @@ fn first_commands() -> Json {
 
 /// The part of [`commands`] that protocol 4 has.
 fn config_commands() -> Json {
-    let mut layouts = commands();
+    let mut layouts = upgraded_commands();
     for (name, count) in
         [("MetaCommand", 12), ("ClusterCommand", 6), ("ConfigPart", 7), ("ConfigRefusal", 6)]
     {
@@ -154,10 +155,25 @@ fn config_commands() -> Json {
     layouts
 }
 
+/// The part of [`commands`] that protocol 8 has.
+fn upgraded_commands() -> Json {
+    let mut layouts = commands();
+    for (name, count) in
+        [("MetaCommand", 14), ("ConfigCommand", 4), ("ConfigPart", 9), ("ConfigRefusal", 8)]
+    {
+        let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
+        variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
+    }
+    let later = ["EncodedRule", "EntryRecord", "GrayChange"];
+    layouts.as_object_mut().unwrap().retain(|name, _| !later.contains(&name.as_str()));
+    layouts
+}
+
 /// The layouts of the commands in the Raft log.
 fn commands() -> Json {
     let layouts = Layouts::new().with::<RegistrationSide>().with::<Switch>();
-    let layouts = layouts.with::<ConfigCondition>().with::<ConfigCommand>();
+    let layouts = layouts.with::<GrayRule>().with::<EntryRecord>();
+    let layouts = layouts.with::<ConfigCondition>().with::<GrayChange>().with::<ConfigCommand>();
     let layouts = layouts.with::<ConfigPart>().with::<ConfigRefusal>();
     let layouts = layouts.with::<IpAddr>().with::<NodeState>();
     let layouts = layouts.with::<MetaCommand>().with::<slots::TableChange>();
@@ -179,7 +195,7 @@ fn config_write() -> ClusterCommand {
 }
 
 /// The snapshot of a new cluster after two nodes have joined and after `last`, in hexadecimal.
-fn snapshot(last: Option<ClusterCommand>) -> String {
+fn snapshot(last: impl IntoIterator<Item = ClusterCommand>) -> String {
     let mut state = ClusterState::default();
     let founded = ClusterCommand::Bootstrap { cluster: ClusterId(1), slots: SlotCount::new(8) };
     let joined = [1, 2].map(|id| {
@@ -237,22 +253,45 @@ fn added_in(protocol: u8) -> Json {
                 Layouts::new().with::<IpAddr>().with::<ConfigVersion>().with::<VersionSummary>();
             let upgrade = MetaCommand::Upgrade(HistoryCursor { history: 5, last_id: 6 });
             let snapshot = snapshot(Some(ClusterCommand::Admin(upgrade)));
-            json!({ "links": versions.listed(), "commands": commands(), "snapshot": snapshot })
+            json!({ "links": versions.listed(), "commands": upgraded_commands(), "snapshot": snapshot })
         }
-        9 => json!({ "links": links(), "load": Layouts::new().with::<LoadSigns>().listed() }),
+        9 => {
+            let records = MetaCommand::UseRecords(HistoryCursor { history: 5, last_id: 6 });
+            json!({
+                "links": links(), "load": Layouts::new().with::<LoadSigns>().listed(), "commands": commands(),
+                "snapshot": snapshot([ClusterCommand::Admin(records), config_write()]),
+            })
+        }
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }
 
 #[test]
-fn the_oldest_supported_release_can_read_every_raft_command() {
+fn a_command_that_the_oldest_supported_release_cannot_read_is_held_back() {
     let file = golden::folder().join(format!("nodes/{}.json", ProtocolRange::SUPPORTED.lowest));
     let recorded: Json = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
+    let (key, name) = (ConfigKey::new("", "group", "a").unwrap(), "beta".into());
+    let stop =
+        ConfigCommand::Gray { key, name, expected: ConfigCondition::Any, change: GrayChange::Stop };
+    let held_back = [
+        MetaCommand::UseRecords(HistoryCursor { history: 5, last_id: 6 }),
+        MetaCommand::Config(stop),
+    ];
 
+    let variants = |layouts: &Json| -> usize {
+        let types = layouts.as_object().unwrap().iter();
+        // These occur only inside a command that is held back, or in its result.
+        let inner = ["EncodedRule", "GrayChange", "ConfigPart", "ConfigRefusal"];
+        let enums = types.filter(|(name, _)| !inner.contains(&name.as_str()));
+        enums.filter_map(|(_, it)| it["ENUM"].as_object()).map(|it| it.len()).sum()
+    };
     assert_eq!(
-        commands(),
-        recorded["commands"],
+        variants(&commands()),
+        variants(&recorded["commands"]) + held_back.len(),
         "the leader must hold back a command until all members can read it"
+    );
+    assert!(
+        held_back.iter().all(|it| ClusterState::default().settings().excludes_releases_with(it))
     );
 }
 

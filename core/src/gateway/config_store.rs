@@ -8,11 +8,14 @@ mod search;
 
 use std::sync::Arc;
 
+use crate::limits;
 use crate::meta::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
-    ConfigStore, DEFAULT_NAMESPACE, InvalidConfigKey, KeptAttributes,
+    ConfigStore, DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, InvalidConfigKey, InvalidTag,
+    KeptAttributes,
 };
-use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish};
+use crate::model::names::Name;
+use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
 
 use super::refusal::{Refusal, RefusalKind};
 
@@ -35,7 +38,45 @@ pub enum ConfigOutcome {
     Conflict,
 }
 
-/// The refusal of a feature of Nacos, such as "beta releases".
+/// The version of an entry that a client reads.
+#[derive(Clone, Debug)]
+pub struct ChosenVersion {
+    /// The ordinary or a gray version.
+    pub entry: Arc<ConfigEntry>,
+    /// The ordinary version, if `entry` is a gray one.
+    ordinary: Option<Arc<ConfigEntry>>,
+}
+
+impl ChosenVersion {
+    /// Chooses the version for a read. If that has a `tag` of its own, the tag replaces the client's,
+    /// and the read does not fall back on the ordinary version.
+    pub fn of(
+        store: &ConfigStore,
+        key: &ConfigKey,
+        client: &GrayClient,
+        tag: &str,
+    ) -> Option<Self> {
+        let entry = match tag {
+            "" => client.choose(store.versions(key)),
+            _ => GrayClient { address: client.address.clone(), tag: Name::from(tag) }
+                .choose(store.gray_versions(key)),
+        }?;
+        let ordinary = entry.gray().and_then(|_| store.get(key)).cloned();
+        Some(Self { entry: Arc::clone(entry), ordinary })
+    }
+
+    /// The format that the client sees, which is that of the ordinary version.
+    pub fn kind(&self) -> &str {
+        kind_of(self.ordinary.as_ref().unwrap_or(&self.entry))
+    }
+
+    /// Whether it is the beta.
+    pub fn is_beta(&self) -> bool {
+        self.entry.gray().is_some_and(|it| it.beta_addresses().is_some())
+    }
+}
+
+/// The refusal of a feature of Nacos, such as "clone".
 pub fn unsupported(feature: &str) -> Refusal {
     let message = format!("Rollcall does not support {feature} for configuration entries");
     Refusal::new(RefusalKind::Malformed, message)
@@ -76,6 +117,14 @@ pub fn kind_of(entry: &ConfigEntry) -> &str {
     }
 }
 
+/// A warning if SDKs cannot receive this content, although the store takes it.
+pub fn size_warning(content: &str) -> Option<String> {
+    let (bytes, limit) = (response::queried_bytes(content), limits::CONFIG_SDK_MESSAGE_BYTES);
+    (bytes > limit).then(|| format!(
+        "escaped as JSON, the content takes about {bytes} bytes, but Nacos SDKs accept gRPC messages of up to {limit} bytes by default, and the Java SDK then reads null; split the entry, or raise the SDK's limit (Java: nacos.remote.client.grpc.maxinbound.message.size)"
+    ))
+}
+
 /// Checks a client's request to publish the entry `key`, and returns its command.
 pub fn put_command(
     key: ConfigKey,
@@ -87,6 +136,11 @@ pub fn put_command(
     if publish.content.chars().all(is_blank) {
         return Err(Refusal::new(RefusalKind::Malformed, "content is blank"));
     }
+    let rule = match (publish.beta_addresses.as_str(), publish.gray_tag.as_str()) {
+        ("", "") => None,
+        ("", tag) => Some(GrayRule::tag(tag)?),
+        (addresses, _) => Some(GrayRule::beta(addresses)?),
+    };
     let kind = KINDS.into_iter().find(|it| *it == publish.kind);
     let attributes = ConfigAttributes {
         kind: kind.unwrap_or(KINDS[0]).into(),
@@ -96,9 +150,24 @@ pub fn put_command(
     let entry = ConfigEntry::new(key, publish.content.into(), attributes, now_ms)?;
     let entry = entry.with_tags(publish.tags.trim())?.with_data_key(&publish.data_key)?;
     Ok(ConfigCommand::Put {
-        entry: Arc::new(entry),
+        entry: Arc::new(entry.with_gray(rule)),
         expected: ConfigCondition::from_cas_md5(&publish.cas_md5),
     })
+}
+
+/// The command for a client's request to remove an entry, or only the gray version that it names.
+pub fn remove_command(key: ConfigKey, gray: &str) -> Result<ConfigCommand, Refusal> {
+    if gray.is_empty() {
+        return Ok(ConfigCommand::Remove { key });
+    }
+    let (name, expected) = (GrayRule::name_of(gray)?, ConfigCondition::Any);
+    Ok(ConfigCommand::Gray { key, name, expected, change: GrayChange::Stop })
+}
+
+impl From<InvalidTag> for Refusal {
+    fn from(error: InvalidTag) -> Self {
+        Self::new(RefusalKind::Malformed, error.to_string())
+    }
 }
 
 impl From<InvalidConfigKey> for Refusal {
@@ -111,6 +180,7 @@ impl From<ConfigRefusal> for Refusal {
     fn from(refusal: ConfigRefusal) -> Self {
         let kind = match refusal {
             ConfigRefusal::TooLarge { .. } => RefusalKind::TooLarge,
+            ConfigRefusal::TooManyGrayVersions { .. } => RefusalKind::Malformed,
             ConfigRefusal::TooManyEntries { .. }
             | ConfigRefusal::TooManyBytes { .. }
             | ConfigRefusal::OutOfMemory { .. } => RefusalKind::Busy,

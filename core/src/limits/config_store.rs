@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::membership::NODES_MAX;
 
-/// Maximum number of configuration entries.
+/// Maximum number of configuration entries and gray versions.
 pub const CONFIG_ENTRIES_MAX: usize = 128 << 10;
 /// Maximum size of the content of one entry.
 pub const CONFIG_CONTENT_BYTES_MAX: usize = 8 << 20;
@@ -31,12 +31,22 @@ pub const CONFIG_DESCRIPTION_BYTES_MAX: usize = 1 << 10;
 pub const CONFIG_TAGS_BYTES_MAX: usize = 1 << 10;
 /// Maximum length of the encrypted data key of a `cipher-*` entry, as in Nacos's column.
 pub const CONFIG_DATA_KEY_BYTES_MAX: usize = 1 << 10;
+/// Maximum number of gray versions of one entry, as in Nacos.
+pub const CONFIG_GRAY_VERSIONS_MAX: usize = 10;
+/// Maximum length of the tag of a gray version, as in Nacos.
+pub const CONFIG_GRAY_TAG_CHARS_MAX: usize = 16;
+/// Maximum length of the addresses of a beta. It holds a thousand IPv4 addresses.
+pub const CONFIG_BETA_ADDRESSES_BYTES_MAX: usize = 16 << 10;
+/// Maximum number of nodes that a refusal names.
+pub const CONFIG_REFUSAL_NODES_MAX: usize = 10;
 /// The memory that an entry takes in the maps of a node, beyond its encoded size.
 pub const CONFIG_MEMORY_OVERHEAD_BYTES: usize = 320;
 /// How long the memory limit of a node that has left the cluster still applies, so that it can return.
 pub const CONFIG_DEPARTED_LIMIT_TTL: Duration = Duration::from_secs(600);
 /// Maximum encoded size of an entry or of a command, apart from its key, attributes and content.
 pub const CONFIG_OVERHEAD_BYTES: usize = 176;
+/// The same for an entry that is stored as a record.
+pub const CONFIG_RECORD_OVERHEAD_BYTES: usize = 208;
 /// Maximum encoded size of an entry, apart from its content.
 pub const CONFIG_HEADER_BYTES_MAX: usize = CONFIG_NAMESPACE_BYTES_MAX
     + CONFIG_GROUP_BYTES_MAX
@@ -46,7 +56,7 @@ pub const CONFIG_HEADER_BYTES_MAX: usize = CONFIG_NAMESPACE_BYTES_MAX
     + CONFIG_DESCRIPTION_BYTES_MAX
     + CONFIG_TAGS_BYTES_MAX
     + CONFIG_DATA_KEY_BYTES_MAX
-    + CONFIG_OVERHEAD_BYTES;
+    + CONFIG_RECORD_OVERHEAD_BYTES;
 /// Maximum size of one command. It holds the largest entry.
 pub const CONFIG_COMMAND_BYTES_MAX: usize = CONFIG_CONTENT_BYTES_MAX + CONFIG_HEADER_BYTES_MAX;
 /// Maximum size of the entries or commands that a node commits together. A larger one goes alone.
@@ -84,3 +94,11 @@ pub const CONFIG_VERSIONS_PAGE_MAX: usize = 500;
 pub const CONFIG_HISTORY_READS_MAX: usize = 64;
 /// How often a node deletes expired versions, and asks again for those that no peer had.
 pub const CONFIG_HISTORY_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// How many of an entry's latest versions are deleted only after the earlier versions of all entries.
+pub const CONFIG_LATEST_VERSIONS: usize = 10;
+/// Those versions may take this fraction of the history. The very last one may take half of it.
+pub const CONFIG_LATEST_VERSIONS_SHARE: u64 = 16;
+/// Maximum number of gaps in its history for which a node asks one peer in vain, in one round.
+pub const CONFIG_HISTORY_MISSES_MAX: usize = 64;
+/// Maximum number of recoveries that a node can miss and still keep its history.
+pub const CONFIG_HISTORY_FORKS_MAX: usize = 8;

@@ -79,3 +79,5 @@ const _: () = {
 };
 /// A core without listeners is woken after config writes of this size, so that it releases the entries that they replace.
 pub const CONFIG_UNSEEN_BYTES_MAX: u64 = 4 << 20;
+/// The largest gRPC message that the Java and Go SDKs of Nacos accept by default.
+pub const CONFIG_SDK_MESSAGE_BYTES: usize = 10 << 20;

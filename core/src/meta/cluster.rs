@@ -283,6 +283,7 @@ impl ClusterState {
     /// may have issued.
     pub fn start_generation(&mut self) {
         self.version = next_generation(self.version);
+        self.settings.fork_history(self.generation());
         if let Some(table) = &mut self.slots {
             table.start_generation(table_version(self.version));
         }

@@ -47,6 +47,7 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == time_scale::id()
             || *id == absent_nodes_id()
             || *id == importer_id()
+            || *id == history_forks_id()
             || *id == nacos_tokens_id())
 }
 
@@ -58,6 +59,11 @@ pub fn nacos_tokens_id() -> DataInfoId {
 /// The id under which a node records that it is importing its settings.
 pub(super) fn importer_id() -> DataInfoId {
     DataInfoId::new("cluster.importer", "", STORE_GROUP)
+}
+
+/// The id under which a recovery records where the history of configuration entries was left.
+pub(super) fn history_forks_id() -> DataInfoId {
+    DataInfoId::new("config.history_forks", "", STORE_GROUP)
 }
 
 /// The id under which the leader records the nodes that are expected back.

@@ -7,23 +7,28 @@ mod command;
 mod edit;
 mod entry;
 mod entry_map;
+mod entry_set;
+mod gray;
 mod key;
 mod queue;
 mod refusal;
 mod sharing;
 mod store;
+mod support;
 mod version;
 mod write;
 
-pub use command::{ConfigBatch, ConfigCommand, ConfigCondition};
+pub use command::{ConfigBatch, ConfigCommand, ConfigCondition, GrayChange};
 pub use edit::memory_for_new_entries;
-pub use entry::{ConfigAttributes, ConfigEntry, KeptAttributes};
+pub use entry::{ConfigAttributes, ConfigEntry, EntryLayout, EntryRecord, KeptAttributes};
 pub use entry_map::ConfigChange;
+pub use gray::{BETA, ClientAddress, GrayClient, GrayRule, InvalidTag};
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
 pub use queue::ConfigWriteQueue;
-pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult};
+pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, RECORD_PROTOCOL};
 pub(super) use sharing::shared;
 pub use store::ConfigStore;
+pub use support::NodeSupport;
 pub use version::{
     ConfigVersion, EntrySummary, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };

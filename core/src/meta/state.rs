@@ -3,6 +3,7 @@
 
 mod admission;
 mod groups;
+mod history_forks;
 mod import;
 mod memory;
 mod quota;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::config_store::{ConfigStore, ConfigVersion};
+use super::config_store::{ConfigStore, ConfigVersion, EntryLayout, RECORD_PROTOCOL};
 use super::{
     AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
     RegistrationSide, Switch, replicas_id,
@@ -111,6 +112,10 @@ impl MetaState {
                 self.is_upgraded = true;
                 Ok(unchanged(0))
             }
+            MetaCommand::UseRecords(cursor) => {
+                self.configs.migrate_to_records();
+                self.apply(MetaCommand::Upgrade(cursor))
+            }
         }
     }
 
@@ -128,6 +133,16 @@ impl MetaState {
         self.is_upgraded
     }
 
+    /// Whether a [`MetaCommand::UseRecords`] has been applied.
+    pub fn uses_records(&self) -> bool {
+        self.configs.layout() == EntryLayout::Record
+    }
+
+    /// Whether this command would be the first that a supported release cannot read.
+    pub fn excludes_releases_with(&self, command: &MetaCommand) -> bool {
+        !self.uses_records() && command.protocol() >= RECORD_PROTOCOL
+    }
+
     /// Whether the settings should be upgraded before this command, if all nodes allow it.
     pub fn wants_upgrade(&self, command: &MetaCommand) -> bool {
         !self.is_upgraded && (command.is_large() || self.is_near_shared_limits())
@@ -135,12 +150,13 @@ impl MetaState {
 
     /// Whether settings that are not upgraded could not hold this content.
     pub fn needs_upgrade(&self) -> bool {
-        self.configs.needs_upgrade() || self.has_outgrown_shared_limits()
+        self.uses_records() || self.configs.needs_upgrade() || self.has_outgrown_shared_limits()
     }
 
     /// The first link protocol whose nodes can be in a cluster with these settings.
     pub fn protocol(&self) -> u8 {
         match (self.is_upgraded, self.configs.is_used()) {
+            _ if self.uses_records() => RECORD_PROTOCOL,
             (true, _) => super::UPGRADE_PROTOCOL,
             (false, true) => super::config_store::CONFIG_PROTOCOL,
             (false, false) => 1,

@@ -4,6 +4,7 @@
 
 pub mod content;
 pub mod diff;
+pub mod gray;
 pub mod import;
 pub mod record;
 pub(super) mod rollback;
@@ -20,7 +21,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
-    ConfigWrite, KeptAttributes,
+    ConfigWrite, GrayRule, KeptAttributes,
 };
 use rollcall_io::executor::rt;
 
@@ -53,6 +54,8 @@ pub(super) struct ConfigEdit {
     pub(super) tags: Option<String>,
     /// It belongs to the content, so it is kept only with the same content.
     pub(super) data_key: Option<String>,
+    /// The content is for the gray version with this rule.
+    pub(super) gray: Option<GrayRule>,
     pub(super) expected: ConfigCondition,
 }
 
@@ -77,6 +80,19 @@ pub(super) fn key_in(params: &Params) -> Result<ConfigKey, ApiError> {
 pub(super) fn find(node: &dyn AdminNode, key: &ConfigKey) -> Result<Arc<ConfigEntry>, ApiError> {
     let entry = node.meta().configs().get(key).cloned();
     entry.ok_or_else(|| no_such_entry(key))
+}
+
+/// The ordinary version of an entry, or else the gray version with this name. It checks no permission.
+pub(super) fn find_version(
+    node: &dyn AdminNode,
+    key: &ConfigKey,
+    gray_name: &str,
+) -> Result<Arc<ConfigEntry>, ApiError> {
+    let version = node.meta().configs().find((key, gray_name)).cloned();
+    version.ok_or_else(|| match gray_name {
+        "" => no_such_entry(key),
+        _ => gray::no_such_gray(key, gray_name),
+    })
 }
 
 /// The condition of a request with `ifMd5` and `ifAbsent`.
@@ -113,7 +129,13 @@ pub(super) async fn wait_for_permit(
 }
 
 impl ConfigEdit {
-    /// What the edit makes of the `current` entry.
+    /// The version that the edit replaces. A new gray version starts from the ordinary one.
+    pub(super) fn base(&self, node: &dyn AdminNode, key: &ConfigKey) -> Option<Arc<ConfigEntry>> {
+        let name = self.gray.as_ref().map_or("", GrayRule::name);
+        find_version(node, key, name).or_else(|_| find(node, key)).ok()
+    }
+
+    /// What the edit makes of the `current` entry, which is its [`Self::base`].
     pub(super) fn to_entry(
         &self,
         key: &ConfigKey,
@@ -137,19 +159,19 @@ impl ConfigEdit {
             encrypted_data_key: self.data_key.clone().or(data_key),
             ..fresh()
         };
-        record.to_entry(now_ms).map_err(invalid)
+        Ok(record.to_entry(now_ms).map_err(invalid)?.with_gray(self.gray.clone()))
     }
 }
 
 impl ConfigEditor<'_> {
-    /// Creates an entry or replaces its content.
+    /// Creates an entry or a gray version, or replaces its content.
     pub(super) async fn put(
         &self,
         key: &ConfigKey,
         edit: ConfigEdit,
     ) -> Result<StoredEdit, ApiError> {
         self.rights.check_write(key)?;
-        let current = find(self.node, key).ok();
+        let current = edit.base(self.node, key);
         let entry = Arc::new(edit.to_entry(key, current.as_deref(), self.node.wall_ms())?);
         // This node may not have the latest attributes.
         let kept = KeptAttributes {
@@ -164,12 +186,12 @@ impl ConfigEditor<'_> {
             _ => CHANGED,
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
-        let conflict = format!("configuration entry {key} {conflict}");
+        let conflict = format!("configuration entry {entry} {conflict}");
         let is_changed = self.commit(put, kept, &conflict).await? > 0;
         Ok(StoredEdit { entry, is_changed })
     }
 
-    /// Deletes an entry, which must exist, and must have the MD5 if one is given.
+    /// Deletes an entry with its gray versions. It must exist, and must have the MD5 if one is given.
     pub(super) async fn remove(&self, key: &ConfigKey, md5: Option<&str>) -> Result<(), ApiError> {
         self.rights.check_write(key)?;
         let command = match md5.map(|it| it.to_ascii_lowercase().into()) {

@@ -397,7 +397,11 @@ impl FakeCore {
 
     fn listeners_from(&self, skipped: usize) -> ListenerList {
         let slice = self.listeners.iter().skip(skipped).take(limits::CONSOLE_REGISTRATIONS_MAX);
-        ListenerList { count: self.listeners.len(), listeners: slice.cloned().collect() }
+        ListenerList {
+            count: self.listeners.len(),
+            listeners: slice.cloned().collect(),
+            ..ListenerList::default()
+        }
     }
 
     /// Each datum changes once a second.
@@ -577,8 +581,12 @@ impl AdminNode for Rc<FakeNode> {
             .filter(|it| query.below.is_none_or(|id| it.id < id))
             .skip(query.skip)
             .take(query.limit);
-        let versions = page.map(ConfigVersion::summary).collect();
-        Box::pin(std::future::ready(Ok(VersionPage { total, versions })))
+        let versions: Vec<_> = page.map(ConfigVersion::summary).collect();
+        let may_lack_later = query.checks_gaps
+            && versions.first().zip(query.below).is_some_and(|(first, below)| {
+                (first.id..below).any(|id| all.iter().all(|it| it.id != id))
+            });
+        Box::pin(std::future::ready(Ok(VersionPage { total, versions, may_lack_later })))
     }
 
     fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
 use rollcall_core::meta::UPGRADE_PROTOCOL;
-use rollcall_core::meta::config_store::CONFIG_PROTOCOL;
+use rollcall_core::meta::config_store::{CONFIG_PROTOCOL, RECORD_PROTOCOL};
 use rollcall_io::file::check_regular_file;
 use serde::de::DeserializeOwned;
 
@@ -37,6 +38,8 @@ pub(crate) struct DatabaseSpec {
     pub(crate) format_with_configs: u32,
     /// The version for upgraded settings.
     pub(crate) upgraded_format: u32,
+    /// The version once configuration entries are stored as records.
+    pub(crate) record_format: u32,
     /// The oldest format version that this build reads.
     pub(crate) oldest_format: u32,
     /// The size of the page cache.
@@ -111,7 +114,8 @@ impl DatabaseSpec {
         match protocol {
             ..CONFIG_PROTOCOL => self.format,
             CONFIG_PROTOCOL..UPGRADE_PROTOCOL => self.format_with_configs,
-            UPGRADE_PROTOCOL.. => self.upgraded_format,
+            UPGRADE_PROTOCOL..RECORD_PROTOCOL => self.upgraded_format,
+            RECORD_PROTOCOL.. => self.record_format,
         }
     }
 
@@ -182,11 +186,11 @@ impl DatabaseSpec {
             .map_err(|error| self.classify_error(path, error))?;
         let format = format.and_then(|bytes| bytes.try_into().ok());
         match format.map(u32::from_le_bytes) {
-            Some(format) if (self.oldest_format..=self.upgraded_format).contains(&format) => {
+            Some(format) if (self.oldest_format..=self.record_format).contains(&format) => {
                 Ok(format)
             }
             Some(found) => {
-                Err(OpenError::Format { path: path.to_owned(), found, known: self.upgraded_format })
+                Err(OpenError::Format { path: path.to_owned(), found, known: self.record_format })
             }
             None => Err(self.damaged(path, "the format number is missing")),
         }
@@ -200,6 +204,17 @@ pub(crate) fn begin_write(database: &Database) -> Result<WriteTransaction, redb:
     let mut write = database.begin_write()?;
     write.set_two_phase_commit(true);
     Ok(write)
+}
+
+/// Checks with a temporary file at `path` that the disk takes this many bytes, and syncs them.
+pub(crate) fn probe_disk(path: &Path, bytes: usize) -> io::Result<()> {
+    let written = File::create(path).and_then(|mut file| {
+        io::copy(&mut io::repeat(1).take(bytes as u64), &mut file)?;
+        file.sync_data()
+    });
+    // The next probe overwrites a file that is left.
+    let _ = fs::remove_file(path);
+    written
 }
 
 /// Records the file's format version.

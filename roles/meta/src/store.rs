@@ -5,19 +5,22 @@
 //! resulting state replaces both. Configuration entries are in neither, but in their own table, and so are their earlier versions.
 
 mod config_store;
+mod failure;
 mod history;
 
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config_store::{ConfigStore, ConfigVersion};
+use rollcall_core::meta::config_store::{ConfigStore, ConfigVersion, EntryLayout};
 use rollcall_core::meta::{MetaCommand, MetaState};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
     set_format,
 };
+use failure::WriteFailure;
+use history::HistoryUpdate;
 
 pub use history::{HistoryReader, HistoryRetention, VersionBytes};
 pub use redb::Error as HistoryError;
@@ -30,6 +33,7 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     // The same layout. An earlier release must not run on the data of a cluster that it cannot join.
     format_with_configs: 3,
     upgraded_format: 4,
+    record_format: 5,
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,
@@ -56,8 +60,10 @@ const LOG_COMMANDS_MAX: u64 = 4_096;
 #[derive(Debug)]
 pub struct SettingsStore {
     path: PathBuf,
-    /// `None` after a failure, until the next write reopens the file.
+    /// `None` after a failure, until the next use reopens the file.
     database: Option<Database>,
+    /// Set from a failed write until the next one succeeds. The failed one may or may not be in the file.
+    failure: Option<WriteFailure>,
     next: u64,
     log_bytes: usize,
     state_bytes: usize,
@@ -93,6 +99,7 @@ impl SettingsStore {
         let mut store = Self {
             path,
             database: None,
+            failure: None,
             next: 0,
             log_bytes: 0,
             state_bytes: 0,
@@ -106,13 +113,12 @@ impl SettingsStore {
         };
         let state = store.load(&database, format)?;
         store.had_settings = state != MetaState::default();
-        store.database = if format >= SPEC.format {
-            Some(database)
-        } else {
+        store.database = Some(database);
+        if format < SPEC.format {
             // Startup needs no free space: if the upgrade fails, the next command retries it and
             // reports the error.
-            store.write_state(database, &state).ok()
-        };
+            let _ = store.write_changes(None, &state);
+        }
         Ok((store, state))
     }
 
@@ -132,11 +138,9 @@ impl SettingsStore {
     }
 
     /// A view of the history, or `None` before it begins. It must not be held across a write.
-    pub fn history(&self) -> Result<Option<HistoryReader>, redb::Error> {
-        match &self.database {
-            Some(database) => HistoryReader::open(database, self.configs.cursor()),
-            None => Err(redb::Error::PreviousIo),
-        }
+    pub fn history(&mut self) -> Result<Option<HistoryReader>, redb::Error> {
+        let database = self.take_database()?;
+        HistoryReader::open(self.database.insert(database), self.configs.cursor())
     }
 
     /// Adds the versions that a peer has sent of this history, and deletes those beyond `retention`.
@@ -146,15 +150,37 @@ impl SettingsStore {
         versions: impl IntoIterator<Item = ConfigVersion>,
         retention: HistoryRetention,
     ) -> Result<(), redb::Error> {
-        let cursor = self.configs.cursor().filter(|it| it.history == history);
-        let database = self.database.take().ok_or(redb::Error::PreviousIo)?;
-        let write = begin_write(&database)?;
-        if cursor.is_some() && history::write(&write, cursor, versions, retention)? {
-            write.commit()?;
-        } else {
-            write.abort()?;
+        let Some(cursor) = self.configs.cursor().filter(|it| it.history == history) else {
+            return Ok(());
+        };
+        self.attempt(0, |_, database| {
+            let write = begin_write(database)?;
+            let update = HistoryUpdate { cursor: Some(cursor), shared: &|_| 0, retention };
+            if history::write(&write, update, versions)? {
+                write.commit()?;
+            } else {
+                write.abort()?;
+            }
+            Ok(())
+        })
+    }
+
+    fn take_database(&mut self) -> Result<Database, redb::Error> {
+        self.database.take().map_or_else(|| SPEC.reopen(&self.path), Ok)
+    }
+
+    /// Runs a write of about this many bytes. A failure closes the file, which redb requires.
+    fn attempt(
+        &mut self,
+        bytes: usize,
+        write: impl FnOnce(&mut Self, &Database) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        if let Some(failure) = self.failure {
+            failure.check_disk(&self.path, bytes)?;
         }
-        self.database = Some(database);
+        let written = self.take_database().and_then(|it| write(self, &it).map(|()| it));
+        let written = written.inspect_err(|_| WriteFailure::record(&mut self.failure, bytes));
+        self.database = Some(written?);
         Ok(())
     }
 
@@ -168,12 +194,7 @@ impl SettingsStore {
             self.back_up_former_cluster()?;
         }
         self.cluster = cluster;
-        let database = match self.database.take() {
-            Some(database) => Ok(database),
-            None => self.reopen(),
-        };
-        let written = database.and_then(|database| self.write_state(database, state));
-        self.finish_write(written)
+        self.write_changes(None, state)
     }
 
     /// Stores the state of a cluster. If `commands` lead to it from the stored state, only they are
@@ -185,7 +206,7 @@ impl SettingsStore {
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
         match commands.filter(|_| self.cluster == Some(cluster)) {
-            Some(commands) => self.record_all(commands, after),
+            Some(commands) => self.write_changes(Some(commands), after),
             None => self.replace(after, Some(cluster)),
         }
     }
@@ -234,20 +255,16 @@ impl SettingsStore {
         self.next = stored.commands.last().map_or(0, |(index, _)| index + 1);
         self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
         self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
-        self.configs = stored.configs;
+        let has_records = format >= SPEC.record_format;
+        let layout = if has_records { EntryLayout::Record } else { EntryLayout::Legacy };
+        self.configs = stored.configs.with_layout(layout);
         Ok(state.with_configs(self.configs.clone()))
-    }
-
-    /// Opens the file after a failed write, which may or may not be in it.
-    fn reopen(&mut self) -> Result<Database, redb::Error> {
-        let database = SPEC.reopen(&self.path)?;
-        self.configs = config_store::read(&database)?;
-        Ok(database)
     }
 
     fn format_of(&self, state: &MetaState) -> u32 {
         match self.cluster {
             Some(_) => SPEC.format_for(state.protocol()),
+            None if state.uses_records() => SPEC.record_format,
             None if state.needs_upgrade() => SPEC.upgraded_format,
             None => SPEC.format,
         }
@@ -257,16 +274,18 @@ impl SettingsStore {
     fn write_configs(
         &mut self,
         write: &WriteTransaction,
+        stored: &ConfigStore,
         state: &MetaState,
     ) -> Result<(), redb::Error> {
         let versions = std::mem::take(&mut self.staged);
         set_format(write, self.format_of(state))?;
         if let Some(retention) = self.retention
-            && (!versions.is_empty() || self.configs.cursor() != state.configs().cursor())
+            && (!versions.is_empty() || stored.cursor() != state.configs().cursor())
         {
-            history::write(write, state.configs().cursor(), versions, retention)?;
+            let (cursor, shared) = (state.configs().cursor(), &|it| state.shared_history(it));
+            history::write(write, HistoryUpdate { cursor, shared, retention }, versions)?;
         }
-        config_store::write(write, &self.configs, state.configs())
+        config_store::write(write, stored, state.configs())
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -275,44 +294,38 @@ impl SettingsStore {
         command: &MetaCommand,
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
-        self.record_all(std::slice::from_ref(command), after)
+        self.write_changes(Some(std::slice::from_ref(command)), after)
     }
 
-    fn record_all(
+    /// Writes the commands that lead to `after`, or else that whole state.
+    fn write_changes(
         &mut self,
-        commands: &[MetaCommand],
+        commands: Option<&[MetaCommand]>,
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
-        let written = match self.database.take() {
-            Some(database) => self.write(database, commands, after),
-            // The failed command may or may not be in the file, so write the whole state.
-            None => self.reopen().and_then(|database| self.write_state(database, after)),
-        };
-        self.finish_write(written)
-    }
-
-    fn finish_write(
-        &mut self,
-        written: Result<Database, redb::Error>,
-    ) -> Result<(), SettingsWriteError> {
-        match written {
-            Ok(database) => {
-                self.database = Some(database);
-                Ok(())
-            }
-            Err(error) => Err(SettingsWriteError(format!(
+        let commands = commands.filter(|_| self.failure.is_none());
+        let bytes = self.state_bytes + config_store::changed_bytes(&self.configs, after.configs());
+        let written = self.attempt(bytes, |store, database| match commands {
+            Some(commands) => store.write(database, commands, after),
+            None => store.write_state(database, after),
+        });
+        self.staged.clear();
+        written.map_err(|error| {
+            SettingsWriteError(format!(
                 "the change was not applied because it cannot be saved: {}: {error}",
                 self.path.display()
-            ))),
-        }
+            ))
+        })?;
+        self.failure = None;
+        Ok(())
     }
 
     fn write(
         &mut self,
-        database: Database,
+        database: &Database,
         commands: &[MetaCommand],
         after: &MetaState,
-    ) -> Result<Database, redb::Error> {
+    ) -> Result<(), redb::Error> {
         let logged = commands.iter().filter(|command| command.protocol() == 1);
         let encoded: Vec<_> = logged.map(encode).collect();
         let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
@@ -327,27 +340,27 @@ impl SettingsStore {
         {
             return self.write_state(database, after);
         }
-        let write = begin_write(&database)?;
+        let write = begin_write(database)?;
         let mut log = write.open_table(COMMANDS)?;
         for (index, bytes) in (self.next..).zip(&encoded) {
             log.insert(index, bytes.as_slice())?;
         }
         drop(log);
-        self.write_configs(&write, after)?;
+        self.write_configs(&write, &self.configs.clone(), after)?;
         write.commit()?;
         self.configs = after.configs().clone();
         (self.next, self.log_bytes) = (next, log_bytes);
-        Ok(database)
+        Ok(())
     }
 
-    fn write_state(
-        &mut self,
-        database: Database,
-        state: &MetaState,
-    ) -> Result<Database, redb::Error> {
+    fn write_state(&mut self, database: &Database, state: &MetaState) -> Result<(), redb::Error> {
+        let stored = match self.failure {
+            Some(_) => config_store::read(database)?,
+            None => self.configs.clone(),
+        };
         let bytes = encode(state);
-        let write = begin_write(&database)?;
-        self.write_configs(&write, state)?;
+        let write = begin_write(database)?;
+        self.write_configs(&write, &stored, state)?;
         let mut metadata = write.open_table(METADATA)?;
         metadata.insert(STATE_KEY, &*bytes)?;
         match self.cluster {
@@ -361,7 +374,7 @@ impl SettingsStore {
         self.configs = state.configs().clone();
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
         self.is_log_upgraded = self.format_of(state) >= SPEC.upgraded_format;
-        Ok(database)
+        Ok(())
     }
 }
 

@@ -34,6 +34,7 @@ use rollcall_base::messages::PollMessage;
 use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::gateway::{Protocol, Refusal};
 use rollcall_core::machine::{Instant, Now};
+use rollcall_core::meta::config_store::GrayClient;
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::traffic::ClientTraffic;
@@ -255,7 +256,14 @@ impl grpc::GrpcService for Nacos {
         self.gateway.update(|table| table.mark_active(connection.id()));
         let decoded = NacosStreamMessage::decode(message);
         match decoded {
-            Ok(NacosStreamMessage::Setup { app, client_version, labels, wants_abilities }) => {
+            Ok(NacosStreamMessage::Setup {
+                app,
+                client_version,
+                labels,
+                client_ip,
+                gray_tag,
+                wants_abilities,
+            }) => {
                 let is_first = connection.app_permit.borrow().is_none();
                 if !self.admit(connection, &app) {
                     return;
@@ -272,6 +280,11 @@ impl grpc::GrpcService for Nacos {
                     connection: Some(self.gateway.table().name_of(connection.id()).into()),
                 };
                 connection.client_info.replace(client_info);
+                connection.gray.replace(GrayClient::new(
+                    connection.peer.ip(),
+                    &client_ip,
+                    &gray_tag,
+                ));
                 self.gateway.update_untimed(|table| table.set_app(connection.id(), &app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);

@@ -3,6 +3,7 @@
 //! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
 mod backup;
+mod config_gray;
 mod config_store;
 mod flags;
 mod groups;
@@ -31,6 +32,7 @@ use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
 pub use backup::BackupArgs;
+pub use config_gray::{GrayArgs, GrayCommand, GrayStartArgs};
 pub use config_store::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,

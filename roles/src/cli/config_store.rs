@@ -1,8 +1,10 @@
 //! `rollcall config`: reads, changes and lists configuration entries through the admin API.
 
 mod export;
+mod gray;
 mod history;
 mod import;
+mod listeners;
 pub(super) mod upload;
 
 use std::fs::File;
@@ -10,11 +12,13 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
 use rollcall_admin::config_store::content::request_json;
+use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
 use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
+use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE};
+use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
 use rollcall_io::clock::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -66,7 +70,9 @@ impl ConfigsCommand {
     /// The addresses of the nodes to contact.
     pub fn http(&self) -> &[String] {
         match self {
-            Self::Get { entry, .. } | Self::Delete { entry } => &entry.admin.http,
+            Self::Get { entry, .. } | Self::Delete { entry } | Self::Listeners { entry, .. } => {
+                &entry.admin.http
+            }
             Self::Set(args) => &args.entry.admin.http,
             Self::List(args) => &args.admin.http,
             Self::Import(args) => &args.admin.http,
@@ -74,6 +80,7 @@ impl ConfigsCommand {
             Self::History(args) => &args.admin.http,
             Self::Diff(args) => &args.entry.admin.http,
             Self::Rollback(args) => &args.entry.admin.http,
+            Self::Gray(command) => command.http(),
         }
     }
 
@@ -88,7 +95,7 @@ impl ConfigsCommand {
                     false => Output::document(content),
                 })
             }
-            Self::Set(args) => set(client, args),
+            Self::Set(args) => set(client, args, None),
             Self::Delete { entry } => {
                 let key = entry.key()?;
                 client.confirmed(&request(client, "POST", "/api/config/delete", &key, "")?)?;
@@ -100,6 +107,8 @@ impl ConfigsCommand {
             Self::History(args) => history::list(client, args),
             Self::Diff(args) => history::diff(client, args),
             Self::Rollback(args) => history::roll_back(client, args),
+            Self::Listeners { entry, json } => listeners::list(client, &entry.key()?, *json),
+            Self::Gray(command) => command.run(client),
         }
     }
 }
@@ -130,11 +139,15 @@ fn request(
             let wanted = ScopedName::entry(key.data_id(), key.namespace(), key.group());
             Err(StatusError::Refused(why + &client.near_entries(&wanted)))
         }
+        Some(why) if response.status == 404 && why.starts_with(NO_SUCH_GRAY) => {
+            Err(StatusError::Refused(why))
+        }
         _ => response.accept(client, &path),
     }
 }
 
-fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
+/// Stores the ordinary version of an entry, or else the gray version with this rule.
+fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Result<Output, Error> {
     let key = args.entry.key()?;
     let kind = args.kind.as_deref().map(record::known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
@@ -155,22 +168,37 @@ fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
             "Rollcall does not encrypt cipher-* entries; the content is stored as it is, and new content has no data key",
         );
     }
+    size_warning(&content).iter().for_each(|it| warn(it));
     let mut body = json!({
         "content": content, "type": kind, "app": args.app, "description": args.description,
         "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
     });
     // An earlier release refuses these fields even if they are null.
-    for (name, value) in [("tags", &args.tags), ("encryptedDataKey", &args.encrypted_data_key)] {
+    for (name, value) in [
+        ("tags", args.tags.as_deref()),
+        ("encryptedDataKey", args.encrypted_data_key.as_deref()),
+        ("betaIps", rule.and_then(GrayRule::beta_addresses)),
+        ("grayTag", rule.and_then(GrayRule::selected_tag)),
+    ] {
         if let Some(value) = value {
-            body[name] = value.as_str().into();
+            body[name] = value.into();
         }
     }
     let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
     let ParsedChange { md5, changed } = client.data(client.confirmed(&response)?)?;
+    let name = version_name(&key, rule.map_or("", GrayRule::name));
     Ok(Output::line(match changed {
-        true => format!("Stored {key} with MD5 {md5}"),
-        false => format!("{key} is unchanged, with MD5 {md5}"),
+        true => format!("Stored {name} with MD5 {md5}"),
+        false => format!("{name} is unchanged, with MD5 {md5}"),
     }))
+}
+
+/// How output names an entry, or one of its gray versions.
+fn version_name(key: &impl std::fmt::Display, gray_name: &str) -> String {
+    match gray_name {
+        "" => key.to_string(),
+        name => format!("{key} (gray version {name})"),
+    }
 }
 
 /// Whether an argument names a file that exists, or has the form of a path to a configuration file.

@@ -185,10 +185,10 @@ impl AdminSettings {
         self.cores.broadcast(|| {
             ToCore::Replace(Box::new(state.clone().with_configs(ConfigStore::default())))
         });
-        self.state.replace(state);
+        let former = self.state.replace(state).configs().cursor();
         self.send_configs(None, |_, _| false);
         self.unsaved.replace(None);
-        self.history.on_replaced();
+        self.history.on_replaced(former.map_or(0, |it| self.state().shared_history(it.history)));
         self.keys_version.update(|version| version + 1);
     }
 
@@ -360,6 +360,7 @@ impl AdminSettings {
                 requested != self.state().is_shutdown_requested()
             }
             MetaCommand::Upgrade(_) => !self.state().is_upgraded(),
+            MetaCommand::UseRecords(_) => !self.state().uses_records(),
             // The others raise a version.
             _ => true,
         });

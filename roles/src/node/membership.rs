@@ -3,6 +3,7 @@
 mod actions;
 mod change_signal;
 mod client_balance;
+mod config_store_support;
 mod config_store_sync;
 mod downtime;
 mod exits;

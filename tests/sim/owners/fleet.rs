@@ -14,6 +14,7 @@ mod lists;
 mod persistent;
 mod provider;
 mod python;
+mod releases;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ use settings::SettingsWriter;
 
 pub(crate) use drills::run_drills;
 pub(super) use gateway::{GatewayInput, GatewaySockets, SimGateway};
-pub(super) use settings::config_key;
+pub(super) use releases::config_key;
 
 const SERVICES: usize = 3;
 /// The application whose instance an operator takes offline and back.

@@ -1,11 +1,12 @@
 //! A client's request to listen to configuration entries, checked against the guard.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use crate::auth::Permission;
 use crate::gateway::{Caller, ConfigGrant, Guard, Refusal, RefusalKind};
 use crate::limits;
-use crate::meta::config_store::{ConfigKey, ConfigStore};
+use crate::meta::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
 use crate::protocol::nacos::config_store::{ConfigName, ListenedConfig};
 
 use super::{DEFAULT_ALIASES, key_in};
@@ -108,6 +109,7 @@ pub(super) struct RequestedListen {
 pub struct ListenRequest {
     pub(super) grant: ConfigGrant,
     pub(super) peer: SocketAddr,
+    pub(super) client: GrayClient,
     pub(super) listens: Vec<RequestedListen>,
     /// Why the client will not be notified of some of the entries.
     pub partial_refusal: Option<Refusal>,
@@ -119,6 +121,7 @@ impl ListenRequest {
     /// missing permission is not reported.
     pub fn new(
         caller: &Caller,
+        client: &GrayClient,
         listened: &[ListenedConfig],
         guard: &Guard,
         store: &ConfigStore,
@@ -139,14 +142,17 @@ impl ListenRequest {
             let checked = guard.check_config(&grant, Permission::ReadConfig, &key.key);
             listens.push(RequestedListen {
                 is_allowed: checked.is_ok(),
-                is_current: normalized(md5) == md5_of(store, &key.key),
+                is_current: normalized(md5) == md5_for(client, store.versions(&key.key)),
                 key,
             });
             partial_refusal = partial_refusal.or(checked.err().filter(|_| store.is_used()));
         }
         match partial_refusal {
             Some(refusal) if !listens.iter().any(|it| it.is_allowed) => Err(refusal),
-            partial_refusal => Ok(Self { grant, peer: caller.peer, listens, partial_refusal }),
+            partial_refusal => {
+                let (peer, client) = (caller.peer, client.clone());
+                Ok(Self { grant, peer, client, listens, partial_refusal })
+            }
         }
     }
 
@@ -158,9 +164,12 @@ impl ListenRequest {
     }
 }
 
-/// The MD5 of an entry. It is empty if the entry is missing or empty.
-pub(super) fn md5_of<'a>(store: &'a ConfigStore, key: &ConfigKey) -> &'a str {
-    store.get(key).map_or("", |entry| normalized(entry.md5()))
+/// The MD5 of a client's version of an entry. It is empty if that is missing or empty.
+pub(super) fn md5_for<'a>(
+    client: &GrayClient,
+    versions: impl IntoIterator<Item = &'a Arc<ConfigEntry>>,
+) -> &'a str {
+    client.choose(versions).map_or("", |entry| normalized(entry.md5()))
 }
 
 pub(super) fn normalized(md5: &str) -> &str {

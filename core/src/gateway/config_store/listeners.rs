@@ -22,12 +22,12 @@ use crate::auth::Permission;
 use crate::gateway::{ConfigGrant, Guard, Principal, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
-use crate::meta::config_store::{ConfigKey, ConfigStore};
-use crate::model::listeners::{ListenerList, ListenerRow, ListenerState};
+use crate::meta::config_store::{ConfigEntry, ConfigKey, ConfigStore, GrayClient};
+use crate::model::listeners::{GrayListeners, ListenerList, ListenerRow, ListenerState};
 use crate::model::names::{ConnectId, Name};
 use crate::protocol::nacos::config_store::ConfigName;
 
-use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, normalized, too_many_for_client};
+use super::listen::{ListenKey, ListenRequest, Spelling, md5_for, normalized, too_many_for_client};
 
 /// A client that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,8 @@ pub struct Notification {
 /// An entry that has listeners. It need not exist.
 #[derive(Debug)]
 struct Topic {
-    md5: Box<str>,
+    /// Its versions as of the last write, from which each listener chooses.
+    versions: Box<[Arc<ConfigEntry>]>,
     /// The number of its latest change, unique among all topics.
     change: u64,
     /// Each listener, with its spelling of the namespace.
@@ -87,15 +88,26 @@ struct SentNotification {
     is_read: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Listener {
-    peer: Option<SocketAddr>,
+    peer: SocketAddr,
+    client: GrayClient,
     listens: BTreeMap<ListenKey, Listen>,
     due: BTreeSet<ListenKey>,
     sent: BTreeMap<u64, SentNotification>,
 }
 
 impl Listener {
+    fn new(request: &ListenRequest) -> Self {
+        Self {
+            peer: request.peer,
+            client: request.client.clone(),
+            listens: BTreeMap::new(),
+            due: BTreeSet::new(),
+            sent: BTreeMap::new(),
+        }
+    }
+
     /// Forgets the notifications of one listen. Returns the one in flight, with its number.
     fn settle(&mut self, key: &ListenKey) -> Option<(u64, SentNotification)> {
         self.due.remove(key);
@@ -174,9 +186,10 @@ impl ConfigListeners {
         let rows = slice.filter_map(|&(id, spelling)| {
             let key = ListenKey { key: key.clone(), spelling };
             let listener = self.listeners.get(&id)?;
-            let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
+            let (listen, peer) = (listener.listens.get(&key)?, listener.peer);
             let sent = listen.sent.and_then(|number| listener.sent.get(&number));
             let is_in_flight = sent.is_some_and(|it| !it.is_acknowledged);
+            let version = listener.client.choose(&topic.versions);
             let mut row = ListenerRow {
                 address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
                 is_long_poll: matches!(id, ListenerId::Poll(_)),
@@ -188,13 +201,34 @@ impl ConfigListeners {
                 app: Name::new(),
                 client: Name::new(),
                 node: Name::new(),
+                gray: version.map_or("", |it| it.gray_name()).into(),
+                beta_address: listener.client.address.to_string().into(),
+                tag: listener.client.tag.clone(),
             };
             if let ListenerId::Stream(id) = id {
                 describe(id, &mut row);
             }
             Some(row)
         });
-        ListenerList { count: topic.listeners.len(), listeners: rows.collect() }
+        // The counts of all slices are added up.
+        let gray = if skipped == 0 { self.count_gray(topic) } else { GrayListeners::default() };
+        ListenerList { count: topic.listeners.len(), listeners: rows.collect(), gray }
+    }
+
+    fn count_gray(&self, topic: &Topic) -> GrayListeners {
+        let mut counts = GrayListeners::default();
+        if topic.versions.iter().all(|it| it.gray().is_none()) {
+            return counts;
+        }
+        for listener in topic.listeners.iter().filter_map(|(id, _)| self.listeners.get(id)) {
+            if let Some(rule) = listener.client.choose(&topic.versions).and_then(|it| it.gray()) {
+                counts.add(rule.name(), 1);
+                if rule.beta_addresses().is_some() {
+                    counts.beta_addresses.insert(listener.client.address.to_string().into());
+                }
+            }
+        }
+        counts
     }
 
     /// Records whether other nodes may have newer entries.
@@ -237,8 +271,9 @@ impl ConfigListeners {
             return Ok(());
         }
         self.check_room(id, request)?;
-        let listener = self.listeners.entry(id).or_default();
-        listener.peer = Some(request.peer);
+        let listener = self.listeners.entry(id).or_insert_with(|| Listener::new(request));
+        // A request can precede the setup of its connection.
+        listener.client.clone_from(&request.client);
         for requested in &request.listens {
             let mut key = requested.key.clone();
             let entry = self.topics.entry(key.key);
@@ -247,7 +282,7 @@ impl ConfigListeners {
             let topic = entry.or_insert_with(|| {
                 self.last_change += 1;
                 Topic {
-                    md5: md5_of(store, &key.key).into(),
+                    versions: store.versions(&key.key).cloned().collect(),
                     change: self.last_change,
                     listeners: BTreeSet::new(),
                 }
@@ -305,8 +340,7 @@ impl ConfigListeners {
     /// Removes a listener.
     pub fn close(&mut self, id: ListenerId) {
         self.ready.remove(&id);
-        let listener = self.listeners.remove(&id).unwrap_or_default();
-        for key in listener.listens.into_keys() {
+        for key in self.listeners.remove(&id).into_iter().flat_map(|it| it.listens.into_keys()) {
             self.leave_topic(id, key);
         }
     }
@@ -321,17 +355,25 @@ impl ConfigListeners {
         }
     }
 
-    /// Handles a write that may have changed an entry.
+    /// Handles a write that may have changed an entry. Only the listeners whose content differs are notified.
     pub fn on_change(&mut self, key: &ConfigKey, store: &ConfigStore) {
-        let md5 = md5_of(store, key);
-        let Some(topic) = self.topics.get_mut(key).filter(|it| *it.md5 != *md5) else {
+        let Some(topic) = self.topics.get_mut(key) else {
             return;
         };
-        self.last_change += 1;
-        (topic.md5, topic.change) = (md5.into(), self.last_change);
+        let before = std::mem::replace(&mut topic.versions, store.versions(key).cloned().collect());
+        let mut is_numbered = false;
         for &(id, spelling) in &topic.listeners {
-            let key = ListenKey { key: key.clone(), spelling };
-            if self.listeners.get_mut(&id).is_some_and(|it| it.on_change(key)) {
+            let Some(listener) = self.listeners.get_mut(&id) else {
+                continue;
+            };
+            if md5_for(&listener.client, &before) == md5_for(&listener.client, &topic.versions) {
+                continue;
+            }
+            if !std::mem::replace(&mut is_numbered, true) {
+                self.last_change += 1;
+                topic.change = self.last_change;
+            }
+            if listener.on_change(ListenKey { key: key.clone(), spelling }) {
                 self.ready.insert(id);
             }
         }
@@ -341,7 +383,9 @@ impl ConfigListeners {
     pub fn on_replaced(&mut self, store: &ConfigStore) {
         let topics = self.topics.iter();
         let changed: Vec<_> = topics
-            .filter(|(key, topic)| *topic.md5 != *md5_of(store, key))
+            .filter(|(key, topic)| {
+                !topic.versions.iter().map(Arc::as_ptr).eq(store.versions(key).map(Arc::as_ptr))
+            })
             .map(|(key, _)| key.clone())
             .collect();
         changed.iter().for_each(|key| self.on_change(key, store));
@@ -397,7 +441,8 @@ impl ConfigListeners {
     pub fn on_read(&mut self, id: ListenerId, name: &ConfigName, md5: &str, store: &ConfigStore) {
         if let Some(listener) = self.listeners.get_mut(&id).filter(|it| !it.sent.is_empty())
             && let Ok(key) = ListenKey::of(store, name)
-            && let Some(topic) = self.topics.get(&key.key).filter(|it| *it.md5 == *normalized(md5))
+            && let Some(topic) = self.topics.get(&key.key)
+            && md5_for(&listener.client, &topic.versions) == normalized(md5)
             && let Some(sent) = listener.sent.get_mut(&topic.number_for(&key))
         {
             sent.is_read = true;

@@ -3,7 +3,8 @@
 //! Link protocols 1 to 3 know only the fields of the state. The first is an option, so they begin
 //! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
 //! that store, which makes an earlier release fail at once. An upgraded state begins with the byte 3,
-//! the store, the end of its history and the incomplete commands.
+//! the store, the end of its history and the incomplete commands. With the byte 4 instead, its entries
+//! can be records.
 
 use std::fmt;
 
@@ -11,13 +12,14 @@ use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{ClusterState, Uploads};
-use crate::meta::config_store::{CONFIG_PROTOCOL, ConfigStore};
+use crate::meta::config_store::{CONFIG_PROTOCOL, ConfigStore, EntryLayout, RECORD_PROTOCOL};
 use crate::meta::{MetaState, UPGRADE_PROTOCOL};
 
 const NONE: u8 = 0;
 const SOME: u8 = 1;
 const WITH_CONFIGS: u8 = 2;
 const UPGRADED: u8 = 3;
+const WITH_RECORDS: u8 = 4;
 /// The marker, the store, what an upgrade adds, the two parts of the option, and the other fields.
 const PARTS_MAX: usize = 6;
 
@@ -31,6 +33,7 @@ impl ClusterState {
 /// The first link protocol that can decode a state with this beginning.
 pub(super) fn protocol_of(encoded: &[u8]) -> u8 {
     match encoded.first() {
+        Some(&WITH_RECORDS) => RECORD_PROTOCOL,
         Some(&UPGRADED) => UPGRADE_PROTOCOL,
         Some(&WITH_CONFIGS) => CONFIG_PROTOCOL,
         _ => 1,
@@ -54,7 +57,8 @@ impl Serialize for WithStore<'_> {
         ) = self;
         let fields = (parameters, version, nodes, slots, ended, settings);
         if let Some(cursor) = store.cursor() {
-            (UPGRADED, store, (cursor, uploads), fields).serialize(serializer)
+            let marker = if settings.uses_records() { WITH_RECORDS } else { UPGRADED };
+            (marker, store, (cursor, uploads), fields).serialize(serializer)
         } else if settings.configs().is_used() {
             (WITH_CONFIGS, store, fields).serialize(serializer)
         } else {
@@ -81,9 +85,12 @@ impl<'de> Visitor<'de> for StateVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClusterState, A::Error> {
         let (mut tag, mut configs): (u8, _) = (next(&mut parts)?, ConfigStore::default());
         let mut uploads = Uploads::default();
-        if tag == WITH_CONFIGS || tag == UPGRADED {
+        if matches!(tag, WITH_CONFIGS | UPGRADED | WITH_RECORDS) {
             configs = next(&mut parts)?;
-            if tag == UPGRADED {
+            if tag == WITH_RECORDS {
+                configs = configs.with_layout(EntryLayout::Record);
+            }
+            if tag != WITH_CONFIGS {
                 let (cursor, incomplete) = next(&mut parts)?;
                 (configs, uploads) = (configs.with_cursor(Some(cursor)), incomplete);
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::ConfigEntry;
+use super::entry::{ConfigEntry, EntryLayout};
 use super::key::ConfigKey;
 use super::refusal::{ConfigPart, ConfigRefusal, MD5_HEX_BYTES};
 use crate::limits;
@@ -26,14 +26,14 @@ pub enum ConfigCondition {
 /// An atomic change of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigCommand {
-    /// Adds or replaces an entry.
+    /// Adds or replaces an entry, or the gray version of the same name. The others stay as they are.
     Put {
         /// The entry.
         entry: Arc<ConfigEntry>,
         /// The condition.
         expected: ConfigCondition,
     },
-    /// Removes an entry, if there is one.
+    /// Removes an entry, if there is one, with its gray versions.
     Remove {
         /// Its key.
         key: ConfigKey,
@@ -51,6 +51,36 @@ pub enum ConfigCommand {
         entries: Vec<Arc<ConfigEntry>>,
         /// Whether they replace existing entries. Otherwise those stay as they are.
         overwrite: bool,
+    },
+    /// Changes a gray version, if there is one. Since link protocol 9.
+    Gray {
+        /// The key of its entry.
+        key: ConfigKey,
+        /// Its name.
+        name: Name,
+        /// The condition.
+        expected: ConfigCondition,
+        /// The change.
+        change: GrayChange,
+    },
+}
+
+/// What happens to a gray version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GrayChange {
+    /// It is removed.
+    Stop,
+    /// A beta gets further addresses. Its time stays that of its content.
+    Widen {
+        /// The addresses, separated by commas.
+        addresses: Name,
+    },
+    /// Its content becomes the ordinary content, and it is removed.
+    Promote {
+        /// The condition for the ordinary version.
+        replaced: ConfigCondition,
+        /// The time, in Unix milliseconds.
+        at_ms: u64,
     },
 }
 
@@ -80,6 +110,13 @@ impl ConfigCondition {
             Self::Md5OrAbsent(text.into())
         } else {
             Self::Absent
+        }
+    }
+
+    fn check_size(&self) -> Result<(), ConfigRefusal> {
+        match self {
+            Self::Md5(md5) | Self::Md5OrAbsent(md5) => ConfigPart::Md5.check(md5.len()),
+            Self::Any | Self::Absent => Ok(()),
         }
     }
 
@@ -117,19 +154,38 @@ impl ConfigCommand {
     /// The keys of the entries that the command may change.
     pub fn keys(&self) -> impl Iterator<Item = &ConfigKey> {
         let removed = match self {
-            Self::Remove { key } | Self::RemoveIf { key, .. } => Some(key),
+            Self::Remove { key } | Self::RemoveIf { key, .. } | Self::Gray { key, .. } => Some(key),
             Self::Put { .. } | Self::PutAll { .. } => None,
         };
         self.entries().iter().map(|it| it.key()).chain(removed)
     }
 
     /// The entries that the command writes.
-    fn entries(&self) -> &[Arc<ConfigEntry>] {
+    pub fn entries(&self) -> &[Arc<ConfigEntry>] {
         match self {
             Self::Put { entry, .. } => std::slice::from_ref(entry),
             Self::PutAll { entries, .. } => entries,
-            Self::Remove { .. } | Self::RemoveIf { .. } => &[],
+            Self::Remove { .. } | Self::RemoveIf { .. } | Self::Gray { .. } => &[],
         }
+    }
+
+    pub(super) fn entries_mut(&mut self) -> &mut [Arc<ConfigEntry>] {
+        match self {
+            Self::Put { entry, .. } => std::slice::from_mut(entry),
+            Self::PutAll { entries, .. } => entries,
+            Self::Remove { .. } | Self::RemoveIf { .. } | Self::Gray { .. } => &mut [],
+        }
+    }
+
+    /// Encodes the entries that the command writes in this layout. Gray versions stay records.
+    pub fn set_layout(&mut self, layout: EntryLayout) {
+        self.entries_mut().iter_mut().for_each(|it| it.set_layout(layout));
+    }
+
+    /// Whether only a store of [records](crate::meta::MetaCommand::UseRecords) can take the command.
+    pub fn needs_records(&self) -> bool {
+        matches!(self, Self::Gray { .. })
+            || self.entries().iter().any(|it| it.layout() == EntryLayout::Record)
     }
 
     /// Whether only [upgraded](crate::meta::MetaCommand::Upgrade) settings can take the command.
@@ -143,6 +199,13 @@ impl ConfigCommand {
             Self::Remove { key } | Self::RemoveIf { key, .. } => {
                 key.bytes() + limits::CONFIG_OVERHEAD_BYTES
             }
+            Self::Gray { key, name, change, .. } => {
+                let addresses = match change {
+                    GrayChange::Widen { addresses } => addresses.len(),
+                    GrayChange::Stop | GrayChange::Promote { .. } => 0,
+                };
+                key.bytes() + name.len() + addresses + limits::CONFIG_OVERHEAD_BYTES
+            }
             Self::Put { .. } | Self::PutAll { .. } => {
                 let bytes = self.entries().iter().map(|it| it.encoded_bytes_max());
                 bytes.sum::<usize>().max(limits::CONFIG_OVERHEAD_BYTES)
@@ -152,13 +215,20 @@ impl ConfigCommand {
 
     /// Checks the limits that do not depend on the store.
     pub fn check_sizes(&self) -> Result<(), ConfigRefusal> {
-        if let Self::RemoveIf { md5, .. }
-        | Self::Put {
-            expected: ConfigCondition::Md5(md5) | ConfigCondition::Md5OrAbsent(md5),
-            ..
-        } = self
-        {
-            ConfigPart::Md5.check(md5.len())?;
+        match self {
+            Self::RemoveIf { md5, .. } => ConfigPart::Md5.check(md5.len())?,
+            Self::Put { expected, .. } => expected.check_size()?,
+            Self::Gray { expected, change, .. } => {
+                expected.check_size()?;
+                match change {
+                    GrayChange::Stop => {}
+                    GrayChange::Widen { addresses } => {
+                        ConfigPart::BetaAddresses.check(addresses.len())?;
+                    }
+                    GrayChange::Promote { replaced, .. } => replaced.check_size()?,
+                }
+            }
+            Self::Remove { .. } | Self::PutAll { .. } => {}
         }
         self.entries().iter().try_for_each(|it| it.check_sizes())?;
         ConfigPart::Command.check(self.encoded_bytes_max())

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::command::ConfigCommand;
-use super::entry::{ConfigEntry, KeptAttributes};
-use super::entry_map::EntryMap;
+use super::command::{ConfigCommand, ConfigCondition, GrayChange};
+use super::entry::{ConfigEntry, EntryLayout, KeptAttributes};
+use super::entry_set::EntrySet;
 use super::key::ConfigKey;
 use super::refusal::ConfigRefusal;
 use crate::limits;
@@ -30,38 +30,70 @@ impl Default for EditRules {
 }
 
 impl EditRules {
-    /// A refusal leaves `map` as it is.
+    /// A refusal leaves `set` as it is.
     pub(super) fn apply(
         self,
-        map: &mut EntryMap,
+        set: &mut EntrySet,
         command: &ConfigCommand,
     ) -> Result<Vec<EditedEntry>, ConfigRefusal> {
         command.check_sizes()?;
         match command {
             ConfigCommand::Put { entry, expected } => {
-                if !expected.is_met_by(map.get(entry.key()).map(Arc::as_ref)) {
-                    return Err(ConfigRefusal::Conflict);
-                }
-                self.put(map, entry).map(Vec::from_iter)
+                check(expected, set.find(entry.id()))?;
+                self.put(set, entry).map(Vec::from_iter)
             }
             ConfigCommand::RemoveIf { key, md5 }
-                if map.get(key).is_none_or(|it| it.md5() != md5.as_str()) =>
+                if set.ordinary.get(key).is_none_or(|it| it.md5() != md5.as_str()) =>
             {
                 Err(ConfigRefusal::Conflict)
             }
             ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
-                let edited =
-                    EditedEntry { key: key.clone(), before: map.get(key).cloned(), after: None };
-                Ok(Vec::from_iter(map.remove(key).then_some(edited)))
+                let versions: Vec<_> = set.versions(key).cloned().collect();
+                Ok(versions.into_iter().map(|it| remove(set, it)).collect())
             }
             ConfigCommand::PutAll { entries, overwrite } => {
-                let (mut after, mut edited) = (map.clone(), Vec::new());
+                let (mut after, mut edited) = (set.clone(), Vec::new());
                 for entry in entries {
-                    if *overwrite || after.get(entry.key()).is_none() {
+                    if *overwrite || after.find(entry.id()).is_none() {
                         edited.extend(self.put(&mut after, entry)?);
                     }
                 }
-                *map = after;
+                *set = after;
+                Ok(edited)
+            }
+            ConfigCommand::Gray { key, name, expected, change } => {
+                let gray = set.find((key, name)).filter(|it| it.gray().is_some());
+                check(expected, gray)?;
+                gray.cloned().map_or(Ok(Vec::new()), |it| self.change_gray(set, it, change))
+            }
+        }
+    }
+
+    fn change_gray(
+        self,
+        set: &mut EntrySet,
+        gray: Arc<ConfigEntry>,
+        change: &GrayChange,
+    ) -> Result<Vec<EditedEntry>, ConfigRefusal> {
+        match change {
+            GrayChange::Stop => Ok(vec![remove(set, gray)]),
+            GrayChange::Widen { addresses } => {
+                let beta = gray.gray().filter(|it| it.beta_addresses().is_some());
+                let rule = beta.ok_or(ConfigRefusal::Conflict)?.widened(addresses)?;
+                let widened = Arc::unwrap_or_clone(gray).with_gray(Some(rule));
+                self.put(set, &Arc::new(widened)).map(Vec::from_iter)
+            }
+            GrayChange::Promote { replaced, at_ms } => {
+                let ordinary = set.ordinary.get(gray.key());
+                check(replaced, ordinary)?;
+                let promoted = gray.promoted(ordinary.map(Arc::as_ref), *at_ms);
+                // A promotion frees more than it takes, so no memory limit applies.
+                let rules = Self::default();
+                // The ordinary version changes last, so that a rollback restores it.
+                let mut after = set.clone();
+                let mut edited = vec![remove(&mut after, gray)];
+                edited.extend(rules.put(&mut after, &Arc::new(promoted))?);
+                *set = after;
                 Ok(edited)
             }
         }
@@ -69,20 +101,20 @@ impl EditRules {
 
     fn put(
         self,
-        map: &mut EntryMap,
+        set: &mut EntrySet,
         entry: &Arc<ConfigEntry>,
     ) -> Result<Option<EditedEntry>, ConfigRefusal> {
         let (key, mut entry) = (entry.key().clone(), Arc::clone(entry));
-        let (before, mut totals) = (map.get(&key).cloned(), map.totals());
+        let (before, mut totals) = (set.find(entry.id()).cloned(), set.totals());
+        entry.set_layout(set.layout);
         if let Some(stored) = &before {
             entry.succeed(stored, self.kept);
             if stored.has_same_value(&entry) {
                 return Ok(None);
             }
             totals.remove(stored);
-        } else if map.len() >= limits::CONFIG_ENTRIES_MAX {
-            let limit = limits::CONFIG_ENTRIES_MAX;
-            return Err(ConfigRefusal::TooManyEntries { limit });
+        } else {
+            check_room_for_new(set, &entry)?;
         }
         totals.add(&entry);
         if totals.content_bytes > limits::CONFIG_TOTAL_BYTES_MAX {
@@ -94,13 +126,44 @@ impl EditRules {
             Some(_) => self.memory_limit,
             None => memory_for_new_entries(self.memory_limit),
         };
-        if totals.memory_bytes > limit.max(map.totals().memory_bytes) {
+        if totals.memory_bytes > limit.max(set.totals().memory_bytes) {
             return Err(ConfigRefusal::OutOfMemory { limit });
         }
-        map.insert(entry);
-        let after = map.get(&key).cloned();
+        set.insert(Arc::clone(&entry));
+        let after = set.find(entry.id()).cloned();
         Ok(Some(EditedEntry { key, before, after }))
     }
+}
+
+fn check(
+    expected: &ConfigCondition,
+    stored: Option<&Arc<ConfigEntry>>,
+) -> Result<(), ConfigRefusal> {
+    expected.is_met_by(stored.map(Arc::as_ref)).then_some(()).ok_or(ConfigRefusal::Conflict)
+}
+
+fn check_room_for_new(set: &EntrySet, entry: &ConfigEntry) -> Result<(), ConfigRefusal> {
+    if set.len() >= limits::CONFIG_ENTRIES_MAX {
+        return Err(ConfigRefusal::TooManyEntries { limit: limits::CONFIG_ENTRIES_MAX });
+    }
+    if entry.gray().is_none() {
+        return Ok(());
+    }
+    // A recovery can lose the command that has prepared the store.
+    if set.layout != EntryLayout::Record {
+        let nodes = "the cluster has not confirmed that yet, retry".to_owned();
+        return Err(ConfigRefusal::GrayNotSupported { nodes });
+    }
+    let limit = limits::CONFIG_GRAY_VERSIONS_MAX;
+    if set.gray.all_of(entry.key()).count() >= limit {
+        return Err(ConfigRefusal::TooManyGrayVersions { limit });
+    }
+    Ok(())
+}
+
+fn remove(set: &mut EntrySet, entry: Arc<ConfigEntry>) -> EditedEntry {
+    set.remove(&entry);
+    EditedEntry { key: entry.key().clone(), before: Some(entry), after: None }
 }
 
 /// The part of the store's memory limit that new entries may fill.

@@ -16,7 +16,7 @@ const CHUNK_ENTRIES_MAX: usize = 512;
 
 type Chunk = Arc<Vec<Arc<ConfigEntry>>>;
 
-/// The entries in key order.
+/// The entries in the order of [`ConfigEntry::id`].
 #[derive(Clone, Default)]
 pub(super) struct EntryMap {
     /// None is empty.
@@ -35,13 +35,13 @@ pub(super) struct Totals {
 
 impl Totals {
     pub(super) fn add(&mut self, entry: &ConfigEntry) {
-        self.content_bytes += entry.content().len();
+        self.content_bytes += entry.content_bytes();
         self.memory_bytes += entry.memory_bytes();
         self.needing_upgrade += usize::from(entry.needs_upgrade());
     }
 
     pub(super) fn remove(&mut self, entry: &ConfigEntry) {
-        self.content_bytes -= entry.content().len();
+        self.content_bytes -= entry.content_bytes();
         self.memory_bytes -= entry.memory_bytes();
         self.needing_upgrade -= usize::from(entry.needs_upgrade());
     }
@@ -59,8 +59,8 @@ pub(super) struct Position {
 pub enum ConfigChange<'a> {
     /// This entry was added, or replaced another.
     Stored(&'a ConfigEntry),
-    /// The entry with this key was removed.
-    Removed(&'a ConfigKey),
+    /// This entry was removed.
+    Removed(&'a ConfigEntry),
 }
 
 impl EntryMap {
@@ -74,10 +74,14 @@ impl EntryMap {
 
     /// The position of the first key that `is_before` rejects.
     pub(super) fn seek(&self, is_before: impl Fn(&ConfigKey) -> bool) -> Position {
-        let is_passed = |chunk: &Chunk| chunk.last().is_none_or(|last| is_before(last.key()));
+        self.seek_entry(|entry| is_before(entry.key()))
+    }
+
+    fn seek_entry(&self, is_before: impl Fn(&ConfigEntry) -> bool) -> Position {
+        let is_passed = |chunk: &Chunk| chunk.last().is_none_or(|last| is_before(last));
         let chunk = self.chunks.partition_point(is_passed);
         let entries = self.chunks.get(chunk);
-        let offset = entries.map_or(0, |it| it.partition_point(|entry| is_before(entry.key())));
+        let offset = entries.map_or(0, |it| it.partition_point(|entry| is_before(entry)));
         Position { chunk, offset }
     }
 
@@ -88,6 +92,19 @@ impl EntryMap {
     pub(super) fn get(&self, key: &ConfigKey) -> Option<&Arc<ConfigEntry>> {
         let found = self.at(self.seek(|other| other < key));
         found.filter(|entry| entry.key() == key)
+    }
+
+    /// All entries with this key, in the order of their gray names.
+    pub(super) fn all_of<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        let mut position = self.seek(|other| other < key);
+        let found = self.at(position).map(|it| it.key()).filter(|it| *it == key);
+        std::iter::from_fn(move || {
+            let key = found?;
+            self.take(&mut position).filter(|it| it.key() == key)
+        })
     }
 
     pub(super) fn iter_from(&self, start: Position) -> impl Iterator<Item = &Arc<ConfigEntry>> {
@@ -101,11 +118,11 @@ impl EntryMap {
         passed.map(|chunk| chunk.len()).sum::<usize>() + end.offset - start.offset
     }
 
-    /// Adds an entry, or replaces the one with its key.
+    /// Adds an entry, or replaces the one with its id.
     pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) {
         let entry = shared(entry);
         self.totals.add(&entry);
-        let mut position = self.seek(|other| other < entry.key());
+        let mut position = self.seek_entry(|other| other.id() < entry.id());
         if position.chunk == self.chunks.len() {
             if self.chunks.is_empty() {
                 self.chunks.push(Chunk::default());
@@ -115,7 +132,7 @@ impl EntryMap {
         }
         let chunk = Arc::make_mut(&mut self.chunks[position.chunk]);
         if let Some(stored) = chunk.get_mut(position.offset)
-            && stored.key() == entry.key()
+            && stored.id() == entry.id()
         {
             self.totals.remove(stored);
             *stored = entry;
@@ -130,10 +147,10 @@ impl EntryMap {
         }
     }
 
-    /// Removes an entry, and returns whether there was one.
-    pub(super) fn remove(&mut self, key: &ConfigKey) -> bool {
-        let position = self.seek(|other| other < key);
-        if self.at(position).is_none_or(|entry| entry.key() != key) {
+    /// Removes the entry with this id, and returns whether there was one.
+    pub(super) fn remove(&mut self, id: (&ConfigKey, &str)) -> bool {
+        let position = self.seek_entry(|other| other.id() < id);
+        if self.at(position).is_none_or(|entry| entry.id() != id) {
             return false;
         }
         let chunk = Arc::make_mut(&mut self.chunks[position.chunk]);
@@ -176,13 +193,13 @@ impl EntryMap {
                 }
                 let order = match (self.at(old), after.at(new)) {
                     (Some(one), Some(other)) if Arc::ptr_eq(one, other) => Ordering::Equal,
-                    (Some(one), Some(other)) => one.key().cmp(other.key()),
+                    (Some(one), Some(other)) => one.id().cmp(&other.id()),
                     (Some(_), None) => Ordering::Less,
                     (None, _) => Ordering::Greater,
                 };
                 match order {
                     Ordering::Less => {
-                        return Some(ConfigChange::Removed(self.take(&mut old)?.key()));
+                        return Some(ConfigChange::Removed(self.take(&mut old)?));
                     }
                     Ordering::Greater => return Some(ConfigChange::Stored(after.take(&mut new)?)),
                     Ordering::Equal => {
@@ -225,7 +242,7 @@ mod tests {
                     let replaced = replayed.insert(entry.key().clone(), Arc::new(entry.clone()));
                     assert_ne!(replaced.as_deref(), Some(entry));
                 }
-                ConfigChange::Removed(key) => assert!(replayed.remove(key).is_some()),
+                ConfigChange::Removed(entry) => assert!(replayed.remove(entry.key()).is_some()),
             }
         }
         assert_eq!(&replayed, model);
@@ -245,7 +262,7 @@ mod tests {
                 map.insert(Arc::clone(&entry));
                 model.insert(key.clone(), entry);
             } else {
-                assert_eq!(map.remove(&key), model.remove(&key).is_some());
+                assert_eq!(map.remove((&key, "")), model.remove(&key).is_some());
             }
             assert_eq!(map.get(&key), model.get(&key));
             if step % 1_000 < 3 {

@@ -8,6 +8,8 @@ use crate::limits;
 
 /// The first link protocol whose nodes can read configuration entries.
 pub const CONFIG_PROTOCOL: u8 = 4;
+/// The first link protocol whose nodes can read entries that are stored as records, and so gray versions.
+pub const RECORD_PROTOCOL: u8 = 9;
 
 /// The number of entries that a command added, changed or removed, or why it was refused.
 pub type ConfigResult = Result<usize, ConfigRefusal>;
@@ -67,6 +69,18 @@ pub enum ConfigRefusal {
         /// Those nodes, and the remedy for each.
         nodes: String,
     },
+    /// The cluster has no gray versions yet, and some nodes may be unable to read them.
+    #[error("gray releases need Rollcall 0.6 or later on every node of the cluster: {nodes}")]
+    GrayNotSupported {
+        /// Those nodes, and the remedy for each.
+        nodes: String,
+    },
+    /// The entry has the maximum number of gray versions.
+    #[error("the config entry has reached the limit of {limit} gray versions; stop one first")]
+    TooManyGrayVersions {
+        /// The maximum number of gray versions.
+        limit: usize,
+    },
 }
 
 /// A part of a command that has a size limit.
@@ -90,6 +104,8 @@ pub enum ConfigPart {
     Tags,
     /// Its encrypted data key.
     DataKey,
+    /// The addresses of a beta.
+    BetaAddresses,
 }
 
 impl ConfigPart {
@@ -109,6 +125,7 @@ impl ConfigPart {
             Self::Command => limits::CONFIG_COMMAND_BYTES_MAX,
             Self::Tags => limits::CONFIG_TAGS_BYTES_MAX,
             Self::DataKey => limits::CONFIG_DATA_KEY_BYTES_MAX,
+            Self::BetaAddresses => limits::CONFIG_BETA_ADDRESSES_BYTES_MAX,
         };
         if bytes > limit {
             let part = self;
@@ -132,6 +149,7 @@ impl fmt::Display for ConfigPart {
             Self::Md5 => "MD5",
             Self::Tags => "config tags",
             Self::DataKey => "encrypted data key",
+            Self::BetaAddresses => "list of beta addresses",
             Self::Command => "batch of config entries",
         })
     }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::{ConfigBatch, ConfigCommand};
 use super::edit::EditRules;
-use super::entry::ConfigEntry;
-use super::entry_map::{ConfigChange, EntryMap, Position};
+use super::entry::{ConfigEntry, EntryLayout};
+use super::entry_map::{ConfigChange, Position};
+use super::entry_set::EntrySet;
 use super::key::{ConfigKey, namespace_or_default};
 use super::refusal::{ConfigRefusal, ConfigResult};
 use super::version::{ConfigVersion, HistoryCursor};
@@ -16,9 +17,11 @@ use super::write::{BatchContext, ConfigWrite};
 use crate::limits;
 
 /// All configuration entries. A clone shares their memory, and takes microseconds.
+///
+/// A method sees only the ordinary versions, unless it mentions gray ones.
 #[derive(Clone, Default)]
 pub struct ConfigStore {
-    entries: EntryMap,
+    entries: EntrySet,
     /// The last batch of each recent writer, oldest first.
     batches: Vec<AppliedBatch>,
     /// `None` until the settings are upgraded. It is stored beside the encoding of the other fields.
@@ -35,12 +38,66 @@ struct AppliedBatch {
 impl ConfigStore {
     /// Returns the entry with this key.
     pub fn get(&self, key: &ConfigKey) -> Option<&Arc<ConfigEntry>> {
-        self.entries.get(key)
+        self.entries.ordinary.get(key)
+    }
+
+    /// Returns the ordinary or gray version with this [`ConfigEntry::id`].
+    pub fn find(&self, id: (&ConfigKey, &str)) -> Option<&Arc<ConfigEntry>> {
+        self.entries.find(id)
+    }
+
+    /// The gray versions of an entry, in their order of precedence.
+    pub fn gray_versions<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.entries.gray.all_of(key)
+    }
+
+    /// The gray versions of an entry and then its ordinary one, among which a client
+    /// [chooses](super::GrayClient::choose).
+    pub fn versions<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.entries.versions(key)
+    }
+
+    /// Iterates over the gray versions of all entries, in key order.
+    pub fn iter_gray(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.entries.gray.iter_from(Position::default())
+    }
+
+    /// Iterates over all entries, and then over all gray versions.
+    pub fn iter_with_gray(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.iter().chain(self.iter_gray())
+    }
+
+    /// The number of entries and gray versions.
+    pub fn len_with_gray(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// How written entries are encoded.
+    pub fn layout(&self) -> EntryLayout {
+        self.entries.layout
+    }
+
+    /// Sets that, after the entries were decoded.
+    #[must_use]
+    pub fn with_layout(mut self, layout: EntryLayout) -> Self {
+        self.entries.layout = layout;
+        self
+    }
+
+    /// Stores entries as records for good, which allows gray versions.
+    pub(in crate::meta) fn migrate_to_records(&mut self) {
+        self.entries.migrate_to_records();
     }
 
     /// Iterates over all entries, in key order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
-        self.entries.iter_from(Position::default())
+        self.entries.ordinary.iter_from(Position::default())
     }
 
     /// Iterates over the entries whose keys follow this one.
@@ -48,7 +105,7 @@ impl ConfigStore {
         &'a self,
         key: &ConfigKey,
     ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
-        self.entries.iter_from(self.entries.seek(|it| it <= key))
+        self.entries.ordinary.iter_from(self.entries.ordinary.seek(|it| it <= key))
     }
 
     /// Iterates over the entries of a namespace, in key order.
@@ -57,51 +114,51 @@ impl ConfigStore {
         namespace: &str,
     ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
         let (start, end) = self.range_of(namespace);
-        let count = self.entries.count_between(start, end);
-        self.entries.iter_from(start).take(count)
+        let count = self.entries.ordinary.count_between(start, end);
+        self.entries.ordinary.iter_from(start).take(count)
     }
 
     /// The number of entries in a namespace.
     pub fn count_in(&self, namespace: &str) -> usize {
         let (start, end) = self.range_of(namespace);
-        self.entries.count_between(start, end)
+        self.entries.ordinary.count_between(start, end)
     }
 
     /// Iterates over the namespaces that have entries, in order, with the number of those.
     pub fn namespaces(&self) -> impl Iterator<Item = (&str, usize)> {
         let mut next = Position::default();
         std::iter::from_fn(move || {
-            let namespace = self.entries.at(next)?.key().namespace();
-            let end = self.entries.seek(|key| key.namespace() <= namespace);
+            let namespace = self.entries.ordinary.at(next)?.key().namespace();
+            let end = self.entries.ordinary.seek(|key| key.namespace() <= namespace);
             let start = std::mem::replace(&mut next, end);
-            Some((namespace, self.entries.count_between(start, end)))
+            Some((namespace, self.entries.ordinary.count_between(start, end)))
         })
     }
 
     fn range_of(&self, namespace: &str) -> (Position, Position) {
         let namespace = namespace_or_default(namespace);
         (
-            self.entries.seek(|key| key.namespace() < namespace),
-            self.entries.seek(|key| key.namespace() <= namespace),
+            self.entries.ordinary.seek(|key| key.namespace() < namespace),
+            self.entries.ordinary.seek(|key| key.namespace() <= namespace),
         )
     }
 
     /// The number of entries.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.ordinary.len()
     }
 
-    /// Whether there are no entries.
+    /// Whether there are neither entries nor gray versions.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.len_with_gray() == 0
     }
 
-    /// The size of the content of all entries.
+    /// The size of the content of all entries and gray versions.
     pub fn bytes(&self) -> usize {
         self.entries.totals().content_bytes
     }
 
-    /// The memory that all entries take on a node.
+    /// The memory that all entries and gray versions take on a node.
     pub fn memory_bytes(&self) -> usize {
         self.entries.totals().memory_bytes
     }
@@ -127,12 +184,18 @@ impl ConfigStore {
         self.cursor.get_or_insert(cursor);
     }
 
-    /// A copy with other entries.
+    /// Continues the history under another number.
+    pub(in crate::meta) fn rename_history(&mut self, history: u64) {
+        self.cursor = self.cursor.map(|cursor| HistoryCursor { history, ..cursor });
+    }
+
+    /// A copy with other entries and gray versions.
     pub(in crate::meta) fn with_entries(
         &self,
         entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
     ) -> Self {
-        Self { batches: self.batches.clone(), cursor: self.cursor, ..entries.into_iter().collect() }
+        let store = Self::from_iter(entries).with_layout(self.layout());
+        Self { batches: self.batches.clone(), cursor: self.cursor, ..store }
     }
 
     /// Whether the store has been written to. A cluster then needs link protocol 4 for good.
@@ -140,10 +203,11 @@ impl ConfigStore {
         !self.is_empty() || !self.batches.is_empty()
     }
 
-    /// The changes that lead from these entries to those of `after`, in key order. It takes little
+    /// The changes that lead from these entries and gray versions to those of `after`. It takes little
     /// time if one store derives from a clone of the other.
     pub fn changes_to<'a>(&'a self, after: &'a Self) -> impl Iterator<Item = ConfigChange<'a>> {
-        self.entries.changes_to(&after.entries)
+        let (before, after) = (&self.entries, &after.entries);
+        before.ordinary.changes_to(&after.ordinary).chain(before.gray.changes_to(&after.gray))
     }
 
     /// The command for a cluster that is not upgraded, and so takes no context. This replica decides
@@ -158,17 +222,19 @@ impl ConfigStore {
         if let Err(refusal @ ConfigRefusal::OutOfMemory { .. }) = tried {
             return Err(refusal);
         }
-        let entries = match &mut command {
-            ConfigCommand::Put { entry, .. } => std::slice::from_mut(entry),
-            ConfigCommand::PutAll { entries, .. } => entries.as_mut_slice(),
-            ConfigCommand::Remove { .. } | ConfigCommand::RemoveIf { .. } => &mut [],
-        };
-        for entry in entries {
+        for entry in command.entries_mut() {
             if let Some(stored) = self.get(entry.key()) {
                 entry.succeed(stored, kept);
             }
         }
         Ok(command)
+    }
+
+    /// The result that a write would have once the entries are stored as records.
+    pub fn result_with_records(&self, write: &ConfigWrite, memory_limit: usize) -> ConfigResult {
+        let mut entries = EntrySet { layout: EntryLayout::Record, ..self.entries.clone() };
+        let rules = EditRules { kept: write.context.kept, memory_limit };
+        Ok(rules.apply(&mut entries, &write.command)?.len())
     }
 
     /// The results of a batch that need not be applied, because it changes nothing.
@@ -261,6 +327,7 @@ impl PartialEq for ConfigStore {
     fn eq(&self, other: &Self) -> bool {
         self.batches == other.batches
             && self.cursor == other.cursor
+            && self.layout() == other.layout()
             && self.changes_to(other).next().is_none()
     }
 }
@@ -278,7 +345,7 @@ impl fmt::Debug for ConfigStore {
 
 impl Serialize for ConfigStore {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.iter().collect::<Vec<_>>(), &self.batches).serialize(serializer)
+        (self.iter_with_gray().collect::<Vec<_>>(), &self.batches).serialize(serializer)
     }
 }
 

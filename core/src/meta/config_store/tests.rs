@@ -1,5 +1,6 @@
 //! Tests of the store of configuration entries.
 
+mod gray;
 mod history;
 
 use std::sync::Arc;

@@ -53,6 +53,10 @@ pub struct VersionSummary {
     pub before: Option<EntrySummary>,
     /// `None` if it deleted the entry.
     pub after: Option<EntrySummary>,
+    /// The name of the gray version that it changed, or an empty text. Release 0.5.0 lacks the
+    /// field, so it is stored beside the encoding of the others.
+    #[serde(skip)]
+    pub gray_name: Name,
 }
 
 /// An entry without its content.
@@ -77,6 +81,8 @@ pub struct VersionQuery {
     pub skip: usize,
     /// The size of the page, up to [`crate::limits::CONFIG_VERSIONS_PAGE_MAX`].
     pub limit: usize,
+    /// Whether to set [`VersionPage::may_lack_later`], which reads all later versions.
+    pub checks_gaps: bool,
 }
 
 /// The result of a [`VersionQuery`].
@@ -86,9 +92,16 @@ pub struct VersionPage {
     pub total: usize,
     /// The page.
     pub versions: Vec<VersionSummary>,
+    /// The node has missed a version between the first of the page and `below`.
+    pub may_lack_later: bool,
 }
 
 impl ConfigVersion {
+    /// The name of the gray version that it changed, or an empty text.
+    pub fn gray_name(&self) -> &str {
+        self.before.as_ref().or(self.after.as_ref()).map_or("", |it| it.gray_name())
+    }
+
     /// Leaves out the content.
     pub fn summary(&self) -> VersionSummary {
         let of = |entry: &ConfigEntry| EntrySummary {
@@ -103,6 +116,7 @@ impl ConfigVersion {
             author: self.author.clone(),
             before: self.before.as_deref().map(of),
             after: self.after.as_deref().map(of),
+            gray_name: self.gray_name().into(),
         }
     }
 }

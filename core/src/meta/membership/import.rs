@@ -140,11 +140,11 @@ fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
 }
 
 fn is_temporary(refusal: &ClusterRefusal) -> bool {
-    use ConfigRefusal::{NotSupportedByAllNodes, NotUpgraded};
+    use ConfigRefusal::{GrayNotSupported, NotSupportedByAllNodes, NotUpgraded};
     matches!(
         refusal,
         ClusterRefusal::Admin(MetaRefusal::Config(
-            NotSupportedByAllNodes { .. } | NotUpgraded { .. }
+            NotSupportedByAllNodes { .. } | NotUpgraded { .. } | GrayNotSupported { .. }
         ))
     )
 }
@@ -165,5 +165,7 @@ fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
             let other = whole.configs().get(entry.key());
             other.is_some_and(|it| it.md5() == entry.md5())
         })
-        && lacking(part, whole).iter().all(|it| matches!(it, MetaCommand::Upgrade(_)))
+        && lacking(part, whole)
+            .iter()
+            .all(|it| matches!(it, MetaCommand::Upgrade(_) | MetaCommand::UseRecords(_)))
 }

@@ -48,6 +48,7 @@ impl MetaState {
             | MetaCommand::ConfigBatch(_)
             | MetaCommand::RecordedBatch(..)
             | MetaCommand::Upgrade(_)
+            | MetaCommand::UseRecords(_)
             | MetaCommand::Remove { .. }
             | MetaCommand::SetSwitch { .. }
             | MetaCommand::ClientsOff(_)

@@ -25,12 +25,16 @@ impl MetaState {
         let clients = self.clients_lacking_in(into);
         let batches = clients.chunks(limits::CLIENTS_OFF_BATCH_MAX);
         commands.extend(batches.map(|batch| MetaCommand::AppsOff(batch.to_vec())));
-        let entries = self.configs.iter();
-        let entries = entries.filter(|entry| into.configs.get(entry.key()).is_none());
+        let entries = self.configs.iter_with_gray();
+        let entries = entries.filter(|entry| into.configs.find(entry.id()).is_none());
         let batches = ConfigCommand::put_all(entries.cloned(), false);
         commands.extend(batches.into_iter().map(MetaCommand::Config));
-        if let Some(cursor) = self.configs.cursor().filter(|_| !into.is_upgraded) {
-            commands.insert(0, MetaCommand::Upgrade(cursor));
+        match self.configs.cursor() {
+            Some(cursor) if self.uses_records() && !into.uses_records() => {
+                commands.insert(0, MetaCommand::UseRecords(cursor));
+            }
+            Some(cursor) if !into.is_upgraded => commands.insert(0, MetaCommand::Upgrade(cursor)),
+            _ => {}
         }
         let mut after = into.clone();
         commands.retain(|command| after.apply(command.clone()).is_ok());

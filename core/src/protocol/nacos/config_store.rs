@@ -13,13 +13,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::limits;
 
-/// The parameters that ask for a feature that Rollcall lacks, with the name of that feature.
-const UNSUPPORTED_PARAMETERS: [(&str, &str); 3] = [
-    ("tag", "gray releases with tags"),
-    ("betaIps", "beta releases"),
-    ("grayName", "beta releases"),
-];
-
 /// The name of an entry as a client sent it. Omitted parts are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -60,6 +53,10 @@ pub struct ConfigPublish {
     pub tags: String,
     /// The encrypted key with which the client has encrypted the content.
     pub data_key: String,
+    /// If not empty, the content is only for the clients at these addresses, separated by commas.
+    pub beta_addresses: String,
+    /// If not empty, and without addresses, the content is only for the clients with this tag.
+    pub gray_tag: String,
     /// Whether the application is omitted, and not just empty.
     pub omits_app: bool,
     /// The same for the search labels.
@@ -92,8 +89,8 @@ pub enum ConfigAction {
 pub struct ConfigRequest {
     /// The operation.
     pub action: ConfigAction,
-    /// A feature that the request uses and Rollcall lacks.
-    pub unsupported: Option<&'static str>,
+    /// The tag that a query asks for, or the gray version that a removal names. Usually empty.
+    pub tag: String,
 }
 
 /// The position of an error in a request's JSON. The parser's own message can quote a value.
@@ -187,12 +184,7 @@ impl ConfigRequest {
     pub fn decode(kind: &str, body: &[u8]) -> Result<Option<Self>, InvalidConfigRequest> {
         let fields = ConfigFields::parse(body)?;
         let more = fields.addition_map.unwrap_or_default();
-        let tags = [fields.tag.as_deref(), more.tag.as_deref()];
-        let unsupported = unsupported_feature(|parameter| match parameter {
-            "tag" => tags.into_iter().flatten().max_by_key(|it| it.trim().len()),
-            "betaIps" => more.beta_ips.as_deref(),
-            _ => None,
-        });
+        let tag = unless_blank(more.tag).or(unless_blank(fields.tag)).unwrap_or_default();
         let name = ConfigName::of(fields.data_id, fields.group, fields.tenant);
         let listened = fields.config_listen_contexts.unwrap_or_default().0;
         let action = match kind {
@@ -207,6 +199,8 @@ impl ConfigRequest {
                 omits_tags: more.config_tags.is_none(),
                 tags: more.config_tags.unwrap_or_default(),
                 data_key: more.encrypted_data_key.unwrap_or_default(),
+                beta_addresses: unless_blank(more.beta_ips).unwrap_or_default(),
+                gray_tag: tag.clone(),
                 app: more.app_name.unwrap_or_default(),
                 description: more.desc.unwrap_or_default(),
             })),
@@ -216,7 +210,7 @@ impl ConfigRequest {
             "ConfigBatchListenRequest" => ConfigAction::Listen(listened),
             _ => return Ok(None),
         };
-        Ok(Some(Self { action, unsupported }))
+        Ok(Some(Self { action, tag }))
     }
 }
 
@@ -250,12 +244,9 @@ impl fmt::Display for ConfigRequest {
     }
 }
 
-/// The first feature that a request's parameters ask for and Rollcall lacks. Several SDKs always send
-/// these parameters, with empty values.
-pub fn unsupported_feature<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<&'static str> {
-    let is_given = |parameter| value_of(parameter).is_some_and(|it| !it.trim().is_empty());
-    let mut parameters = UNSUPPORTED_PARAMETERS.into_iter();
-    parameters.find_map(|(parameter, feature)| is_given(parameter).then_some(feature))
+/// Several SDKs always send the parameters of gray releases, with empty values.
+fn unless_blank(text: Option<String>) -> Option<String> {
+    text.filter(|it| !it.trim().is_empty())
 }
 
 #[cfg(test)]
@@ -267,21 +258,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_parameter_with_a_value_asks_for_an_unsupported_feature() {
-        for (json, feature) in [
-            (r#"{"tag":null,"additionMap":null}"#, None),
-            (
-                r#"{"tag":"","additionMap":{"tag":" ","betaIps":null,"config_tags":"","encryptedDataKey":""}}"#,
-                None,
-            ),
-            (r#"{"tag":"a","additionMap":{"tag":""}}"#, Some("gray releases with tags")),
-            (r#"{"tag":"","additionMap":{"tag":"a"}}"#, Some("gray releases with tags")),
-            (r#"{"additionMap":{"config_tags":"a"}}"#, None),
-            (r#"{"additionMap":{"betaIps":"a"}}"#, Some("beta releases")),
-            (r#"{"additionMap":{"encryptedDataKey":"a"}}"#, None),
+    fn only_a_parameter_with_a_value_asks_for_a_gray_release() {
+        for (json, addresses, tag) in [
+            (r#"{"tag":null,"additionMap":null}"#, "", ""),
+            (r#"{"tag":"","additionMap":{"tag":" ","betaIps":" ","config_tags":"a"}}"#, "", ""),
+            (r#"{"tag":"a","additionMap":{"tag":""}}"#, "", "a"),
+            (r#"{"tag":"","additionMap":{"tag":"a"}}"#, "", "a"),
+            (r#"{"additionMap":{"betaIps":"a, b"}}"#, "a, b", ""),
         ] {
             let request = decode("ConfigPublishRequest", json).expect("a request");
-            assert_eq!(request.unsupported, feature, "{json}");
+            let ConfigAction::Publish(publish) = request.action else { panic!("{request}") };
+            assert_eq!((&*publish.beta_addresses, &*publish.gray_tag), (addresses, tag), "{json}");
         }
     }
 

@@ -119,6 +119,10 @@ pub enum NacosStreamMessage {
         client_version: String,
         /// The client's labels, including its namespace as `tenant`.
         labels: Vec<(String, String)>,
+        /// The address that it declares for betas; empty if it declares none.
+        client_ip: String,
+        /// Its tag for gray releases, or an empty text.
+        gray_tag: String,
         /// The client waits for the server's abilities.
         wants_abilities: bool,
     },
@@ -292,7 +296,7 @@ impl NacosRequest {
 impl NacosStreamMessage {
     /// Decodes a message from a client's stream.
     pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (Metadata { r#type: kind, .. }, body) = read(message)?;
+        let (Metadata { r#type: kind, client_ip, .. }, body) = read(message)?;
         if kind.ends_with("Response") {
             let fields: ResponseFields = parse(&body)?;
             return Ok(Self::Response {
@@ -306,6 +310,7 @@ impl NacosStreamMessage {
             let mut labels = fields.labels.unwrap_or_default();
             let app = labels.remove("AppName").flatten();
             let app = app.filter(|app| app != "-" && app != "unknown");
+            let gray_tag = labels.get("app_Vipserver-Tag").cloned().flatten().unwrap_or_default();
             let tenant = ("tenant".to_owned(), fields.tenant);
             let labels =
                 labels.into_iter().chain([tenant]).filter_map(|(name, value)| Some((name, value?)));
@@ -316,6 +321,8 @@ impl NacosStreamMessage {
                 app: checked_name("AppName", app)?,
                 client_version: checked_name("clientVersion", fields.client_version)?,
                 labels: labels.filter(fits).take(limits::NACOS_LABELS_MAX).collect(),
+                client_ip,
+                gray_tag,
                 wants_abilities: fields.ability_table.is_some(),
             });
         }
@@ -518,6 +525,8 @@ mod tests {
             labels: [("source", "sdk"), ("tenant", "dev")]
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .to_vec(),
+            client_ip: String::new(),
+            gray_tag: String::new(),
             wants_abilities: true,
         };
         assert_eq!(received, Ok(expected));

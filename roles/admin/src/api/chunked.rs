@@ -8,7 +8,7 @@ use rollcall_base::http::json_stream::{JsonStream, Pacing};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::{ConfigKey, ConfigStore};
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpResponse, Sink};
@@ -53,21 +53,21 @@ pub(super) async fn respond(
     Ok(response)
 }
 
-/// Writes the selected entries as records, with commas between them.
+/// Writes the selected entries and gray versions as records, with commas between them.
 pub(super) async fn write_records(
     out: &mut JsonStream<TimerPacing>,
     store: &ConfigStore,
-    mut is_selected: impl FnMut(&ConfigKey) -> bool,
+    mut is_selected: impl FnMut(&ConfigEntry) -> bool,
 ) {
     let mut separator = "";
-    for (entry, number) in store.iter().zip(1_usize..) {
+    for (entry, number) in store.iter_with_gray().zip(1_usize..) {
         if out.error().is_some() {
             return;
         }
         if number.is_multiple_of(limits::QUERY_SCAN_ENTRIES_MAX) {
             rt::sleep(PAUSE).await;
         }
-        if is_selected(entry.key()) {
+        if is_selected(entry) {
             out.raw(std::mem::replace(&mut separator, ",")).await;
             let mut record = ConfigRecord::of(entry);
             let content = std::mem::take(&mut record.content);

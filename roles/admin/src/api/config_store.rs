@@ -1,5 +1,6 @@
 //! The admin API for configuration entries.
 
+pub(crate) mod gray;
 pub(crate) mod history;
 
 use std::sync::Arc;
@@ -8,8 +9,9 @@ use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::gateway::Protocol;
+use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE, GrayRule};
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -50,6 +52,12 @@ struct EntryJson<'a> {
     md5: Option<&'a str>,
     #[serde(skip_serializing_if = "str::is_empty")]
     encrypted_data_key: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    gray: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    beta_ips: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gray_tag: Option<&'a str>,
 }
 
 impl<'a> EntryJson<'a> {
@@ -68,6 +76,9 @@ impl<'a> EntryJson<'a> {
             md5: may_read.then(|| entry.md5()),
             tags: entry.tags(),
             encrypted_data_key: "",
+            gray: entry.gray_name(),
+            beta_ips: entry.gray().and_then(GrayRule::beta_addresses),
+            gray_tag: entry.gray().and_then(GrayRule::selected_tag),
         }
     }
 }
@@ -89,6 +100,8 @@ struct SetRequest {
     description: Option<String>,
     tags: Option<String>,
     encrypted_data_key: Option<String>,
+    beta_ips: Option<String>,
+    gray_tag: Option<String>,
     if_md5: Option<String>,
     #[serde(default)]
     if_absent: bool,
@@ -100,12 +113,13 @@ struct ImportRequest {
     configs: Vec<ConfigRecord>,
 }
 
-/// `GET /api/config?namespace=&group=&dataId=`.
+/// `GET /api/config?namespace=&group=&dataId=&gray=`.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    check_parameters(call, &KEY_PARAMETERS)?;
+    check_key_parameters(call, &["gray"])?;
     let key = config_store::key_in(&call.params)?;
     call.configs.check_read(&key)?;
-    let entry = config_store::find(node, &key)?;
+    let gray_name = config_store::gray::name_in(&call.params)?.unwrap_or_default();
+    let entry = config_store::find_version(node, &key, &gray_name)?;
     chunked::respond(async move |out| write_entry(out, &entry).await).await
 }
 
@@ -147,20 +161,25 @@ pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let is_stale = config_store::may_be_stale(node).await;
     let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
     chunked::respond(async move |out| {
-        let (mut unreadable, mut elsewhere) = (0, 0);
+        let (mut unreadable, mut elsewhere, mut gray) = (0, 0, 0);
         out.raw("{\"configs\":[").await;
-        let records = chunked::write_records(out, &store, |key| {
+        let records = chunked::write_records(out, &store, |entry| {
+            let key = entry.key();
             if !(group.is_empty() || key.group() == group) || !rights.may_list(key) {
                 return false;
             }
             let (is_here, may_read) = (key.namespace() == namespace, rights.may_read(key));
+            if entry.gray().is_some() {
+                gray += usize::from(is_here);
+                return false;
+            }
             elsewhere += usize::from(!is_here);
             unreadable += usize::from(is_here && !may_read);
             is_here && may_read
         });
         records.await;
         out.raw(&format!(
-            "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"stale\":{is_stale}}}"
+            "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"gray\":{gray},\"stale\":{is_stale}}}"
         ))
         .await;
     })
@@ -185,7 +204,9 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
     check_key_parameters(call, &["via"])?;
     let key = config_store::key_in(&call.params)?;
     let request: SetRequest = body(call)?;
+    let rule = record::gray_rule(request.beta_ips.as_deref(), request.gray_tag.as_deref());
     let edit = ConfigEdit {
+        gray: rule.map_err(|why| ApiError::Invalid { why })?,
         content: request.content,
         kind: request.kind,
         app: request.app,
@@ -195,7 +216,9 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,
     };
     let stored = editor(node, call)?.put(&key, edit).await?;
-    let data = json!({ "md5": stored.entry.md5(), "changed": stored.is_changed });
+    let warnings = Vec::from_iter(size_warning(stored.entry.content()));
+    let data =
+        json!({ "md5": stored.entry.md5(), "changed": stored.is_changed, "warnings": warnings });
     let detail = format!("bytes={}", stored.entry.content().len());
     Ok(with_detail(success(data), detail))
 }
@@ -277,6 +300,14 @@ fn check_parameters(call: &ApiCall, known: &[&str]) -> Result<(), ApiError> {
     }
     let why = format!("unknown parameter; this path takes {}", known.join(", "));
     Err(ApiError::Invalid { why })
+}
+
+/// Ignoring a version or a condition in the body would change something else than the caller means.
+fn check_no_body(call: &ApiCall) -> Result<(), ApiError> {
+    if matches!(call.request.body.trim_ascii(), b"" | b"{}") {
+        return Ok(());
+    }
+    Err(ApiError::Body { why: "must be empty; this path takes parameters in the URL".to_owned() })
 }
 
 fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {

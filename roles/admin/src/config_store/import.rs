@@ -77,10 +77,10 @@ pub(crate) fn check(
     on_conflict: ImportAction,
 ) -> Result<ImportReport, ApiError> {
     let mut keys = BTreeSet::new();
-    for key in entries.iter().map(|entry| entry.key()) {
-        rights.check_write(key)?;
-        if !keys.insert(key) {
-            return Err(invalid(format!("configuration entry {key} is repeated")));
+    for entry in entries {
+        rights.check_write(entry.key())?;
+        if !keys.insert(entry.id()) {
+            return Err(invalid(format!("configuration entry {entry} is repeated")));
         }
     }
     let memory_limit = node.facts().configs.memory_limit;
@@ -96,7 +96,7 @@ pub(crate) async fn store(
     let report = check(editor.node, editor.rights, &entries, on_conflict)?;
     let mut actions = entries.iter().zip(&report.actions);
     if let Some((entry, _)) = actions.find(|(_, action)| **action == ImportAction::Abort) {
-        let why = format!("configuration entry {} exists and differs", entry.key());
+        let why = format!("configuration entry {entry} exists and differs");
         return Err(ApiError::Conflict { why });
     }
     let commands = ConfigCommand::put_all(entries, on_conflict == ImportAction::Overwrite);
@@ -117,14 +117,14 @@ fn report(
     entries: &[Arc<ConfigEntry>],
     on_conflict: ImportAction,
 ) -> ImportReport {
-    let bytes = |entry: &ConfigEntry| entry.content().len() as i64;
+    let bytes = |entry: &ConfigEntry| entry.content_bytes() as i64;
     let mut report = ImportReport {
-        free_entries: limits::CONFIG_ENTRIES_MAX.saturating_sub(store.len()),
+        free_entries: limits::CONFIG_ENTRIES_MAX.saturating_sub(store.len_with_gray()),
         free_bytes: limits::CONFIG_TOTAL_BYTES_MAX.saturating_sub(store.bytes()),
         ..ImportReport::default()
     };
     for entry in entries {
-        let current = store.get(entry.key());
+        let current = store.find(entry.id());
         let action = match current {
             None => ImportAction::Create,
             Some(current) if current.has_same_value(entry) => ImportAction::Unchanged,
@@ -146,6 +146,6 @@ fn report(
 
 /// The number of entries and their keys, for the audit log.
 pub(crate) fn audit_detail(entries: &[Arc<ConfigEntry>]) -> String {
-    let keys: Vec<_> = entries.iter().map(|it| it.key().to_string()).collect();
+    let keys: Vec<_> = entries.iter().map(|it| it.to_string()).collect();
     format!("entries={} keys={}", keys.len(), keys.join(","))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub(crate) use rollcall_base::config_store::kind::KINDS;
 use rollcall_base::config_store::kind::inferred_kind;
 pub use rollcall_base::config_store::kind::known_kind;
-use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
+use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey, GrayRule};
 use serde::{Deserialize, Serialize};
 
 /// The group of an entry that names none.
@@ -13,7 +13,7 @@ pub const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 /// The prefix of a dataId that makes Nacos encrypt the entry.
 const ENCRYPTED_PREFIX: &str = "cipher-";
 
-/// An entry with its content. It has no `Debug`, so that it cannot be logged.
+/// An entry or a gray version, with its content. It has no `Debug`, so that it cannot be logged.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConfigRecord {
@@ -40,6 +40,12 @@ pub struct ConfigRecord {
     /// The key with which a client has encrypted the content, itself encrypted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted_data_key: Option<String>,
+    /// Makes it the beta for these addresses, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub beta_ips: Option<String>,
+    /// Makes it the gray version for the clients with this tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gray_tag: Option<String>,
     /// The creation time, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_ms: Option<u64>,
@@ -66,6 +72,8 @@ impl ConfigRecord {
             description: None,
             tags: None,
             encrypted_data_key: None,
+            beta_ips: None,
+            gray_tag: None,
             created_ms: None,
             modified_ms: None,
             content,
@@ -81,6 +89,8 @@ impl ConfigRecord {
             description: unless_empty(entry.description()),
             tags: unless_empty(entry.tags()),
             encrypted_data_key: unless_empty(entry.data_key()),
+            beta_ips: entry.gray().and_then(GrayRule::beta_addresses).map(str::to_owned),
+            gray_tag: entry.gray().and_then(GrayRule::selected_tag).map(str::to_owned),
             created_ms: Some(entry.created_ms()),
             modified_ms: Some(entry.modified_ms()),
             ..Self::new(entry.key(), Arc::clone(entry.content()))
@@ -105,9 +115,22 @@ impl ConfigRecord {
         let entry = entry
             .and_then(|it| it.with_tags(self.tags.as_deref().unwrap_or_default()))
             .and_then(|it| it.with_data_key(self.encrypted_data_key.as_deref().unwrap_or_default()))
-            .map_err(|refusal| refusal.to_string())?;
+            .map_err(|refusal| refusal.to_string())?
+            .with_gray(gray_rule(self.beta_ips.as_deref(), self.gray_tag.as_deref())?);
         let [created_ms, modified_ms] = [self.created_ms, self.modified_ms];
         Ok(entry.with_times(created_ms.unwrap_or(now_ms), modified_ms.unwrap_or(now_ms)))
+    }
+}
+
+/// The rule in the fields `betaIps` and `grayTag`. An empty field is an error, so that content for a few
+/// clients never reaches all.
+pub fn gray_rule(beta_ips: Option<&str>, tag: Option<&str>) -> Result<Option<GrayRule>, String> {
+    match (beta_ips, tag) {
+        (None, None) => Ok(None),
+        (Some(ips), None) if ips.trim().is_empty() => Err("a beta needs an address".to_owned()),
+        (Some(ips), None) => GrayRule::beta(ips).map(Some).map_err(|it| it.to_string()),
+        (None, Some(tag)) => GrayRule::tag(tag).map(Some).map_err(|it| it.to_string()),
+        (Some(_), Some(_)) => Err("a gray version has either addresses or a tag".to_owned()),
     }
 }
 

@@ -10,7 +10,7 @@ use rollcall_core::meta::config_store::{
 };
 
 use super::versions::{self, LoadedVersion};
-use super::{ConfigEditor, condition, find, key_in};
+use super::{ConfigEditor, condition, find_version, key_in};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::{AdminNode, LargeResponsePermit};
 use crate::settings;
@@ -54,10 +54,16 @@ impl Rollback {
             versions::load(node, rights, &self.key, self.id).await?;
         let is_before = self.wants_before || self.id.is_none() || version.after.is_none();
         let (id, key) = (version.id, &self.key);
+        let why = match version.gray_name() {
+            "" => format!(
+                "version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`"
+            ),
+            name => format!(
+                "version {id} started the gray release {name} of {key}, and a rollback never deletes; name another version, or use `rollcall config gray stop`"
+            ),
+        };
         let entry = if is_before { version.before } else { version.after };
-        let entry = entry.ok_or_else(|| ApiError::Conflict {
-            why: format!("version {id} created {key}, and a rollback never deletes; name another version, or use `rollcall config delete`"),
-        })?;
+        let entry = entry.ok_or(ApiError::Conflict { why })?;
         Ok(RollbackTarget { id, is_before, entry, _permit: permit })
     }
 
@@ -70,14 +76,16 @@ impl Rollback {
         editor.rights.check_write(key)?;
         editor.rights.check_read(key)?;
         settings::require_current(node).await?;
-        let current = find(node, key).ok();
+        let versions: Vec<_> = node.meta().configs().versions(key).cloned().collect();
         let target = self.target(node, editor.rights).await?;
+        let gray_name = target.entry.gray_name();
+        let current = versions.into_iter().find(|it| it.gray_name() == gray_name);
         let expected = condition(current.as_ref().map(|it| it.md5()), current.is_none())?;
         let why = format!(
             "configuration entry {key} has changed meanwhile, so it was not rolled back; check its history"
         );
         let is_expected = self.expected == ConfigCondition::Any || self.expected == expected;
-        if !is_expected || find(node, key).ok() != current {
+        if !is_expected || find_version(node, key, gray_name).ok() != current {
             return Err(ApiError::Conflict { why });
         }
         // The condition covers only the content, so attributes are written only where they differ.

@@ -4,10 +4,12 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigKey, ConfigVersion, VersionQuery, VersionSummary};
+use rollcall_core::meta::config_store::{
+    ConfigKey, ConfigVersion, VersionPage, VersionQuery, VersionSummary,
+};
 
 use super::search::ConfigSearch;
-use super::{NO_SUCH_VERSION, find, key_in, wait_for_permit};
+use super::{NO_SUCH_VERSION, key_in, wait_for_permit};
 use crate::auth::config_store_rights::{ConfigRights, READ_DENIED};
 use crate::node::{AdminNode, LargeResponsePermit};
 
@@ -66,12 +68,18 @@ impl<'a> VersionSearch<'a> {
         let (mut versions, mut below, mut size) = (Vec::new(), self.below, limit + 1);
         for _ in 0..limits::CONFIG_HISTORY_SCAN_PAGES_MAX {
             size = size.min(limits::CONFIG_VERSIONS_PAGE_MAX);
-            let query = VersionQuery { key: self.key.clone(), below, skip: 0, limit: size };
+            let query = VersionQuery {
+                key: self.key.clone(),
+                below,
+                limit: size,
+                ..VersionQuery::default()
+            };
             let page = node.config_versions(query).await?.versions;
             let is_last = page.len() < size;
             for version in page {
                 let is_match = self.names.matches(&version.key)
-                    && (!self.only_deletions || version.after.is_none())
+                    && (!self.only_deletions
+                        || version.after.is_none() && version.gray_name.is_empty())
                     && rights.may_read(&version.key);
                 if is_match && versions.len() == limit {
                     return Ok(FoundVersions { versions, next: below });
@@ -124,7 +132,7 @@ pub(crate) async fn load(
         ApiError::NoSuchItem { why }
     };
     let summary = match id {
-        Some(id) => newest(node, Some(key), id, 0).await?.filter(|it| it.id == id),
+        Some(id) => newest(node, key, id, false).await?.versions.pop().filter(|it| it.id == id),
         None => last_change(node, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
@@ -145,18 +153,14 @@ async fn last_change(
     node: &dyn AdminNode,
     key: &ConfigKey,
 ) -> Result<Option<VersionSummary>, ApiError> {
-    let (end, current) = (last_id(node), find(node, key).ok());
-    let Some(last) = newest(node, Some(key), end, 0).await? else {
+    let (end, store) = (last_id(node), node.meta().configs().clone());
+    let mut page = newest(node, key, end, true).await?;
+    let Some(last) = page.versions.pop() else {
         return Ok(None);
     };
-    // Ids are consecutive, so counting back from the end arrives at this version unless one is missing.
-    let later = usize::try_from(end.saturating_sub(last.id)).unwrap_or(usize::MAX);
-    let counted = newest(node, None, end, later).await?;
-    // A missing version may have arrived between those two reads.
-    let again = newest(node, Some(key), end, 0).await?;
-    let is_complete = [counted, again].iter().all(|it| it.as_ref() == Some(&last));
-    if is_complete
-        && last.after.as_ref().map(|it| it.md5.as_str()) == current.as_ref().map(|it| it.md5())
+    let current = store.find((key, &last.gray_name));
+    if !page.may_lack_later
+        && last.after.as_ref().map(|it| it.md5.as_str()) == current.map(|it| it.md5())
     {
         return Ok(Some(last));
     }
@@ -164,13 +168,13 @@ async fn last_change(
     Err(ApiError::Unavailable { why })
 }
 
-/// The newest version up to the id `end`, after `skip` others.
+/// The page with the newest version of an entry up to the id `end`.
 async fn newest(
     node: &dyn AdminNode,
-    key: Option<&ConfigKey>,
+    key: &ConfigKey,
     end: u64,
-    skip: usize,
-) -> Result<Option<VersionSummary>, ApiError> {
-    let query = VersionQuery { key: key.cloned(), below: end.checked_add(1), skip, limit: 1 };
-    Ok(node.config_versions(query).await?.versions.pop())
+    checks_gaps: bool,
+) -> Result<VersionPage, ApiError> {
+    let (key, below) = (Some(key.clone()), end.checked_add(1));
+    Ok(node.config_versions(VersionQuery { key, below, skip: 0, limit: 1, checks_gaps }).await?)
 }

@@ -1,7 +1,9 @@
 //! The pages that list, show and delete configuration entries.
 
 mod comparison;
+mod draft;
 pub(crate) mod editor;
+pub(crate) mod gray;
 pub(crate) mod listeners;
 mod textarea;
 pub(crate) mod versions;
@@ -56,6 +58,7 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             a href=(paths::CONFIG_HISTORY) { "Recent changes" }
             a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
         } }
+        (gray::in_progress(context))
         form.search role="search" {
             (Namespace::OfConfig.field(context, search.namespace, namespaces))
             label { span { "Group" } input name="group" value=(search.group); }
@@ -82,7 +85,8 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
 fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
     let key = entry.key();
     html! { tr {
-        th scope="row" { a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) } }
+        th scope="row" { a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
+            @for version in context.node.meta().configs().gray_versions(key) { " " (gray::badge(version.gray_name())) } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.kind()) }
@@ -95,13 +99,18 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
 pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = config_store::key_in(context.params)?;
     let versions = versions::latest(context, &key).await;
-    let entry = match (config_store::find(context.node, &key), &versions) {
-        (Err(_), Some(versions)) => {
-            return Ok(
-                html! { (heading(key.data_id())) p.notice { "This entry does not exist." } (versions) },
-            );
+    let gray = gray::section(context, &key).await;
+    let entry = match config_store::find(context.node, &key) {
+        Err(_) if versions.is_some() || gray.is_some() => {
+            let notice = match gray {
+                Some(_) => "This entry exists only for the clients of its gray releases.",
+                None => "This entry does not exist.",
+            };
+            return Ok(html! {
+                (heading(key.data_id())) p.notice { (notice) } (gray.unwrap_or_default()) (versions.unwrap_or_default())
+            });
         }
-        (entry, _) => entry?,
+        entry => entry?,
     };
     let (may_read, may_write) = (context.configs.may_read(&key), context.configs.may_write(&key));
     let namespace = Namespace::OfConfig.name(context, key.namespace());
@@ -123,10 +132,12 @@ pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         @if !entry.description().is_empty() { p.description { (entry.description()) } }
         p.buttons {
             @if may_write && may_read { a.button href=(entry_link(paths::CONFIG_EDIT, &key)) { "Edit…" } }
+            @if may_write && may_read { a.button.quiet href={ (entry_link(paths::CONFIG_EDIT, &key)) "&release=gray" } { "Gray release…" } }
             @if may_read { a.button.quiet href=(entry_link(paths::CONFIG_HISTORY, &key)) { "Versions" } }
             a.button.quiet href=(entry_link(paths::CONFIG_LISTENERS, &key)) { "Listeners" }
             @if may_write { a.button.quiet href=(entry_link(paths::CONFIG_DELETE, &key)) { "Delete…" } }
         }
+        @if let Some(gray) = gray { (gray) h2 { "Ordinary content" } }
         @if may_read {
             (content(&entry, false))
             @if !may_write { (permission_notice(context, Permission::WriteConfig)) }
@@ -157,10 +168,12 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
     if context.configs.may_read(&key) {
         target += &format!("&ifMd5={}", entry.md5());
     }
+    let gray_count = context.node.meta().configs().gray_versions(&key).count();
     let has_history = context.node.meta().is_upgraded();
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
         p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
+        @if gray_count > 0 { p.notice role="alert" { "This also stops the entry's gray releases: " (gray_count) "." } }
         p { "Listeners are notified at once. " @if has_history {
             "You can restore the entry as long as the history keeps it."
         } @else { "The history is not being recorded yet, so you may be unable to undo this." } }

@@ -17,8 +17,8 @@ function withStorage(use) {
 function guardEditor(form) {
   const fields = () => Object.fromEntries(new FormData(form));
   const snapshot = () => JSON.stringify(fields());
-  const { namespace, group, dataId } = fields();
-  const name = DRAFT_PREFIX + (dataId && [namespace, group, dataId].join('/'));
+  const { namespace, group, dataId, release } = fields();
+  const name = DRAFT_PREFIX + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
   const [review, failure, restored] = ['review', 'failure', 'restored'].map(id => document.getElementById(id));
   let saved = snapshot();
   let isSending = false;

@@ -19,3 +19,9 @@ pub(crate) const CONFIG_VERSION: &str = "/console/config/version";
 /// The page that confirms a rollback. A POST performs it.
 pub(crate) const CONFIG_ROLLBACK: &str = "/console/config/rollback";
 pub(crate) const CONFIG_LISTENERS: &str = "/console/config/listeners";
+pub(crate) const CONFIG_GRAY: &str = "/console/config/gray";
+pub(crate) const CONFIG_GRAY_WIDEN: &str = "/console/config/gray/widen";
+/// The confirmation page, and the target of its form.
+pub(crate) const CONFIG_GRAY_PROMOTE: &str = "/console/config/gray/promote";
+/// The confirmation page, and the target of its form.
+pub(crate) const CONFIG_GRAY_STOP: &str = "/console/config/gray/stop";

@@ -132,6 +132,9 @@ fn all_listeners_are_paged_with_the_pending_ones_first() {
             app: "".into(),
             client: "".into(),
             node: "".into(),
+            gray: "".into(),
+            beta_address: "".into(),
+            tag: "".into(),
         });
     }
     let port = TestPort::of(&nodes[0], SESSION);

@@ -17,6 +17,7 @@ use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
+use rollcall_core::meta::config_store::NodeSupport;
 use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
@@ -377,5 +378,9 @@ impl RaftPeers for LinkPeers {
         let linked = self.local.link_table().links().into_iter();
         let mut known = linked.map(|link| link.hello.identity).chain([self.local.identity()]);
         known.find(|it| it.node == node).map(|it| it.name.into())
+    }
+
+    fn support_of(&self, node: NodeId) -> Option<NodeSupport> {
+        Some(NodeSupport::of(&self.local.link_table().last_identity(node)?))
     }
 }

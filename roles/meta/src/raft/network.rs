@@ -16,10 +16,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, BasicNode, Entry, EntryPayload};
-use rollcall_core::cluster::link::PieceSize;
+use rollcall_core::cluster::link::{PieceSize, ProtocolRange};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapStatus;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::meta::config_store::NodeSupport;
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +69,11 @@ pub trait RaftPeers: 'static {
     /// The name of a node for log messages, if it is known. It may be this node.
     fn name_of(&self, _node: NodeId) -> Option<String> {
         None
+    }
+
+    /// The release of another node as of its latest link, if it has had one. By default, all nodes run this release.
+    fn support_of(&self, _node: NodeId) -> Option<NodeSupport> {
+        Some(NodeSupport { label: String::new(), protocol: Some(ProtocolRange::SUPPORTED.highest) })
     }
 }
 

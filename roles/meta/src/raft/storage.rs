@@ -1,8 +1,6 @@
 //! Opens the Raft file at startup, and again after a failure.
 
-use std::fs::{self, File};
 use std::future::Future;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use rollcall_core::limits;
@@ -11,6 +9,7 @@ use rollcall_io::executor::rt;
 
 use super::disk::RaftDisk;
 use super::file::RaftFile;
+use crate::database::probe_disk;
 
 /// The temporary file that tests a disk.
 const PROBE_FILE: &str = "raft.probe";
@@ -57,12 +56,6 @@ async fn start_disk(
 
 /// Checks that the disk has free space and syncs. The Raft file also opens on a full disk.
 fn probe(directory: &Path) -> Result<(), String> {
-    let path = directory.join(PROBE_FILE);
-    let written = File::create(&path).and_then(|mut file| {
-        file.write_all(&vec![1; limits::RAFT_DISK_PROBE_BYTES])?;
-        file.sync_data()
-    });
-    // The next probe overwrites a file that is left.
-    let _ = fs::remove_file(&path);
+    let written = probe_disk(&directory.join(PROBE_FILE), limits::RAFT_DISK_PROBE_BYTES);
     written.map_err(|error| format!("{}: {error}", directory.display()))
 }

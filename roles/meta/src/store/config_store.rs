@@ -50,9 +50,25 @@ pub(super) fn write(
     let mut table = write.open_table(CONFIGS)?;
     for change in changes {
         match change {
-            ConfigChange::Stored(entry) => table.insert(&*encode(entry.key()), &*encode(entry))?,
-            ConfigChange::Removed(key) => table.remove(&*encode(key))?,
+            ConfigChange::Stored(entry) => table.insert(&*row_key(entry), &*encode(entry))?,
+            ConfigChange::Removed(entry) => table.remove(&*row_key(entry))?,
         };
     }
     Ok(())
+}
+
+fn row_key(entry: &ConfigEntry) -> Vec<u8> {
+    match entry.gray() {
+        Some(_) => encode(&entry.id()),
+        None => encode(entry.key()),
+    }
+}
+
+/// About the size of the rows that differ between two stores.
+pub(super) fn changed_bytes(stored: &ConfigStore, after: &ConfigStore) -> usize {
+    let bytes = stored.changes_to(after).map(|change| match change {
+        ConfigChange::Stored(entry) => entry.memory_bytes(),
+        ConfigChange::Removed(_) => 0,
+    });
+    bytes.sum()
 }

@@ -1,14 +1,17 @@
 //! The versions of configuration entries in the settings file.
 //!
 //! A version is written in the transaction that changes its entry. Ids have no gaps, so a node that
-//! has skipped commands sees which versions it lacks.
+//! has skipped commands sees which versions it lacks. Below the highest id that it has deleted, gaps
+//! are normal, because the latest versions of each entry are deleted last.
+
+mod writer;
 
 use std::io::Read;
 use std::ops::RangeInclusive;
 
 use redb::{
-    Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, Table,
-    TableDefinition, WriteTransaction,
+    Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    TableDefinition,
 };
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
@@ -16,7 +19,9 @@ use rollcall_core::meta::config_store::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::database::{METADATA, decode, encode, read_metadata};
+use crate::database::{decode, encode, read_metadata};
+
+pub(super) use writer::{HistoryUpdate, write};
 
 type Bytes = &'static [u8];
 
@@ -28,15 +33,13 @@ const SUMMARIES: TableDefinition<u64, Bytes> = TableDefinition::new("config_summ
 const INDEX: TableDefinition<(Bytes, u64), ()> = TableDefinition::new("config_index");
 /// The key of the [`Extent`] in the metadata table.
 const EXTENT_KEY: &str = "config_history";
-/// redb rounds a record and its headers up to a power of two. One record also suits a slow link.
-const RECORD_BYTES: usize = (32 << 10) - 256;
 
 /// Which versions a node keeps.
 #[derive(Clone, Copy, Debug)]
 pub struct HistoryRetention {
     /// Earlier versions have expired. In Unix milliseconds.
     pub since_ms: u64,
-    /// The oldest versions are deleted to stay within this size.
+    /// Versions are deleted to stay within this size.
     pub bytes_max: u64,
 }
 
@@ -68,11 +71,12 @@ impl VersionBytes {
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Extent {
     history: u64,
-    /// The versions up to this id are deleted for good.
+    /// The highest id that was deleted. Missing versions up to it are not asked for.
     expired_id: u64,
     bytes: u64,
 }
 
+/// The name of a gray version follows its encoding.
 #[derive(Serialize, Deserialize)]
 struct SummaryRow {
     /// The disk space of the version.
@@ -85,112 +89,15 @@ fn damaged() -> redb::Error {
 }
 
 fn row_of(bytes: &[u8]) -> Result<SummaryRow, redb::Error> {
-    decode(bytes).ok_or_else(damaged)
+    let mut row: SummaryRow = decode(bytes).ok_or_else(damaged)?;
+    let used = bincode::serialized_size(&row).ok().and_then(|it| usize::try_from(it).ok());
+    let rest = used.and_then(|used| bytes.get(used..)).ok_or_else(damaged)?;
+    row.summary.gray_name = str::from_utf8(rest).map_err(|_| damaged())?.into();
+    Ok(row)
 }
 
 fn records_of(id: u64) -> RangeInclusive<(u64, u32)> {
     (id, 0)..=(id, u32::MAX)
-}
-
-/// Adds versions to the history that ends at `cursor`, and deletes what does not belong to it or is
-/// beyond `retention`. Returns whether anything has changed.
-pub(super) fn write(
-    write: &WriteTransaction,
-    cursor: Option<HistoryCursor>,
-    versions: impl IntoIterator<Item = ConfigVersion>,
-    retention: HistoryRetention,
-) -> Result<bool, redb::Error> {
-    let mut metadata = write.open_table(METADATA)?;
-    let stored = metadata.remove(EXTENT_KEY)?.and_then(|it| decode::<Extent>(it.value()));
-    let stored = stored.filter(|it| Some(it.history) == cursor.map(|it| it.history));
-    if stored.is_none() {
-        write.delete_table(VERSIONS)?;
-        write.delete_table(SUMMARIES)?;
-        write.delete_table(INDEX)?;
-    }
-    let Some(HistoryCursor { history, last_id }) = cursor else {
-        return Ok(true);
-    };
-    let mut tables = HistoryWriter {
-        extent: stored.unwrap_or(Extent { history, expired_id: 0, bytes: 0 }),
-        versions: write.open_table(VERSIONS)?,
-        summaries: write.open_table(SUMMARIES)?,
-        index: write.open_table(INDEX)?,
-    };
-    for version in versions {
-        tables.insert(&version, retention)?;
-    }
-    tables.prune(last_id, retention)?;
-    metadata.insert(EXTENT_KEY, &*encode(&tables.extent))?;
-    Ok(stored != Some(tables.extent))
-}
-
-struct HistoryWriter<'a> {
-    extent: Extent,
-    versions: Table<'a, (u64, u32), Bytes>,
-    summaries: Table<'a, u64, Bytes>,
-    index: Table<'a, (Bytes, u64), ()>,
-}
-
-impl HistoryWriter<'_> {
-    fn insert(
-        &mut self,
-        version: &ConfigVersion,
-        retention: HistoryRetention,
-    ) -> Result<(), redb::Error> {
-        let id = version.id;
-        if id <= self.extent.expired_id || retention.bytes_max == 0 {
-            return Ok(());
-        }
-        self.remove(id)?;
-        let compressed = zstd::bulk::compress(&encode(version), 1)?;
-        let (key, summary) = (encode(&version.key), version.summary());
-        let mut bytes =
-            limits::CONFIG_VERSION_OVERHEAD_BYTES + 2 * (key.len() + encode(&summary).len());
-        for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
-            self.versions.insert((id, number), record)?;
-            bytes += record.len().next_power_of_two();
-        }
-        let bytes = bytes as u64;
-        self.summaries.insert(id, &*encode(&SummaryRow { bytes, summary }))?;
-        self.index.insert((&*key, id), ())?;
-        self.extent.bytes += bytes;
-        Ok(())
-    }
-
-    fn remove(&mut self, id: u64) -> Result<(), redb::Error> {
-        let Some(row) = self.summaries.remove(id)? else {
-            return Ok(());
-        };
-        let row = row_of(row.value())?;
-        self.versions.retain_in(records_of(id), |_, _| false)?;
-        self.index.remove((&*encode(&row.summary.key), id))?;
-        self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
-        Ok(())
-    }
-
-    fn prune(&mut self, last_id: u64, retention: HistoryRetention) -> Result<(), redb::Error> {
-        // The recovery of a cluster can undo its last changes.
-        loop {
-            let newest = self.summaries.last()?.map_or(0, |(id, _)| id.value());
-            if newest <= last_id {
-                break;
-            }
-            self.remove(newest)?;
-        }
-        self.extent.expired_id = self.extent.expired_id.min(last_id);
-        loop {
-            let oldest = self.summaries.first()?.map(|(_, row)| row_of(row.value())).transpose()?;
-            let is_due = |it: &SummaryRow| {
-                self.extent.bytes > retention.bytes_max || it.summary.at_ms < retention.since_ms
-            };
-            let Some(oldest) = oldest.filter(is_due) else {
-                return Ok(());
-            };
-            self.remove(oldest.summary.id)?;
-            self.extent.expired_id = oldest.summary.id;
-        }
-    }
 }
 
 /// The history at one moment. Every call blocks.
@@ -229,7 +136,8 @@ impl HistoryReader {
 
     /// One page of versions.
     pub fn page(&self, query: &VersionQuery) -> Result<VersionPage, redb::Error> {
-        let below = query.below.unwrap_or(u64::MAX);
+        // A failed write may have left a later version.
+        let below = query.below.unwrap_or(u64::MAX).min(self.last_id.saturating_add(1));
         let limit = query.limit.min(limits::CONFIG_VERSIONS_PAGE_MAX);
         let mut page = VersionPage::default();
         let Some(key) = query.key.as_ref().map(encode) else {
@@ -244,6 +152,9 @@ impl HistoryReader {
         for indexed in ids_below(below)?.rev().skip(query.skip).take(limit) {
             let row = self.summaries.get(indexed?.0.value().1)?.ok_or_else(damaged)?;
             page.versions.push(row_of(row.value())?.summary);
+        }
+        if let Some(first) = page.versions.first().filter(|_| query.checks_gaps) {
+            page.may_lack_later = self.gap(below)?.is_some_and(|it| *it.end() > first.id);
         }
         Ok(page)
     }
@@ -261,11 +172,17 @@ impl HistoryReader {
     pub fn gap(&self, below: u64) -> Result<Option<RangeInclusive<u64>>, redb::Error> {
         let (mut first, mut last) =
             (self.extent.expired_id + 1, self.last_id.min(below.saturating_sub(1)));
-        let oldest = self.summaries.first()?.map_or(u64::MAX, |(id, _)| id.value());
-        if self.last_id.checked_sub(oldest) == self.summaries.len()?.checked_sub(1) {
+        let mut later = self.summaries.range(first..)?;
+        let oldest = later.next().transpose()?.map_or(u64::MAX, |(id, _)| id.value());
+        let earlier = self.summaries.range(..first)?.count() as u64;
+        let count = self.summaries.len()?.saturating_sub(earlier);
+        if self.last_id.checked_sub(oldest) == count.checked_sub(1) {
             last = last.min(oldest - 1);
         }
-        for row in self.summaries.range(..=last)?.rev() {
+        if first > last {
+            return Ok(None);
+        }
+        for row in self.summaries.range(first..=last)?.rev() {
             let id = row?.0.value();
             if id < last {
                 first = id + 1;

@@ -7,7 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rollcall_core::meta::config_store::{
-    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, HistoryCursor,
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayRule,
+    HistoryCursor,
 };
 use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};
 use rollcall_core::model::names::DataInfoId;
@@ -281,13 +282,13 @@ fn another_format_is_refused_by_its_number() {
     let directory = directory();
     let (store, _) = SettingsStore::open(directory.path()).expect("the first start");
     let database = store.database.expect("open");
-    overwrite_format(&database, SPEC.upgraded_format + 1, None);
+    overwrite_format(&database, SPEC.record_format + 1, None);
     drop(database);
 
     let refused = SettingsStore::open(directory.path()).expect_err("a newer format");
 
     assert!(
-        matches!(refused, OpenError::Format { found, .. } if found == SPEC.upgraded_format + 1),
+        matches!(refused, OpenError::Format { found, .. } if found == SPEC.record_format + 1),
         "{refused}"
     );
     assert!(refused.to_string().contains("start the version that wrote it"));
@@ -442,6 +443,78 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     assert_eq!(stored, state, "without the command that was refused");
 }
 
+#[test]
+#[ignore = "system tier: needs root to mount a file system"]
+fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file_open() {
+    let disk = SmallFileSystem::mount();
+    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
+    store.stage(Vec::new(), HistoryRetention { since_ms: 0, bytes_max: u64::MAX });
+    apply_and_record(
+        &mut store,
+        &mut state,
+        MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 0 }),
+    );
+    disk.fill();
+    let (large, mut after) = (config("a", Some(&"x".repeat(2 << 20))), state.clone());
+    after.apply(large.clone()).expect("a good command");
+
+    store.record(&large, &after).expect_err("no room");
+    assert!(store.history().expect("the file opens again").is_some());
+    store.record(&large, &after).expect_err("no room");
+    assert!(store.database.is_some(), "the next use would read the whole file");
+
+    disk.free();
+    store.record(&large, &after).expect("room");
+}
+
+#[test]
+fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
+    let directory = directory();
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    apply_and_record(
+        &mut store,
+        &mut state,
+        MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 0 }),
+    );
+    let key = ConfigKey::new("", "group", "a").expect("a valid key");
+    let row = (
+        &key,
+        "9dd4e461268c8034f5c8564e155c67a6:3:a,bkey",
+        ("yaml", "shop", "d"),
+        1_u64,
+        2_u64,
+        "x",
+    );
+    let rows = TableDefinition::<&[u8], &[u8]>::new("configs");
+    let write = store.database.as_ref().expect("open").begin_write().expect("a transaction");
+    write.open_table(rows).expect("a table").insert(&*encode(&key), &*encode(&row)).expect("room");
+    write.commit().expect("room");
+    drop(store);
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a sound file");
+    let entry = Arc::clone(state.configs().get(&key).expect("the entry"));
+    assert_eq!((entry.tags(), entry.data_key(), encode(&entry)), ("a,b", "key", encode(&row)));
+
+    let gray = Arc::new(ConfigEntry::clone(&entry).with_gray(GrayRule::tag("canary").ok()));
+    apply_and_record(
+        &mut store,
+        &mut state,
+        MetaCommand::UseRecords(HistoryCursor { history: 1, last_id: 0 }),
+    );
+    apply_and_record(
+        &mut store,
+        &mut state,
+        MetaCommand::Config(ConfigCommand::Put { entry: gray, expected: ConfigCondition::Any }),
+    );
+
+    drop(store);
+    let stored = reopened(&directory);
+    assert_eq!((format_of(&directory), &stored), (SPEC.record_format, &state));
+    let migrated = stored.configs().get(&key).expect("the entry");
+    assert!(migrated.has_same_value(&entry) && migrated.modified_ms() == 2);
+    assert_ne!(encode(migrated), encode(&row));
+    assert_eq!(stored.configs().gray_versions(&key).count(), 1);
+}
+
 /// Writes a configuration entry, or removes it.
 fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
     let key = ConfigKey::new("", "group", data_id).expect("a valid key");
@@ -500,6 +573,7 @@ fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
     apply_and_record(&mut store, &mut state.clone(), config("refused", Some("x")));
     // As after a commit that reached the disk but returned an error.
     (store.database, store.configs) = (None, ConfigStore::default());
+    WriteFailure::record(&mut store.failure, 0);
 
     apply_and_record(&mut store, &mut state, config("a", Some("x")));
 

@@ -14,11 +14,11 @@ use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_base::messages::control::WriteConfig;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::config_store::{self, ConfigOutcome, ConfigSearch};
+use rollcall_core::gateway::config_store::{self, ChosenVersion, ConfigOutcome, ConfigSearch};
 use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes,
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, GrayClient, KeptAttributes,
 };
 use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
@@ -124,19 +124,42 @@ impl Gateway {
         Ok(key)
     }
 
-    /// Returns an entry, if it exists. Until the first entry is stored, this needs no permission:
-    /// Dubbo and Spring ask for entries even where nobody uses them, and fail if they are denied.
+    /// Returns the ordinary version of an entry, or else the gray version with this name.
+    pub(crate) fn find_config(
+        &self,
+        grant: &ConfigGrant,
+        name: &ConfigName,
+        gray_name: &str,
+    ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
+        let store = self.configs.current();
+        Ok(store.find((&self.readable_key(&store, grant, name)?, gray_name)).cloned())
+    }
+
+    /// Returns a client's version of an entry, for a read with this tag.
     pub(crate) fn read_config(
         &self,
         grant: &ConfigGrant,
         name: &ConfigName,
-    ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
+        client: &GrayClient,
+        tag: &str,
+    ) -> Result<Option<ChosenVersion>, Refusal> {
         let store = self.configs.current();
-        let key = config_store::key_in(&store, name)?;
+        Ok(ChosenVersion::of(&store, &self.readable_key(&store, grant, name)?, client, tag))
+    }
+
+    /// Until the first entry is stored, a read needs no permission: Dubbo and Spring ask for entries
+    /// even where nobody uses them, and fail if they are denied.
+    fn readable_key(
+        &self,
+        store: &ConfigStore,
+        grant: &ConfigGrant,
+        name: &ConfigName,
+    ) -> Result<ConfigKey, Refusal> {
+        let key = config_store::key_in(store, name)?;
         if store.is_used() {
             self.guard.borrow().check_config(grant, Permission::ReadConfig, &key)?;
         }
-        Ok(store.get(&key).cloned())
+        Ok(key)
     }
 
     /// Finds the entries that the caller may read. Other work runs between its slices.
@@ -197,17 +220,18 @@ impl Gateway {
         self.write_config(caller, command, kept, memory).await
     }
 
-    /// Removes an entry, if it exists.
+    /// Removes an entry, or only the gray version that `gray` names, if it exists.
     pub(crate) async fn remove_config(
         &self,
         caller: &Caller,
         name: &ConfigName,
+        gray: &str,
     ) -> Result<ConfigOutcome, Refusal> {
         let grant = self.config_grant(caller);
         let key = self.authorize_config(&grant, Permission::WriteConfig, name)?;
         self.write_config(
             caller,
-            ConfigCommand::Remove { key },
+            config_store::remove_command(key, gray)?,
             KeptAttributes::default(),
             TransferReservation::default(),
         )

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_core::gateway::{ConnectionIdentity, Protocol, Refusal, answers};
 use rollcall_core::limits;
+use rollcall_core::meta::config_store::GrayClient;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
@@ -37,6 +38,8 @@ pub struct GrpcClient {
     /// The version and labels that it has announced.
     pub(crate) client_info: RefCell<ClientInfo>,
     pub(crate) sdk: Cell<Sdk>,
+    /// What the rules of gray releases see of it.
+    pub(crate) gray: RefCell<GrayClient>,
     /// Counts it against the limit of its application.
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
 }
@@ -137,6 +140,7 @@ impl Gateway {
                 has_operator_certificate: Cell::default(),
                 client_info: RefCell::default(),
                 sdk: Cell::default(),
+                gray: RefCell::new(GrayClient::new(peer.ip(), "", "")),
                 app_permit: RefCell::default(),
             });
             table.host.insert(client.id(), Outlet::Grpc(Rc::clone(&client)));

@@ -2,6 +2,7 @@
 //! gRPC calls.
 
 mod archives;
+mod beta;
 mod entries;
 mod grpc;
 mod history;
@@ -47,6 +48,9 @@ pub(super) enum ConfigOperation {
     Catalog,
     Publish,
     Remove,
+    /// Reads the beta of an entry, with its addresses.
+    Beta,
+    StopBeta,
     /// Lists one page of the entries that match.
     Search,
     /// Lists all entries of a namespace, without their content.
@@ -68,7 +72,6 @@ pub(super) enum ConfigOperation {
 }
 
 const EXPORT: Op = Op::Export(ExportFormat::V2);
-const BETA: Op = Op::Unsupported("beta releases");
 const LISTENERS: Op = Op::Unsupported("listing the listeners");
 const CLONE: Op = Op::Unsupported("clone");
 const BY_IDS: Op = Op::Unsupported("removal by id");
@@ -101,8 +104,8 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("DELETE", "/nacos/v3/admin/cs/config", Op::Remove),
     Route::new("GET", "/nacos/v3/admin/cs/config/list", Op::Search),
     Route::new("DELETE", "/nacos/v3/admin/cs/config/batch", BY_IDS),
-    Route::new("GET", "/nacos/v3/admin/cs/config/beta", BETA),
-    Route::new("DELETE", "/nacos/v3/admin/cs/config/beta", BETA),
+    Route::new("GET", "/nacos/v3/admin/cs/config/beta", Op::Beta),
+    Route::new("DELETE", "/nacos/v3/admin/cs/config/beta", Op::StopBeta),
     Route::new("GET", "/nacos/v3/admin/cs/config/listener", LISTENERS),
     Route::new("GET", "/nacos/v3/admin/cs/listener", LISTENERS),
     Route::new("GET", "/nacos/v3/admin/cs/config/export", EXPORT),
@@ -121,8 +124,8 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("POST", "/nacos/v3/console/cs/config/import", Op::Import),
     Route::new("POST", "/nacos/v3/console/cs/config/clone", CLONE),
     Route::new("DELETE", "/nacos/v3/console/cs/config/batchDelete", BY_IDS),
-    Route::new("GET", "/nacos/v3/console/cs/config/beta", BETA),
-    Route::new("DELETE", "/nacos/v3/console/cs/config/beta", BETA),
+    Route::new("GET", "/nacos/v3/console/cs/config/beta", Op::Beta),
+    Route::new("DELETE", "/nacos/v3/console/cs/config/beta", Op::StopBeta),
     Route::new("GET", "/nacos/v3/console/cs/config/listener", LISTENERS),
     Route::new("GET", "/nacos/v3/console/cs/history", Op::Version),
     Route::new("GET", "/nacos/v3/console/cs/history/list", Op::Versions),
@@ -136,12 +139,12 @@ const V1_VARIANTS: [(Op, &str, &str, Op); 11] = [
     (Op::Get, "show", "all", Op::Describe),
     (Op::Get, "search", "accurate", Op::Search),
     (Op::Get, "search", "blur", Op::Search),
-    (Op::Get, "beta", "true", BETA),
+    (Op::Get, "beta", "true", Op::Beta),
     (Op::Get, "export", "true", Op::Export(ExportFormat::V1)),
     (Op::Get, "exportV2", "true", EXPORT),
     (Op::Publish, "import", "true", Op::Import),
     (Op::Publish, "clone", "true", CLONE),
-    (Op::Remove, "beta", "true", BETA),
+    (Op::Remove, "beta", "true", Op::StopBeta),
     (Op::Remove, "delType", "ids", BY_IDS),
 ];
 
@@ -160,10 +163,12 @@ fn select(routed: Op, request: &RoutedRequest<'_>) -> Op {
     let variant = V1_VARIANTS.into_iter().find(|&(base, name, value, _)| {
         is_v1 && base == routed && request.form.value(name) == Some(value)
     });
-    match parameters::unsupported_feature(request) {
-        // A long poll ignores them, so that its client is not refused again and again.
-        Some(feature) if routed != Op::Listen => Op::Unsupported(feature),
-        _ => variant.map_or(routed, |(.., operation)| operation),
+    match variant.map_or(routed, |(.., operation)| operation) {
+        // Ignoring the name would act on the ordinary content.
+        Op::Publish | Op::Remove if !parameters::text(request, "grayName").is_empty() => {
+            Op::Unsupported("the parameter grayName in place of betaIps or tag")
+        }
+        operation => operation,
     }
 }
 
@@ -209,6 +214,8 @@ impl ConfigStoreHandler {
             Op::Export(format) => Box::pin(self.export_configs(format, request)).await,
             Op::Import => Box::pin(self.import_configs(request)).await,
             Op::Publish | Op::Remove => self.write_config(operation, request).await,
+            Op::Beta => self.describe_beta(request).await,
+            Op::StopBeta => self.stop_beta(request).await,
             Op::Search => self.search_configs(request).await,
             Op::ListNamespace => self.list_namespace_configs(request).await,
             Op::Listen => Ok(self.poll_configs(request).await),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::AdminArgs;
+use super::{AdminArgs, GrayCommand};
 
 /// The subcommands of `rollcall config`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -20,7 +20,7 @@ pub enum ConfigsCommand {
     },
     /// Create an entry, or replace its content
     Set(SetArgs),
-    /// Delete an entry
+    /// Delete an entry and its gray versions
     Delete {
         /// The entry
         #[command(flatten)]
@@ -38,6 +38,18 @@ pub enum ConfigsCommand {
     Diff(DiffArgs),
     /// Undo the last change of an entry, or restore one of its versions
     Rollback(RollbackArgs),
+    /// List the clients that listen to an entry, and the version that each gets
+    Listeners {
+        /// The entry
+        #[command(flatten)]
+        entry: EntryArgs,
+        /// Print the listeners as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Try other content on some clients first
+    #[command(subcommand)]
+    Gray(GrayCommand),
 }
 
 /// An entry, and the node through which to reach it.
@@ -229,7 +241,7 @@ pub enum OnConflict {
     Overwrite,
 }
 
-fn md5(text: &str) -> Result<String, &'static str> {
+pub(super) fn md5(text: &str) -> Result<String, &'static str> {
     let is_md5 = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let md5 = is_md5.then(|| text.to_ascii_lowercase());
     md5.ok_or("must be 32 hexadecimal digits")

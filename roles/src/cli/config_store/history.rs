@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use rollcall_admin::config_store::diff::hunks;
+use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
 use rollcall_base::http::time::utc;
 use rollcall_core::limits;
@@ -10,7 +11,7 @@ use rollcall_core::meta::config_store::ConfigKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{read_file, request, warn_if_stale};
+use super::{read_file, request, version_name, warn_if_stale};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{DiffArgs, RollbackArgs, VersionsArgs};
 use crate::cli::client::CommandClient;
@@ -39,6 +40,8 @@ struct ParsedSummary {
     data_id: String,
     time_ms: u64,
     action: String,
+    #[serde(default)]
+    gray: String,
     key: String,
     address: Option<String>,
     protocol: String,
@@ -48,6 +51,8 @@ struct ParsedSummary {
 #[derive(Deserialize)]
 struct ParsedVersion {
     version: u64,
+    #[serde(default)]
+    gray: String,
     before: Option<EntryState>,
     after: Option<EntryState>,
     stale: bool,
@@ -67,6 +72,8 @@ struct ParsedRollback {
     before: bool,
     md5: String,
     changed: bool,
+    #[serde(default)]
+    gray: String,
 }
 
 /// One side of a comparison.
@@ -114,7 +121,7 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
             it.key,
             it.address.unwrap_or_default(),
             it.protocol,
-            [it.namespace, it.group, it.data_id].join("/"),
+            version_name(&[it.namespace, it.group, it.data_id].join("/"), &it.gray),
         ];
         cells.map(|it| if it.is_empty() { "-".to_owned() } else { it })
     });
@@ -159,7 +166,7 @@ pub(super) fn diff(client: &CommandClient, args: &DiffArgs) -> Result<Output, Er
     let key = args.entry.key()?;
     let side = |id: Option<u64>| match id {
         Some(_) => fetch_version(client, &key, id).map(|[_, after]| after),
-        None => fetch_current(client, &key),
+        None => fetch_current(client, &key, ""),
     };
     let [old, new] = match &args.file {
         Some(path) => {
@@ -179,12 +186,14 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
         let [before, after] = fetch_version(client, &key, args.to)?;
         let is_before = args.before || args.to.is_none() || after.state.is_none();
         let target = if is_before { before } else { after };
-        if target.state.is_none() {
+        let Some(state) = &target.state else {
             let why = format!("{} does not exist, and a rollback never deletes", target.label);
             return Err(StatusError::Refused(why).into());
-        }
+        };
+        let current =
+            fetch_current(client, &key, state.fields["gray"].as_str().unwrap_or_default())?;
         let summary = Output::line("Dry run: nothing was changed");
-        return Ok(differences(&fetch_current(client, &key)?, &target).then(summary));
+        return Ok(differences(&current, &target).then(summary));
     }
     let mut route = format!("/api/config/rollback?before={}", args.before);
     route.extend(args.to.map(|id| format!("&version={id}")));
@@ -196,8 +205,9 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
             false => error,
         }
     })?;
-    let ParsedRollback { version, before, md5, changed } =
+    let ParsedRollback { version, before, md5, changed, gray } =
         client.data(client.confirmed(&response)?)?;
+    let key = version_name(&key, &gray);
     let side = if before { "the state before " } else { "" };
     Ok(Output::line(match changed {
         true => format!("Rolled {key} back to {side}version {version}, with MD5 {md5}"),
@@ -213,22 +223,46 @@ fn fetch_version(
 ) -> Result<[DiffSide; 2], StatusError> {
     let mut route = "/api/config/version".to_owned();
     route.extend(id.map(|id| format!("?version={id}")));
-    let ParsedVersion { version, before, after, stale } =
+    let ParsedVersion { version, gray, before, after, stale } =
         client.parse(&request(client, "GET", &route, key, "")?)?;
     warn_if_stale(stale);
+    let key = version_name(key, &gray);
     Ok([("before ", before), ("", after)]
         .map(|(side, state)| DiffSide { label: format!("{key} ({side}version {version})"), state }))
 }
 
-fn fetch_current(client: &CommandClient, key: &ConfigKey) -> Result<DiffSide, StatusError> {
-    let state = match request(client, "GET", "/api/config", key, "") {
-        Err(StatusError::Refused(why)) if why.starts_with(NO_SUCH_ENTRY) => {
+/// Compares the ordinary version of an entry with a gray version.
+pub(super) fn diff_gray(
+    client: &CommandClient,
+    key: &ConfigKey,
+    name: &str,
+) -> Result<Output, StatusError> {
+    let route = format!("/api/config?gray={}", escaped(name));
+    let EntryState { content, .. } = client.parse(&request(client, "GET", &route, key, "")?)?;
+    // A promotion changes no attribute.
+    let state = Some(EntryState { content, fields: Value::Null });
+    let gray = DiffSide { label: version_name(key, name), state };
+    Ok(differences(&fetch_current(client, key, "")?, &gray))
+}
+
+/// The ordinary version, or else the gray version with this name.
+fn fetch_current(
+    client: &CommandClient,
+    key: &ConfigKey,
+    gray: &str,
+) -> Result<DiffSide, StatusError> {
+    let mut route = "/api/config".to_owned();
+    route.extend((!gray.is_empty()).then(|| format!("?gray={}", escaped(gray))));
+    let state = match request(client, "GET", &route, key, "") {
+        Err(StatusError::Refused(why))
+            if why.starts_with(NO_SUCH_ENTRY) || why.starts_with(NO_SUCH_GRAY) =>
+        {
             warn(&why);
             None
         }
         body => Some(client.parse(&body?)?),
     };
-    Ok(DiffSide { label: format!("{key} (current)"), state })
+    Ok(DiffSide { label: format!("{} (current)", version_name(key, gray)), state })
 }
 
 /// The changed attributes, and then a unified diff. A pipe gets it byte for byte, so `patch` can apply it.
@@ -237,7 +271,7 @@ fn differences(old: &DiffSide, new: &DiffSide) -> Output {
     if let (Some(old), Some(new)) = (&old.state, &new.state)
         && !new.fields.is_null()
     {
-        for name in ["type", "app", "description", "tags", "encryptedDataKey"] {
+        for name in ["type", "app", "description", "tags", "encryptedDataKey", "betaIps"] {
             let [old, new] = [old, new].map(|it| it.fields[name].as_str().unwrap_or_default());
             head.extend((old != new).then(|| format!("{name}: {old:?} -> {new:?}")));
         }

@@ -3,10 +3,12 @@
 use rollcall_admin::config_store::content::request_json;
 use rollcall_admin::config_store::import::ImportReport;
 use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
+use crate::cli::output::warn;
 use crate::cli::status::StatusError;
 
 /// The size of the entries in one request, unless a single entry is larger.
@@ -29,6 +31,11 @@ pub(in crate::cli) fn store(
     records: &[ConfigRecord],
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
+    for record in records {
+        if let Some(why) = size_warning(&record.content) {
+            warn(&format!("{}: {why}", record.data_id));
+        }
+    }
     let mut total = ImportReport::default();
     match send(client, records, &path(on_conflict), &mut total) {
         Ok(()) => Ok(total),

@@ -1,7 +1,8 @@
 //! Logs one audit line for each configuration entry that a request changes, whatever its port.
 
 use rollcall_admin::{ProposalError, ProposalOutcome};
-use rollcall_core::meta::config_store::{ConfigCommand, ConfigStore, ConfigWrite};
+use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::meta::config_store::{ConfigCommand, ConfigStore, ConfigWrite, GrayChange};
 use rollcall_core::meta::consensus::NotCommitted;
 
 /// Audits a write. `stores` has this node's entries before and after its batch.
@@ -20,18 +21,36 @@ pub(super) fn audit(
         }
         _ => return,
     };
-    let action = match write.command {
-        ConfigCommand::Put { .. } | ConfigCommand::PutAll { .. } => "publish",
-        ConfigCommand::Remove { .. } | ConfigCommand::RemoveIf { .. } => "delete",
+    for entry in write.command.entries() {
+        if let Some(why) = size_warning(entry.content()) {
+            tracing::warn!(target: "rollcall::control", %entry, why, "config entry is too large for SDKs");
+        }
+    }
+    let entries = write.command.entries().iter().map(|it| it.id());
+    let (action, changed): (_, Vec<_>) = match &write.command {
+        ConfigCommand::Put { .. } | ConfigCommand::PutAll { .. } => ("publish", entries.collect()),
+        ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
+            ("delete", vec![(key, "")])
+        }
+        ConfigCommand::Gray { key, name, change, .. } => {
+            let action = match change {
+                GrayChange::Stop => "delete",
+                GrayChange::Widen { .. } => "widen",
+                GrayChange::Promote { .. } => "promote",
+            };
+            (action, vec![(key, name.as_str())])
+        }
     };
     let (author, [before, after]) = (&write.context.author, stores);
-    for key in write.command.keys().filter(|key| !is_partial || before.get(key) != after.get(key)) {
+    let is_changed = |id: &(_, _)| !is_partial || before.find(*id) != after.find(*id);
+    for (key, gray) in changed.into_iter().filter(is_changed) {
         tracing::info!(
             target: "rollcall::admin::audit",
             action,
             namespace = key.namespace(),
             group = key.group(),
             data_id = key.data_id(),
+            gray = Some(gray).filter(|it| !it.is_empty()),
             key = author.name.as_str(),
             peer = author.address.map(tracing::field::display),
             protocol = author.protocol.as_str(),

@@ -91,8 +91,10 @@ impl ConfigHistory {
         self.unsaved.take().into()
     }
 
-    /// The settings were replaced as a whole, which skips commands.
-    pub(super) fn on_replaced(&self) {
+    /// The settings were replaced as a whole, which skips commands. A recovery may have undone the
+    /// versions above `shared_id`.
+    pub(super) fn on_replaced(&self, shared_id: u64) {
+        self.unsaved.borrow_mut().retain(|it| it.id <= shared_id);
         self.replayed_until.set(None);
         self.suspect_gaps();
     }

@@ -76,8 +76,14 @@ impl ConfigWriter {
     }
 
     fn respond(&self, requester: Requester, result: WriteResult) {
+        self.count(&result);
+        // The requester may have been cancelled.
+        let _ = requester.reply.send(result);
+    }
+
+    fn count(&self, result: &WriteResult) {
         let mut counts = self.counts.get();
-        *match &result {
+        *match result {
             Ok(outcome) if outcome.applied.changed_configs() > 0 => &mut counts.changed,
             Ok(_) => &mut counts.unchanged,
             Err(ProposalError::Refused(MetaRefusal::Config(ConfigRefusal::Conflict))) => {
@@ -87,8 +93,6 @@ impl ConfigWriter {
             Err(_) => &mut counts.failed,
         } += 1;
         self.counts.set(counts);
-        // The requester may have been cancelled.
-        let _ = requester.reply.send(result);
     }
 }
 
@@ -99,6 +103,55 @@ impl AdminSettings {
         write: ConfigWrite,
         commit: Commit,
     ) -> Pending<WriteResult> {
+        let is_ready = self.state().uses_records() || !write.command.needs_records();
+        if is_ready || !self.config_writer.is_enabled {
+            return self.enqueue_config(write, commit);
+        }
+        let settings = Rc::clone(self);
+        Box::pin(async move {
+            let result = match settings.prepare_gray(&write, &commit).await {
+                Ok(None) => return settings.enqueue_config(write, commit).await,
+                Ok(Some(result)) => outcome_of(result),
+                Err(error) => Err(error),
+            };
+            settings.config_writer.count(&result);
+            result
+        })
+    }
+
+    /// Prepares the store for its first gray version, which ends the support of release 0.5.0. Returns
+    /// the result of a write that has no effect, and so must not do that.
+    async fn prepare_gray(
+        &self,
+        write: &ConfigWrite,
+        commit: &Commit,
+    ) -> Result<Option<ConfigResult>, ProposalError> {
+        // An empty batch brings this replica up to date.
+        let barrier = ConfigBatch {
+            writer: host::random(),
+            sequence: 1,
+            is_retry: false,
+            commands: Vec::new(),
+        };
+        commit(MetaCommand::ConfigBatch(barrier)).await?;
+        if self.state().uses_records() {
+            return Ok(None);
+        }
+        let memory_limit = self.config_memory.borrow().limit();
+        let predicted = self.state().configs().result_with_records(write, memory_limit);
+        if !matches!(predicted, Ok(1..)) {
+            return Ok(Some(predicted));
+        }
+        let cursor = HistoryCursor { history: host::random(), last_id: 0 };
+        commit(MetaCommand::UseRecords(cursor)).await.map(|_| None)
+    }
+
+    fn enqueue_config(
+        self: &Rc<Self>,
+        mut write: ConfigWrite,
+        commit: Commit,
+    ) -> Pending<WriteResult> {
+        write.command.set_layout(self.state().configs().layout());
         let is_large = write.command.encoded_bytes_max() > limits::COMMAND_PIECE_BYTES;
         let queue = Rc::clone(&self.config_writer.queues[usize::from(is_large)]);
         let (reply, result) = oneshot::channel();

@@ -82,6 +82,8 @@ pub(super) fn audited_name(caller: &Caller) -> String {
 fn describe(command: &ConfigCommand) -> (&'static str, String) {
     let action = match command {
         ConfigCommand::Remove { .. } => "remove config entry",
+        ConfigCommand::Gray { .. } => "stop gray release",
+        ConfigCommand::Put { entry, .. } if entry.gray().is_some() => "publish gray release",
         ConfigCommand::PutAll { entries, .. } => {
             return ("import config entries", format!("entries={}", entries.len()));
         }

@@ -36,8 +36,14 @@ impl ClusterMember {
             }
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
-            Action::Applied(index, command) => self.state_server.on_committed(index, &command),
-            Action::Restored(index) => self.state_server.on_snapshot(index),
+            Action::Applied(index, command) => {
+                self.exclude_earlier_releases();
+                self.state_server.on_committed(index, &command);
+            }
+            Action::Restored(index) => {
+                self.exclude_earlier_releases();
+                self.state_server.on_snapshot(index);
+            }
             Action::SetCluster(parameters, generation) => {
                 self.local.set_cluster(parameters.cluster.0, u64::from(generation));
             }

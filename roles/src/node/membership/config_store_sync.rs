@@ -86,20 +86,27 @@ impl ClusterMember {
         settings: &Rc<AdminSettings>,
         peer: NodeId,
     ) -> Option<()> {
-        let mut below = u64::MAX;
-        loop {
+        let (mut below, mut misses) = (u64::MAX, 0);
+        // A peer has deleted many versions between those that it keeps.
+        while misses < limits::CONFIG_HISTORY_MISSES_MAX {
             let gap = move |it: &HistoryReader| Ok(it.gap(below)?.map(|ids| (it.history(), ids)));
-            let (history, ids) = Rc::clone(settings).read_history(gap).await.ok()??;
+            let (history, mut ids) = Rc::clone(settings).read_history(gap).await.ok()??;
             below = *ids.start();
-            let fetched =
-                self.fetch_versions(peer, VersionsRequest { history, ids, number: 0 }).await?;
-            let Some(&(oldest, _)) = fetched.last() else {
-                continue;
-            };
-            below = oldest;
-            let stored = fetched.into_iter().map(|(_, bytes)| bytes).collect();
-            settings.history.amend(history, stored).await.ok()?;
+            misses += 1;
+            // The whole gap is fetched even if the history fills up, because it may hold the last
+            // version of an entry.
+            while !ids.is_empty() {
+                let request = VersionsRequest { history, ids: ids.clone(), number: 0 };
+                let fetched = self.fetch_versions(peer, request).await?;
+                let Some(&(oldest, _)) = fetched.last() else {
+                    break;
+                };
+                (ids, misses) = (below..=oldest.saturating_sub(1), 0);
+                let stored = fetched.into_iter().map(|(_, bytes)| bytes).collect();
+                settings.history.amend(history, stored).await.ok()?;
+            }
         }
+        Some(())
     }
 
     /// The bytes of the next few versions. Empty if the peer has none of those that are requested.

@@ -13,10 +13,10 @@ use rollcall_admin::{ProposalError, ProposalOutcome};
 use rollcall_core::cluster::slots::TableChange;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
 use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
 use rollcall_core::meta::membership::{Event, Source};
+use rollcall_core::meta::{MetaCommand, MetaRefusal};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
 use rollcall_meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
@@ -227,10 +227,12 @@ impl ClusterMember {
         {
             return rt::spawn(Rc::clone(self).upload(source, proposal, command.clone()));
         }
-        if !self.sources.submit(source, proposal, command) {
-            let refused = ConsensusEvent::ProposalResult(proposal, Err(NotCommitted::Busy));
-            self.on_consensus(source, true, refused);
-        }
+        let outcome = match self.check_config_support(&command) {
+            Ok(()) if self.sources.submit(source, proposal, command) => return,
+            Ok(()) => Err(NotCommitted::Busy),
+            Err(refusal) => Ok(Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))),
+        };
+        self.on_consensus(source, true, ConsensusEvent::ProposalResult(proposal, outcome));
     }
 
     async fn propose_to(

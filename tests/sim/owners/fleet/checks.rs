@@ -1,7 +1,7 @@
 //! What the applications of the fleet must see.
 //!
 //! - Each call gets one response, about its own service.
-//! - No list drops a living instance, and no config listener goes back.
+//! - No list drops a living instance, and no config listener goes back or gets the gray version of others.
 //! - A query includes the change that its node has just acknowledged.
 //! - After a single fault, a deregistered instance leaves with the failover, and does not return.
 //! - Soon after a change or a fault, every cache is right, and every lease has one publisher.
@@ -219,6 +219,11 @@ impl SimWorld {
         if content < held && !is_lost {
             self.report(format!("a config listener goes back: a{app} from {held} to {content}"));
         }
+        if !self.fleet.settings.releases.is_meant_for(app, content) {
+            self.report(format!(
+                "a config listener gets the gray version of others: a{app} has {content}"
+            ));
+        }
     }
 
     /// The overridden instance never stops.
@@ -327,11 +332,9 @@ impl SimWorld {
             it.sdk != Sdk::Persistent && !self.awaits_python_redo(app, quiet_for, SETTLE_TIME)
         }) {
             let is_grpc = one.sdk.is_grpc();
-            if is_grpc && has_config && one.grpc.config.0 != settings.config {
-                return Err(format!(
-                    "a config listener is behind: a{app} lacks {}",
-                    settings.config
-                ));
+            let expected = settings.expected_config(app);
+            if is_grpc && has_config && one.grpc.config.0 != expected {
+                return Err(format!("a config listener is behind: a{app} lacks {expected}"));
             }
             // Pushes of several nodes may overtake each other. The next poll repairs that.
             let lag = POLL_INTERVAL * u32::from(one.sdk == Sdk::Java1);

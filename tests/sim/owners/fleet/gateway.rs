@@ -27,7 +27,7 @@ use rollcall_core::virtual_connections::{
 use super::guests::principal;
 use super::guests::{FLEET_KEY, GUEST_TICKET, GuestCall};
 use super::lists::InstanceList;
-use super::settings::{config_name, config_of};
+use super::releases::{config_name, config_of, gray_client};
 use super::{CallKind, Delivery, SDKS, Sdk, Target};
 use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
@@ -204,20 +204,27 @@ impl SimGateway {
     }
 
     /// Returns the content that the client reads if the entry is reported as changed. A barrier
-    /// passes once this core has the content `committed`, and until then the client listens again.
+    /// passes once this core has its content of `committed`, and until then the client listens again.
     fn listen(
         &mut self,
         (target, id): (Target, ConnectId),
         md5: String,
-        committed: u64,
+        committed: Option<&ConfigStore>,
     ) -> Option<Delivery> {
         let app = *self.apps.get(&id)?;
         let store = &*self.configs;
         let listener = ListenerId::Stream(id);
         let listened = [ListenedConfig { name: config_name(), md5 }];
-        let request = ListenRequest::new(&self.caller(app), &listened, self.table.guard(), store)
-            .expect("it is valid");
-        let content = config_of(store);
+        let request = ListenRequest::new(
+            &self.caller(app),
+            &gray_client(app),
+            &listened,
+            self.table.guard(),
+            store,
+        )
+        .expect("it is valid");
+        let content = config_of(store, app);
+        let committed = committed.map_or(0, |it| config_of(it, app).0);
         if self.listeners.needs_barrier(Some(listener), &request) && content.0 < committed {
             return Some(Delivery::Config(app, target, None));
         }
@@ -278,10 +285,10 @@ impl SimWorld {
             GatewayInput::Guest(call) => call.start(&mut gateway.table),
             GatewayInput::Listen(id, md5) => {
                 let has_barrier = self.omitted != Some(OmittedRule::ListenersSpared);
-                let committed =
-                    config_of(self.meta.state().settings().configs()).0 * u64::from(has_barrier);
+                let committed = has_barrier.then(|| self.meta.state().settings().configs().clone());
                 let target = self.target_at(node, core);
-                let delivery = self.gateway(node, core).listen((target, id), md5, committed);
+                let delivery =
+                    self.gateway(node, core).listen((target, id), md5, committed.as_ref());
                 self.fleet.inbox.extend(delivery);
                 self.notify_listeners(node, core);
             }

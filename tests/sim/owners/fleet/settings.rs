@@ -1,17 +1,15 @@
 //! What the fleet keeps in the Raft log: persistent instances, an override and a config entry. Each is
 //! committed as soon as there is a leader.
 
-use rollcall_core::gateway::config_store::{key_of, put_command};
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config_store::{ConfigKey, ConfigStore};
 use rollcall_core::meta::{MetaCommand, overrides, time_scale};
-use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 
 use super::guests::{FLEET_KEY, principal};
+use super::releases::Releases;
 use super::{OVERRIDDEN, SDKS, Sdk, service};
 use crate::owners::nodes::SimWorld;
 
@@ -21,30 +19,20 @@ pub(super) struct SettingsWriter {
     log: Option<(ClusterId, u32)>,
     /// The contents up to this one may have been lost with a log.
     pub(super) lost_config: u64,
-    /// The content of the config entry.
-    pub(super) config: u64,
+    /// Counts the changes of the config entry. It is the content of those that publish one.
+    config: u64,
+    pub(super) releases: Releases,
     pub(super) config_changed_at: Instant,
     written_config: u64,
     written_override: Option<bool>,
 }
 
-pub(super) fn config_name() -> ConfigName {
-    ConfigName { data_id: "app".to_owned(), group: "G".to_owned(), tenant: String::new() }
-}
-
-/// The content of the config entry, and its MD5.
-pub(super) fn config_of(store: &ConfigStore) -> (u64, String) {
-    let entry = store.get(&config_key());
-    entry
-        .map(|it| (it.content().parse().expect("a number"), it.md5().to_owned()))
-        .unwrap_or_default()
-}
-
-pub(in crate::owners) fn config_key() -> ConfigKey {
-    key_of(&config_name()).expect("a valid name")
-}
-
 impl SettingsWriter {
+    /// The content that an application must have after the last change.
+    pub(super) fn expected_config(&self, app: usize) -> u64 {
+        if self.written_config == self.config { self.releases.expected(app) } else { self.config }
+    }
+
     pub(super) fn change_config(&mut self, now: Instant) {
         (self.config, self.config_changed_at) = (self.config + 1, now);
     }
@@ -70,10 +58,9 @@ impl SimWorld {
         }
         let settings = &mut self.fleet.settings;
         if std::mem::replace(&mut settings.written_config, settings.config) != settings.config {
-            let publish =
-                ConfigPublish { content: settings.config.to_string(), ..ConfigPublish::default() };
-            let command = put_command(config_key(), publish, self.now.wall_ms);
-            self.commit_setting(MetaCommand::Config(command.expect("a valid entry")));
+            for command in settings.releases.next_commands(settings.config, self.now.wall_ms) {
+                self.commit_setting(command);
+            }
         }
     }
 
@@ -82,6 +69,7 @@ impl SimWorld {
         let settings = &mut self.fleet.settings;
         let has_lost_log = settings.log.replace(log).is_some();
         settings.lost_config = settings.written_config;
+        settings.releases.restart();
         (settings.written_config, settings.written_override) = (0, None);
 
         for app in (0..SDKS.len()).filter(|&it| has_lost_log && SDKS[it] == Sdk::Persistent) {

@@ -6,7 +6,9 @@ use super::*;
 use crate::gateway::config_store::key_of;
 use crate::gateway::config_store::tests::{name, put, reader};
 use crate::gateway::tests::{caller, guard};
-use crate::meta::config_store::ConfigCommand;
+use crate::meta::config_store::{
+    BETA, ConfigCommand, ConfigCondition, GrayChange, GrayRule, HistoryCursor,
+};
 use crate::meta::{MetaCommand, MetaState};
 use crate::protocol::nacos::config_store::{ConfigName, ListenedConfig};
 
@@ -36,7 +38,8 @@ impl World {
     }
 
     fn md5(&self, name: &ConfigName) -> String {
-        md5_of(self.state.configs(), &key_of(name).expect("a valid name")).to_owned()
+        let key = key_of(name).expect("a valid name");
+        md5_for(&client(""), self.state.configs().versions(&key)).to_owned()
     }
 
     fn listen(
@@ -45,7 +48,8 @@ impl World {
         listened: &[ListenedConfig],
     ) -> Result<Vec<ConfigName>, Refusal> {
         let store = self.state.configs();
-        let request = ListenRequest::new(&caller("app", 1), listened, &self.guard, store)?;
+        let request =
+            ListenRequest::new(&caller("app", 1), &client(""), listened, &self.guard, store)?;
         self.table.listen(id, &request, store)?;
         Ok(self.table.changes_for(&request))
     }
@@ -88,6 +92,11 @@ impl World {
     fn deliver_names(&mut self) -> Vec<ConfigName> {
         self.deliver().iter().map(|(_, it)| it.key.name()).collect()
     }
+}
+
+/// A client that declares this address.
+fn client(address: &str) -> GrayClient {
+    GrayClient::new([10, 9, 9, 9].into(), address, "")
 }
 
 fn absent(data_id: &str, tenant: &str) -> ListenedConfig {
@@ -357,5 +366,52 @@ fn the_listeners_of_an_entry_are_listed_in_slices() {
     for (skipped, rows) in [(0, 200), (200, 30), (usize::MAX, 0)] {
         let slice = world.table.list(&key, skipped, |_, _| {});
         assert_eq!((slice.count, slice.listeners.len()), (230, rows));
+    }
+}
+
+#[test]
+fn only_the_listeners_whose_version_differs_are_notified_of_a_gray_release() {
+    let mut world = World::default();
+    world
+        .state
+        .apply(MetaCommand::UseRecords(HistoryCursor { history: 1, last_id: 0 }))
+        .expect("records");
+    let key = world.write("a", "old");
+    let listened = [ListenedConfig { name: name("a", ""), md5: world.md5(&name("a", "")) }];
+    for number in 1..=3 {
+        let (store, client) = (world.state.configs(), client(&format!("10.0.0.{number}")));
+        let request =
+            ListenRequest::new(&caller("app", 1), &client, &listened, &world.guard, store);
+        world
+            .table
+            .listen(ListenerId::Poll(number), &request.expect("valid"), store)
+            .expect("room");
+    }
+    let entry =
+        ConfigEntry::new(key.clone(), "new".into(), Default::default(), 1).expect("an entry");
+    let entry = Arc::new(entry.with_gray(GrayRule::beta("10.0.0.1,10.0.0.9").ok()));
+    let change = |change| ConfigCommand::Gray {
+        key: key.clone(),
+        name: BETA.into(),
+        expected: ConfigCondition::Any,
+        change,
+    };
+
+    for (command, notified, of_beta) in [
+        (ConfigCommand::Put { entry, expected: ConfigCondition::Any }, 1, 1),
+        (change(GrayChange::Widen { addresses: "10.0.0.2".into() }), 2, 2),
+        (change(GrayChange::Promote { replaced: ConfigCondition::Any, at_ms: 2 }), 3, 0),
+    ] {
+        world.state.apply(MetaCommand::Config(command)).expect("room");
+        world.table.on_change(&key, world.state.configs());
+
+        let sent: Vec<_> = world.deliver().into_iter().map(|(id, _)| id).collect();
+        assert_eq!(sent, [ListenerId::Poll(notified)]);
+        let list = world.table.list(&key, 0, |_, _| {});
+        assert_eq!(list.listeners.iter().filter(|it| it.gray == BETA).count(), of_beta);
+        assert_eq!(
+            (list.gray.counts.values().sum::<usize>(), list.gray.beta_addresses.len()),
+            (of_beta, of_beta)
+        );
     }
 }

@@ -1,57 +1,107 @@
-//! The stored form of an entry, whose fields are those of link protocol 4.
+//! The stored forms of an entry. Both begin with its key and a text.
 //!
-//! If an entry has search labels or a data key, its MD5 is followed by `:LENGTH:`, the labels of that
-//! length, and the key. Other entries stay readable for every release.
+//! | Layout | The text | Then |
+//! |---|---|---|
+//! | [`EntryLayout::Record`] | `#1` | An [`EntryRecord`] |
+//! | [`EntryLayout::Legacy`] | The MD5. With search labels or a data key, `:LENGTH:`, the labels of that length and the key follow it. | The attributes, both times and the content |
+//!
+//! A further field needs a record with another marker.
 
+use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::de::{self, DeserializeOwned, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ConfigAttributes, ConfigEntry, ConfigKey, Name};
+use super::{ConfigAttributes, ConfigEntry, ConfigKey, GrayRule, Name};
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename = "ConfigEntry")]
-pub(super) struct EncodedEntry {
-    key: ConfigKey,
-    md5: Name,
-    attributes: ConfigAttributes,
-    created_ms: u64,
-    modified_ms: u64,
-    content: Arc<str>,
+const RECORD_MARKER: &str = "#1";
+const LEGACY_FIELDS: &[&str] =
+    &["key", "md5", "attributes", "created_ms", "modified_ms", "content"];
+
+/// How an entry is encoded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EntryLayout {
+    /// For as long as release 0.5.0 must be able to read the store. It cannot hold a gray version.
+    #[default]
+    Legacy,
+    /// Since link protocol 9.
+    Record,
 }
 
-impl From<ConfigEntry> for EncodedEntry {
-    fn from(entry: ConfigEntry) -> Self {
-        let md5 = match (entry.tags(), entry.data_key()) {
-            ("", "") => entry.md5,
-            (tags, data_key) => format!("{}:{}:{tags}{data_key}", entry.md5, tags.len()).into(),
-        };
-        Self {
-            key: entry.key,
-            md5,
-            attributes: entry.attributes,
-            created_ms: entry.created_ms,
-            modified_ms: entry.modified_ms,
-            content: entry.content,
-        }
+/// All that is stored of an entry, apart from its key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryRecord {
+    /// Stored, so that no replica has to compute it.
+    pub(super) md5: Name,
+    pub(super) attributes: ConfigAttributes,
+    pub(super) tags: Name,
+    pub(super) data_key: Name,
+    pub(super) created_ms: u64,
+    pub(super) modified_ms: u64,
+    pub(super) gray: Option<Arc<GrayRule>>,
+    pub(super) content: Arc<str>,
+}
+
+impl fmt::Debug for EntryRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EntryRecord").finish_non_exhaustive()
     }
 }
 
-impl From<EncodedEntry> for ConfigEntry {
-    fn from(entry: EncodedEntry) -> Self {
-        let [md5, tags, data_key] =
-            split(&entry.md5).unwrap_or([entry.md5, Name::new(), Name::new()]);
-        Self {
-            key: entry.key,
+impl Serialize for ConfigEntry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { key, record, layout } = self;
+        if *layout == EntryLayout::Record {
+            return (key, RECORD_MARKER, record).serialize(serializer);
+        }
+        let EntryRecord { md5, attributes, created_ms, modified_ms, content, .. } = record;
+        let md5 = match (self.tags(), self.data_key()) {
+            ("", "") => md5.clone(),
+            (tags, data_key) => format!("{md5}:{}:{tags}{data_key}", tags.len()).into(),
+        };
+        (key, md5, attributes, created_ms, modified_ms, content).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ConfigEntry {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_struct("ConfigEntry", LEGACY_FIELDS, EntryVisitor)
+    }
+}
+
+struct EntryVisitor;
+
+impl<'de> Visitor<'de> for EntryVisitor {
+    type Value = ConfigEntry;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a config entry")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ConfigEntry, A::Error> {
+        let key: ConfigKey = next(&mut parts)?;
+        let text: Name = next(&mut parts)?;
+        if text == RECORD_MARKER {
+            return Ok(ConfigEntry { key, record: next(&mut parts)?, layout: EntryLayout::Record });
+        }
+        let [md5, tags, data_key] = split(&text).unwrap_or([text, Name::new(), Name::new()]);
+        let record = EntryRecord {
             md5,
-            attributes: entry.attributes,
+            attributes: next(&mut parts)?,
             tags,
             data_key,
-            created_ms: entry.created_ms,
-            modified_ms: entry.modified_ms,
-            content: entry.content,
-        }
+            created_ms: next(&mut parts)?,
+            modified_ms: next(&mut parts)?,
+            gray: None,
+            content: next(&mut parts)?,
+        };
+        Ok(ConfigEntry { key, record, layout: EntryLayout::Legacy })
     }
+}
+
+fn next<'de, T: DeserializeOwned, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {
+    parts.next_element()?.ok_or_else(|| de::Error::custom("a part of a config entry is missing"))
 }
 
 fn split(field: &str) -> Option<[Name; 3]> {

@@ -70,8 +70,6 @@ pub struct QueriedConfig<'a> {
     pub content: &'a str,
     /// Its MD5.
     pub md5: &'a str,
-    /// Its format, such as `yaml`.
-    pub content_type: &'a str,
     /// The time of the last change, in Unix milliseconds.
     pub last_modified: u64,
     /// The data key of an encrypted entry, or an empty text.
@@ -83,7 +81,7 @@ impl QueriedConfig<'_> {
     pub fn encoded_bytes_max(&self) -> usize {
         /// The names of the fields, and the time.
         const FIXED_BYTES: usize = 128;
-        let texts = [self.content, self.md5, self.content_type, self.encrypted_data_key];
+        let texts = [self.content, self.md5, self.encrypted_data_key];
         FIXED_BYTES + texts.into_iter().map(escaped_len_max).sum::<usize>()
     }
 
@@ -111,13 +109,26 @@ fn escaped_len_max(text: &str) -> usize {
     text.len() + added.sum::<usize>()
 }
 
-/// Encodes the response to a query, from the result of [`QueriedConfig::encode`].
-pub fn queried(request_id: &str, entry: Bytes) -> GrpcMessage {
-    let mut text =
-        br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":false,"requestId":"#
-            .to_vec();
-    serde_json::to_writer(&mut text, request_id).expect("a string always serializes to JSON");
+/// The size of the part of a query's response that is not shared, with usual values.
+const QUERIED_HEAD_BYTES: usize = 160;
+
+/// Encodes the response to a query, from the entry's format and the result of [`QueriedConfig::encode`].
+pub fn queried(request_id: &str, kind: &str, is_beta: bool, entry: Bytes) -> GrpcMessage {
+    let mut text = Vec::with_capacity(QUERIED_HEAD_BYTES);
+    text.extend(br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":"#);
+    text.extend(if is_beta { &b"true"[..] } else { b"false" });
+    for (name, value) in [(r#","requestId":"#, request_id), (r#","contentType":"#, kind)] {
+        text.extend(name.as_bytes());
+        serde_json::to_writer(&mut text, value).expect("a string always serializes to JSON");
+    }
     GrpcMessage::new(ConfigResponseKind::Query.name(), &text, entry)
+}
+
+/// About the size of the response that carries this content, which JSON makes larger.
+pub fn queried_bytes(content: &str) -> usize {
+    /// The envelope and the other fields.
+    const OTHER_BYTES: usize = 2 << 10;
+    escaped_len_max(content) + OTHER_BYTES
 }
 
 /// Encodes the response to a listen request.
@@ -156,16 +167,16 @@ mod tests {
         let entry = QueriedConfig {
             content: " a\"\r\n\0é ",
             md5: "m",
-            content_type: "yaml",
             last_modified: 7,
             encrypted_data_key: "k",
         };
 
-        let response = body(&queried("\"1", entry.encode(0).into()));
+        let response = body(&queried("\"1", "yaml", true, entry.encode(0).into()));
 
         assert_eq!(response["content"], entry.content);
         assert_eq!(response["requestId"], "\"1");
         assert_eq!(response["encryptedDataKey"], "k");
+        assert_eq!((&response["contentType"], &response["beta"]), (&json!("yaml"), &json!(true)));
         assert!(entry.encode(0).len() <= entry.encoded_bytes_max());
         assert_eq!(response["lastModified"], 7);
         assert_eq!(response.get("tag"), None);

@@ -6,7 +6,7 @@ use rollcall_core::meta::config_store::VersionSummary;
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use super::{check_key_parameters, editor, limit_in, success, write_entry};
+use super::{check_key_parameters, check_no_body, editor, limit_in, success, write_entry};
 use crate::api::{ApiCall, chunked};
 use crate::auth::audit::with_detail;
 use crate::config_store;
@@ -71,15 +71,12 @@ pub(crate) async fn roll_back(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     check_key_parameters(call, &["version", "before", "ifMd5", "ifAbsent"])?;
-    // Ignoring a version in the body would restore another one.
-    if !matches!(call.request.body.trim_ascii(), b"" | b"{}") {
-        let why = "must be empty; this path takes parameters in the URL".to_owned();
-        return Err(ApiError::Body { why });
-    }
+    check_no_body(call)?;
     let rollback = Rollback::from_params(&call.params)?;
     let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
     let data = json!({
         "version": target.id, "before": target.is_before, "md5": target.entry.md5(), "changed": is_changed,
+        "gray": target.entry.gray_name(),
     });
     Ok(with_detail(success(data), format!("to {target}")))
 }
@@ -88,7 +85,7 @@ fn describe(version: &VersionSummary) -> Value {
     let VersionSummary { key, author, .. } = version;
     json!({
         "version": version.id, "namespace": key.namespace(), "group": key.group(), "dataId": key.data_id(),
-        "timeMs": version.at_ms, "action": versions::action(version),
+        "timeMs": version.at_ms, "action": versions::action(version), "gray": version.gray_name,
         "key": author.name, "address": author.address, "protocol": author.protocol,
     })
 }

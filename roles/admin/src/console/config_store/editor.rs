@@ -1,4 +1,4 @@
-//! The form that creates or edits a configuration entry.
+//! The form that creates or edits a configuration entry, or a gray version of one.
 //!
 //! A review shows the differences from the current entry, and publishing replaces only that entry.
 //! After a failure the form is shown again with the user's text.
@@ -11,103 +11,26 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
-    ConfigCondition, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE,
-};
+use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::comparison::compare;
+use super::draft::Draft;
+use super::gray::gray_link;
 use super::{
     PROTOCOL, TITLE, content, entry_heading, entry_link, heading, permission_notice, textarea,
 };
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
-use crate::config_store::record::{self, DEFAULT_GROUP, KINDS};
-use crate::config_store::{self, ConfigEdit};
+use crate::config_store::record::{DEFAULT_GROUP, KINDS};
+use crate::config_store::{self, gray};
 use crate::console::{
     PageContext, SIGN_IN, account_menu, figures, html_response, layout, namespaces, paths, redirect,
 };
+use crate::settings;
 
-/// The fields of the form.
-#[derive(Clone, Copy, Default)]
-struct Draft<'a> {
-    namespace: &'a str,
-    group: &'a str,
-    data_id: &'a str,
-    /// Empty if it follows from the dataId.
-    kind: &'a str,
-    app: &'a str,
-    description: &'a str,
-    /// `None` keeps them.
-    tags: Option<&'a str>,
-    content: &'a str,
-    /// The MD5 of the content that the edit began with. Empty for a new entry.
-    md5: &'a str,
-}
-
-impl<'a> Draft<'a> {
-    fn of(entry: &'a ConfigEntry) -> Self {
-        Self {
-            namespace: entry.key().namespace(),
-            group: entry.key().group(),
-            data_id: entry.key().data_id(),
-            kind: entry.kind(),
-            app: entry.app(),
-            description: entry.description(),
-            tags: Some(entry.tags()),
-            content: entry.content(),
-            md5: entry.md5(),
-        }
-    }
-
-    fn submitted(form: &'a Params) -> Self {
-        let field = |name| form.raw(name).unwrap_or_default();
-        Self {
-            namespace: field("namespace").trim(),
-            group: field("group").trim(),
-            data_id: field("dataId").trim(),
-            kind: field("type"),
-            app: field("app"),
-            description: field("description"),
-            tags: form.raw("tags"),
-            content: field("content"),
-            md5: field("md5"),
-        }
-    }
-
-    fn key(&self) -> Result<ConfigKey, ApiError> {
-        record::key(self.namespace, self.group, self.data_id)
-            .map_err(|why| ApiError::Invalid { why })
-    }
-
-    /// Whether a browser returns these fields as they are. An `input` drops line breaks.
-    fn is_editable(&self) -> bool {
-        let is_plain = |text: &str| !text.contains(['\0', '\r', '\n']);
-        let texts = [self.content, self.description];
-        texts.into_iter().all(textarea::can_hold)
-            && [self.app, self.kind, self.tags.unwrap_or_default()].into_iter().all(is_plain)
-    }
-
-    /// The change that this draft makes to the `current` entry.
-    fn edit(&self, current: Option<&ConfigEntry>) -> ConfigEdit {
-        let original = current.map(Draft::of).unwrap_or_default();
-        let description = textarea::restore_line_endings(self.description, original.description);
-        ConfigEdit {
-            content: textarea::restore_line_endings(self.content, original.content).into(),
-            kind: (!self.kind.is_empty()).then(|| self.kind.to_owned()),
-            app: Some(self.app.to_owned()),
-            description: Some(description),
-            tags: self.tags.map(str::to_owned),
-            data_key: None,
-            expected: match self.md5 {
-                "" => ConfigCondition::Absent,
-                md5 => ConfigCondition::Md5(md5.into()),
-            },
-        }
-    }
-}
-
-/// `GET /console/config/edit?namespace=&group=&dataId=`. Without a dataId, it creates an entry.
+/// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
+/// entry. With `release`, it starts a gray release.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let refusal = |notice: Markup| Ok(html! { (heading("Edit entry")) (notice) });
     if context.params.raw("dataId").is_none() {
@@ -122,15 +45,17 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         return Ok(form(context, &draft, &html! {}));
     }
     let key = config_store::key_in(context.params)?;
-    let entry = config_store::find(context.node, &key).ok();
-    // The browser may have a draft of an entry that has been deleted.
-    let blank = Draft {
-        namespace: key.namespace(),
-        group: key.group(),
-        data_id: key.data_id(),
-        ..Draft::default()
+    let entry = match gray::name_in(context.params)? {
+        Some(name) => Some(config_store::find_version(context.node, &key, &name)?),
+        // The browser may have a draft of an entry that has been deleted.
+        None => config_store::find(context.node, &key).ok(),
     };
-    let draft = entry.as_deref().map_or(blank, Draft::of);
+    let mut draft = entry.as_deref().map_or(Draft::blank(&key), Draft::of);
+    if context.value("release").is_some() {
+        (draft.is_gray, draft.md5) = (true, "");
+    }
+    let base = if draft.md5.is_empty() { String::new() } else { draft.checksums() };
+    draft.base = &base;
     if !context.configs.may_write(&key) {
         refusal(permission_notice(context, Permission::WriteConfig))
     } else if !context.configs.may_read(&key) {
@@ -176,23 +101,60 @@ pub(crate) async fn save(
         Ok(key) => key,
         Err(error) => return Ok(retry(context, &draft, &error).await),
     };
-    let md5 = form.raw("reviewed").unwrap_or(draft.md5);
-    let edit = Draft { md5, ..draft }.edit(config_store::find(context.node, &key).ok().as_deref());
-    let response = match call.config_editor(context.node, PROTOCOL).put(&key, edit).await {
-        Ok(_) => redirect(&(entry_link(paths::CONFIG, &key) + "&done=true")),
+    let reviewed = Draft { md5: form.raw("reviewed").unwrap_or(draft.md5), ..draft };
+    let response = match publish(context, call, &key, &reviewed).await {
+        Ok(entry) => redirect(&(page_of(&key, entry.gray_name()) + "&done=true")),
         Err(error) => retry(context, &draft, &error).await,
     };
     Ok(with_detail(response, format!("entry={key}")))
 }
 
-fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
+async fn publish(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    key: &ConfigKey,
+    draft: &Draft<'_>,
+) -> Result<Arc<ConfigEntry>, ApiError> {
+    context.configs.check_write(key)?;
+    // The write's condition covers only the content, so the attributes are compared with this replica.
+    settings::require_current(context.node).await?;
+    let [current, base] = stored(context, key, draft)?;
+    let seen = call.params.raw("seen").unwrap_or(draft.base);
+    if let Some(name) = current.and_then(|it| draft.conflicts(&it, seen).pop()) {
+        return Err(ApiError::Conflict { why: format!("someone else has changed the {name}") });
+    }
+    let edit = draft.edit(base.as_deref())?;
+    Ok(call.config_editor(context.node, PROTOCOL).put(key, edit).await?.entry)
+}
+
+/// The version that a draft replaces, and the one that it is compared with. They differ if it starts a gray release.
+fn stored(
+    context: &PageContext<'_>,
+    key: &ConfigKey,
+    draft: &Draft<'_>,
+) -> Result<[Option<Arc<ConfigEntry>>; 2], ApiError> {
+    let current = config_store::find_version(context.node, key, &draft.gray_name()?).ok();
+    let base = current.clone().or_else(|| config_store::find(context.node, key).ok());
+    Ok([current, base])
+}
+
+fn page_of(key: &ConfigKey, gray_name: &str) -> String {
+    match gray_name {
+        "" => entry_link(paths::CONFIG, key),
+        name => gray_link(paths::CONFIG_GRAY, key, name),
+    }
+}
+
+pub(super) fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
     // The parser's error may quote a part of the body.
     let form = Params::from_form(&request.head.headers, &request.body);
     let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
     // Without the script, a browser adds a carriage return to each line.
     let sizes = form.pairs().map(|(_, it)| it.len() - it.matches("\r\n").count());
     let limit = limits::CONSOLE_CONFIG_BYTES_MAX;
-    if sizes.sum::<usize>() > limit + limits::CONFIG_HEADER_BYTES_MAX {
+    if sizes.sum::<usize>()
+        > limit + limits::CONFIG_HEADER_BYTES_MAX + limits::CONFIG_BETA_ADDRESSES_BYTES_MAX
+    {
         let why = format!(
             "the console edits up to {}; use `rollcall config set`",
             figures::bytes(limit as u64)
@@ -206,21 +168,22 @@ fn parse_form(request: &HttpRequest) -> Result<Params, ApiError> {
 async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<Markup, ApiError> {
     let key = draft.key()?;
     context.configs.check_write(&key)?;
-    let current = config_store::find(context.node, &key).ok();
-    if current.is_some() {
-        if draft.md5.is_empty() {
-            let why = format!("configuration entry {key} already exists");
-            return Err(ApiError::Conflict { why });
-        }
+    let [current, base] = stored(context, &key, draft)?;
+    if let Some(current) = current.as_ref().filter(|_| draft.md5.is_empty()) {
+        let why = format!("configuration entry {current} already exists");
+        return Err(ApiError::Conflict { why });
+    }
+    if base.is_some() {
         context.configs.check_read(&key)?;
     }
-    let entry =
-        draft.edit(current.as_deref()).to_entry(&key, current.as_deref(), context.now_ms)?;
+    let entry = draft.edit(base.as_deref())?.to_entry(&key, base.as_deref(), context.now_ms)?;
+    let conflicts = current.as_ref().map(|it| draft.conflicts(it, draft.base)).unwrap_or_default();
+    let seen = current.as_deref().map(|it| Draft::of(it).checksums()).unwrap_or_default();
     let md5 = current.as_ref().map_or("", |it| it.md5());
     // The entry has the draft's content if only the response to a publish was lost.
     let is_conflict = md5 != draft.md5 && md5 != entry.md5();
-    let comparison = compare(current.clone(), Some(Arc::new(entry))).await;
-    let is_risky = is_conflict || comparison.has_warning;
+    let comparison = compare(base, Some(Arc::new(entry))).await;
+    let is_risky = is_conflict || !conflicts.is_empty() || comparison.has_warning;
     Ok(html! {
         @if is_conflict { @if let Some(current) = &current {
             p.notice role="alert" { "Since you began, someone else has changed this entry. Publishing replaces their version." }
@@ -228,10 +191,13 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
         } @else {
             p.notice role="alert" { "Since you began, someone else has deleted this entry. Publishing creates it again." }
         } }
+        @for name in conflicts {
+            p.notice role="alert" { "Since you began, someone else has changed the " (name) ". Publishing replaces their change." }
+        }
         div.reviewed {
             h2 { "Changes to publish" }
             (comparison.markup)
-            p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction=(paths::CONFIG_EDIT) {
+            p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction={ (paths::CONFIG_EDIT) "?seen=" (seen) } {
                 @if is_risky { "Publish anyway" } @else { "Publish" }
             } }
         }
@@ -258,32 +224,22 @@ fn respond(
 }
 
 fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {
-    let is_new = draft.md5.is_empty();
+    let is_new = draft.md5.is_empty() && !draft.is_gray;
     let key = draft.key().ok().filter(|_| !is_new);
-    let back = key.as_ref().map(|key| entry_link(paths::CONFIG, key));
-    let kinds = KINDS.map(|(kind, _)| kind);
-    let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
+    let gray_name = draft.gray_name().ok().filter(|_| !draft.md5.is_empty()).unwrap_or_default();
+    let back = key.as_ref().map(|key| page_of(key, &gray_name));
+    let title = match (draft.is_gray, draft.md5) {
+        (false, _) => "Edit entry",
+        (true, "") => "Start gray release",
+        (true, _) => "Edit gray release",
+    };
     html! {
-        @if let Some(key) = &key { (entry_heading(context, key, "Edit entry")) } @else { (heading("New entry")) }
+        @if let Some(key) = &key { (entry_heading(context, key, title)) } @else { (heading("New entry")) }
         p.notice #restored hidden { "Your unpublished draft is restored." button.quiet type="button" { "Discard draft" } }
         form.editor method="post" action={ (paths::CONFIG_REVIEW) "#review" } autocomplete="off" {
             input type="hidden" name="md5" value=(draft.md5);
-            @if is_new { datalist #namespaces { (namespaces::suggestions(context)) } }
-            div.fields {
-                label { span { "Name (dataId)" } input name="dataId" value=(draft.data_id) required readonly[!is_new]; }
-                label { span { "Group" } input name="group" value=(draft.group) required readonly[!is_new]; }
-                label { span { "Namespace id" } input name="namespace" list="namespaces" value=(draft.namespace) required readonly[!is_new]; }
-                label { span { "Type" } select name="type" {
-                    @if is_new { option value="" { "From the name" } }
-                    @if !is_listed {
-                        option value=(draft.kind) selected { (draft.kind) }
-                    }
-                    @for kind in kinds { option value=(kind) selected[kind == draft.kind] { (kind) } }
-                } }
-                label { span { "Application" } input name="app" value=(draft.app); }
-                label { span { "Tags" } input name="tags" value=[draft.tags]; }
-            }
-            label { span { "Description" } textarea name="description" rows="2" { (textarea::with_guard(draft.description)) } }
+            input type="hidden" name="base" value=(draft.base);
+            @if draft.is_gray { (rule_fields(draft, &gray_name)) } @else { (attribute_fields(context, draft)) }
             label { span { "Content" }
                 textarea.content name="content" rows="18" required spellcheck="false" autocapitalize="off" {
                     (textarea::with_guard(draft.content))
@@ -298,6 +254,45 @@ fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup
                 span {} " Your text is kept in the form. If needed, "
                 a href=(SIGN_IN) target="_blank" { "sign in from another tab" } ", and then try again."
             }
+        }
+    }
+}
+
+fn attribute_fields(context: &PageContext<'_>, draft: &Draft<'_>) -> Markup {
+    let (is_new, kinds) = (draft.md5.is_empty(), KINDS.map(|(kind, _)| kind));
+    let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
+    html! {
+        @if is_new { datalist #namespaces { (namespaces::suggestions(context)) } }
+        div.fields {
+            label { span { "Name (dataId)" } input name="dataId" value=(draft.data_id) required readonly[!is_new]; }
+            label { span { "Group" } input name="group" value=(draft.group) required readonly[!is_new]; }
+            label { span { "Namespace id" } input name="namespace" list="namespaces" value=(draft.namespace) required readonly[!is_new]; }
+            label { span { "Type" } select name="type" {
+                @if is_new { option value="" { "From the name" } }
+                @if !is_listed {
+                    option value=(draft.kind) selected { (draft.kind) }
+                }
+                @for kind in kinds { option value=(kind) selected[kind == draft.kind] { (kind) } }
+            } }
+            label { span { "Application" } input name="app" value=(draft.app); }
+            label { span { "Tags" } input name="tags" value=[draft.tags]; }
+        }
+        label { span { "Description" } textarea name="description" rows="2" { (textarea::with_guard(draft.description)) } }
+    }
+}
+
+/// The fields of a gray version. `name` is empty for a new one; an existing one cannot change its name.
+fn rule_fields(draft: &Draft<'_>, name: &str) -> Markup {
+    let key = [("dataId", draft.data_id), ("group", draft.group), ("namespace", draft.namespace)];
+    html! {
+        @for (field, value) in key { input type="hidden" name=(field) value=(value); }
+        input type="hidden" name="release" value=(if name.is_empty() { "gray" } else { name });
+        @if name.is_empty() { p { "Select the clients either by address or by tag. All others keep the ordinary content." } }
+        div.fields {
+            @if name.is_empty() || name == BETA { label {
+                span { "Addresses, separated by commas" } input name="betaIps" value=(draft.beta_ips) required[name == BETA];
+            } }
+            @if name != BETA { label { span { "Tag" } input name="grayTag" value=(draft.gray_tag) readonly[!name.is_empty()]; } }
         }
     }
 }

@@ -6,7 +6,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::model::listeners::ListenerState;
 
-use super::entry_heading;
+use super::{entry_heading, gray};
 use crate::config_store;
 use crate::console::{PageContext, figures, link, parts};
 use crate::survey::listeners::{ClusterListeners, ListenerPosition, cluster_page};
@@ -26,7 +26,9 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let (ClusterListeners { list, unanswered }, next) =
         cluster_page(context.node, &key, after).await;
     let is_cluster = context.node.cluster().is_some();
+    let gray = gray::section(context, &key).await;
     let content = html! {
+        @if let Some(gray) = &gray { (gray) h2 { "Clients" } }
         (parts::unresponsive_notice(&unanswered))
         @if list.count == 0 { p.none { "No client listens to this entry." } } @else {
             p.soft {
@@ -36,6 +38,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             div.wide { table #listeners {
                 thead { tr {
                     @for name in ["Address", "Application", "Protocol", "Client", "State"] { th scope="col" { (name) } }
+                    @for name in ["Version", "Beta address", "Tag"] { th scope="col" { (name) } }
                     @if is_cluster { th scope="col" { "Node" } }
                 } }
                 tbody { @for row in &list.listeners { tr {
@@ -48,6 +51,9 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
                         ListenerState::Pending => { span.badge.lacking { "not acknowledged" } }
                         ListenerState::Denied => { span.badge.lacking { "no permission" } }
                     } }
+                    td { @if row.gray.is_empty() { span.soft { "ordinary" } } @else { (gray::badge(&row.gray)) } }
+                    td { code { (row.beta_address) } }
+                    td { (row.tag) }
                     @if is_cluster { td { (row.node) } }
                 } } }
             } }

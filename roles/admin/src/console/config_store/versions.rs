@@ -11,7 +11,9 @@ use rollcall_core::meta::config_store::{ConfigKey, VersionQuery, VersionSummary}
 use rollcall_io::http::HttpResponse;
 
 use super::comparison::compare;
-use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, heading, permission_notice};
+use super::{
+    PROTOCOL, content, entry_heading, entry_link, fact_list, gray, heading, permission_notice,
+};
 use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::rollback::Rollback;
@@ -91,13 +93,13 @@ fn table(
         } }
         tbody { @for (number, version) in rows.iter().enumerate() {
             @let key = &version.key;
-            @let is_latest = is_first_page && rows[..number].iter().all(|it| it.key != *key);
+            @let is_latest = is_first_page && rows[..number].iter().all(|it| it.key != *key || it.gray_name != version.gray_name);
             tr {
                 th scope="row" { a href=(version_link(CONFIG_VERSION, key, version.id)) { span.unseen { "Show version " } (version.id) } }
                 @if shows_names { td.entry {
                     span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
                 } }
-                td.went[version.after.is_none()] { (versions::action(version)) }
+                td.went[version.after.is_none()] { (versions::action(version)) @if !version.gray_name.is_empty() { " " (gray::badge(&version.gray_name)) } }
                 td title=(utc(version.at_ms)) { (figures::ago(context.now_ms, version.at_ms)) }
                 td { (version.author.name) }
                 td { (address(version)) }
@@ -132,6 +134,7 @@ pub(crate) async fn version_page(context: &PageContext<'_>) -> Result<Markup, Ap
     let comparison = compare(version.before.clone(), version.after.clone()).await;
     let facts = fact_list(&[
         ("Change", versions::action(&summary)),
+        ("Gray version", version.gray_name()),
         ("Time", &utc(version.at_ms)),
         ("Key", &version.author.name),
         ("Address", &address(&summary)),
@@ -162,13 +165,15 @@ pub(crate) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
         );
     }
     let target = rollback.target(context.node, context.configs).await?;
-    let current = config_store::find(context.node, key).ok();
+    let gray_name = target.entry.gray_name();
+    let current = config_store::find_version(context.node, key, gray_name).ok();
     // The rollback replaces only what this page shows.
     let condition =
         current.as_ref().map_or("&ifAbsent=true".to_owned(), |it| format!("&ifMd5={}", it.md5()));
     let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
     Ok(html! {
         (entry_heading(context, key, &format!("Roll back to {target}?")))
+        @if !gray_name.is_empty() { p.notice { "This changes only the gray release " (gray_name) "." } }
         p { "These changes are published as a new version, and listeners are notified at once." }
         (comparison.markup)
         @if context.configs.may_write(key) {

@@ -85,6 +85,11 @@ pub(super) fn settings() -> Vec<Route> {
         administer("/api/config/set", config_store::set).configs(Write),
         administer("/api/config/delete", config_store::delete).configs(Write),
         administer("/api/config/rollback", config_store::history::roll_back).configs(Write),
+        get("/api/configs/gray", config_store::gray::list).configs(Read),
+        get("/api/config/gray", config_store::gray::status).configs(Read),
+        administer("/api/config/gray/widen", config_store::gray::widen).configs(Write),
+        administer("/api/config/gray/promote", config_store::gray::promote).configs(Write),
+        administer("/api/config/gray/stop", config_store::gray::stop).configs(Write),
         administer("/api/configs/import", config_store::import).configs(Write),
     ]
 }

@@ -16,7 +16,7 @@ use crate::auth::route_policy::ConfigUse::{Show, Write};
 use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
-use crate::console::config_store::{editor, listeners, versions};
+use crate::console::config_store::{editor, gray, listeners, versions};
 use crate::console::{
     self, Frame, PageContext, actions, config_store, connections, instances, operators, overview,
     paths, services, timeline,
@@ -45,6 +45,9 @@ fn pages() -> Vec<Route> {
         page(paths::CONFIG_VERSION, Frame::CONFIGS, versions::version_page).configs(Show),
         page(paths::CONFIG_LISTENERS, Frame::CONFIGS, listeners::page).configs(Show),
         page(paths::CONFIG_ROLLBACK, Frame::CONFIGS, versions::confirm_rollback).configs(Show),
+        page(paths::CONFIG_GRAY, Frame::CONFIGS, gray::page).configs(Show),
+        page(paths::CONFIG_GRAY_PROMOTE, Frame::CONFIGS, gray::confirm_promotion).configs(Show),
+        page(paths::CONFIG_GRAY_STOP, Frame::CONFIGS, gray::confirm_stop).configs(Show),
         page("/console/history", Frame::HISTORY, timeline::page),
         page("/console/connections", Frame::CONNECTIONS, connections::page),
         page("/console/operators", Frame::ADMIN, operators::page),
@@ -76,6 +79,9 @@ fn forms() -> Vec<Route> {
         administer(paths::CONFIG_EDIT, rendering(editor::save)).configs(Write),
         administer(paths::CONFIG_DELETE, config_store::delete).configs(Write),
         administer(paths::CONFIG_ROLLBACK, versions::roll_back).configs(Write),
+        administer(paths::CONFIG_GRAY_WIDEN, gray::widen).configs(Write),
+        administer(paths::CONFIG_GRAY_PROMOTE, gray::promote).configs(Write),
+        administer(paths::CONFIG_GRAY_STOP, gray::stop).configs(Write),
         operate(DisableClients.path(), with(clients::persistent, Disable)).removes(Operator),
         operate(EnableClients.path(), with(clients::persistent, Enable)),
         operate(StopPushing.path(), set_switches(&[Switch::StopPush], true)),

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::MetaState;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState};
 use rollcall_core::meta::config_store::{
-    ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore,
+    ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, GrayRule,
 };
+use rollcall_core::meta::{MetaCommand, MetaState};
 
 use super::*;
 use crate::store::SettingsStore;
@@ -14,9 +15,12 @@ const ALL: HistoryRetention = HistoryRetention { since_ms: 0, bytes_max: u64::MA
 
 /// Two entries take turns. The time of a version is its id.
 fn version(id: u64) -> ConfigVersion {
-    let key = ConfigKey::new("", "group", &(id % 2).to_string()).expect("a valid key");
-    let entry =
-        ConfigEntry::new(key.clone(), id.to_string().into(), ConfigAttributes::default(), id);
+    version_of(&(id % 2).to_string(), id, &id.to_string())
+}
+
+fn version_of(data_id: &str, id: u64, content: &str) -> ConfigVersion {
+    let key = ConfigKey::new("", "group", data_id).expect("a valid key");
+    let entry = ConfigEntry::new(key.clone(), content.into(), ConfigAttributes::default(), id);
     ConfigVersion {
         id,
         key,
@@ -33,11 +37,11 @@ fn save(store: &mut SettingsStore, (history, last_id): (u64, u64), ids: &[u64]) 
     store.replace(&MetaState::default().with_configs(configs), None).expect("room");
 }
 
-fn reader(store: &SettingsStore) -> HistoryReader {
+fn reader(store: &mut SettingsStore) -> HistoryReader {
     store.history().expect("a sound file").expect("a history")
 }
 
-fn ids(store: &SettingsStore, query: VersionQuery) -> Vec<u64> {
+fn ids(store: &mut SettingsStore, query: VersionQuery) -> Vec<u64> {
     let page = reader(store).page(&VersionQuery { limit: 100, ..query }).expect("a sound file");
     page.versions.iter().map(|it| it.id).collect()
 }
@@ -50,17 +54,22 @@ fn versions_are_listed_after_a_restart_and_expire_by_age_and_size() {
     let (mut store, state) = open();
 
     assert!(state.is_upgraded());
-    let query = VersionQuery { key: Some(version(1).key), below: Some(7), skip: 1, limit: 0 };
-    assert_eq!(ids(&store, query), [3, 1]);
-    assert_eq!(reader(&store).version(2).ok(), Some(Some(version(2))));
+    let query = VersionQuery {
+        key: Some(version(1).key),
+        below: Some(7),
+        skip: 1,
+        ..VersionQuery::default()
+    };
+    assert_eq!(ids(&mut store, query), [3, 1]);
+    assert_eq!(reader(&mut store).version(2).ok(), Some(Some(version(2))));
 
     store.amend_history(1, [], HistoryRetention { since_ms: 5, ..ALL }).expect("room");
-    assert_eq!(ids(&store, VersionQuery::default()), [8, 7, 6, 5]);
-    let bytes_max = reader(&store).extent.bytes - 1;
+    assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6, 5]);
+    let bytes_max = reader(&mut store).extent.bytes - 1;
     store.amend_history(1, [version(2)], HistoryRetention { bytes_max, ..ALL }).expect("room");
-    assert_eq!(ids(&store, VersionQuery::default()), [8, 7, 6]);
-    assert_eq!(reader(&store).version(5).ok(), Some(None));
-    assert_eq!(reader(&store).gap(u64::MAX).ok(), Some(None));
+    assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6]);
+    assert_eq!(reader(&mut store).version(5).ok(), Some(None));
+    assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
 }
 
 #[test]
@@ -69,16 +78,90 @@ fn gaps_are_found_and_versions_of_another_past_are_dropped() {
     let (mut store, _) = SettingsStore::open(directory.path()).expect("a new file");
     save(&mut store, (1, 9), &[2, 3, 6, 7]);
 
-    let gaps = [u64::MAX, 8, 4, 1].map(|it| reader(&store).gap(it).expect("a sound file"));
+    let gaps = [u64::MAX, 8, 4, 1].map(|it| reader(&mut store).gap(it).expect("a sound file"));
     assert_eq!(gaps, [Some(8..=9), Some(4..=5), Some(1..=1), None]);
-    let records = reader(&store).records(3..=6, 0).expect("a sound file");
+    let records = reader(&mut store).records(3..=6, 0).expect("a sound file");
     assert!(
         records.iter().map(|it| VersionBytes::decode(&it.bytes)).eq([6, 3].map(version).map(Some))
     );
 
     save(&mut store, (1, 6), &[]);
-    assert_eq!(ids(&store, VersionQuery::default()), [6, 3, 2]);
+    assert_eq!(ids(&mut store, VersionQuery::default()), [6, 3, 2]);
     save(&mut store, (2, 6), &[1]);
     store.amend_history(1, [version(2)], ALL).expect("room");
-    assert_eq!(ids(&store, VersionQuery::default()), [1]);
+    assert_eq!(ids(&mut store, VersionQuery::default()), [1]);
+}
+
+/// Adds a version to the end of history 1.
+fn append(store: &mut SettingsStore, version: ConfigVersion, retention: HistoryRetention) {
+    let cursor = HistoryCursor { history: 1, last_id: version.id };
+    let state = MetaState::default().with_configs(ConfigStore::default().with_cursor(Some(cursor)));
+    store.stage(vec![version], retention);
+    store.replace(&state, None).expect("room");
+}
+
+#[test]
+fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
+    let retention = HistoryRetention { bytes_max: 100_000, ..ALL };
+    let noise = |words: u64| -> String {
+        (0..words).map(|it| format!("{:x}", rollcall_core::model::names::mix(it))).collect()
+    };
+    for (words, writes) in [(1, 300), (2_000, 20), (20_000, 3)] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (mut store, _) = SettingsStore::open(directory.path()).expect("a new file");
+        (1..=4).for_each(|id| append(&mut store, version(id), retention));
+
+        for id in 5..5 + writes {
+            append(&mut store, version_of("busy", id, &noise(words)), retention);
+        }
+
+        let query = VersionQuery {
+            key: Some(version(1).key),
+            limit: 9,
+            checks_gaps: true,
+            ..Default::default()
+        };
+        let page = reader(&mut store).page(&query).expect("a sound file");
+        assert_eq!((page.total, page.may_lack_later), (2, false), "{words} words");
+        assert_eq!(reader(&mut store).version(5).ok(), Some(None));
+        assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
+        assert!(reader(&mut store).extent.bytes <= retention.bytes_max);
+    }
+}
+
+#[test]
+fn a_node_keeps_only_the_versions_from_before_a_recovery() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut store, _) = SettingsStore::open(directory.path()).expect("a new file");
+    save(&mut store, (1, 6), &[1, 2, 3, 4, 5, 6]);
+    let mut recovered = ClusterState::default();
+    let upgrade = MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 3 });
+    recovered.apply(ClusterCommand::Admin(upgrade)).expect("no refusal");
+    recovered.start_generation();
+    recovered.start_generation();
+
+    // The recovered cluster has reused the lost ids before this node learns of it.
+    let configs = recovered.settings().configs().clone();
+    let cursor = configs.cursor().map(|it| HistoryCursor { last_id: 8, ..it });
+    let state = recovered.settings().clone().with_configs(configs.with_cursor(cursor));
+    store.stage(vec![version(8)], ALL);
+    store.replace(&state, None).expect("room");
+
+    assert_eq!(ids(&mut store, VersionQuery::default()), [8, 3, 2, 1]);
+    assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(Some(4..=7)));
+}
+
+#[test]
+fn a_version_names_its_gray_version() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut store, _) = SettingsStore::open(directory.path()).expect("a new file");
+    let mut gray = version(1);
+    let rule = GrayRule::tag("canary").ok();
+    gray.after = gray.after.map(|it| Arc::new(Arc::unwrap_or_clone(it).with_gray(rule)));
+
+    append(&mut store, gray.clone(), ALL);
+
+    let page = reader(&mut store).page(&VersionQuery { limit: 1, ..VersionQuery::default() });
+    assert_eq!(page.expect("a sound file").versions[0].gray_name, "tag_canary");
+    assert_eq!(reader(&mut store).version(1).ok(), Some(Some(gray)));
 }

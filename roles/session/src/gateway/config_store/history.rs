@@ -3,6 +3,7 @@
 use rollcall_base::messages::control::{ListConfigVersions, ReadConfigVersion};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigVersion, VersionPage, VersionQuery};
 use rollcall_core::protocol::nacos::config_store::ConfigName;
 use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
@@ -23,7 +24,7 @@ impl Gateway {
         self.control.read(caller.peer.ip(), request).await?
     }
 
-    /// The entry's version with this id, or else its latest one, and the memory that it takes.
+    /// The entry's version with this id, or else the latest one of its ordinary content, and the memory that it takes.
     pub(crate) async fn config_version(
         &self,
         caller: &Caller,
@@ -32,11 +33,13 @@ impl Gateway {
     ) -> Result<Option<(ConfigVersion, TransferReservation)>, Refusal> {
         let query = VersionQuery {
             below: id.map(|it| it.saturating_add(1)),
-            limit: 1,
+            limit: if id.is_some() { 1 } else { limits::CONFIG_VERSIONS_PAGE_MAX },
             ..VersionQuery::default()
         };
-        let found = self.config_versions(caller, name, query).await?.versions.pop();
-        let Some(found) = found.filter(|it| id.is_none_or(|id| it.id == id)) else {
+        let found = self.config_versions(caller, name, query).await?.versions;
+        let Some(found) =
+            found.iter().find(|it| id.map_or(it.gray_name.is_empty(), |id| it.id == id))
+        else {
             return Ok(None);
         };
         let bytes = found.before.iter().chain(&found.after).map(|it| it.bytes).sum();

@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 use rollcall_core::gateway::config_store::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
 use rollcall_core::gateway::{Caller, Guard, Principal, Refusal, answers};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::meta::config_store::{ConfigKey, GrayClient};
 use rollcall_core::model::listeners::ListenerList;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::GrpcMessage;
@@ -125,9 +125,10 @@ impl Gateway {
     fn compare_configs(
         &self,
         caller: &Caller,
+        client: &GrayClient,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
-        let request = self.listen_request(caller, listened)?;
+        let request = self.listen_request(caller, client, listened)?;
         if let Some(refusal) = &request.partial_refusal {
             self.refuse(caller.protocol, caller.peer, refusal);
         }
@@ -139,9 +140,10 @@ impl Gateway {
         &self,
         id: Option<ConnectId>,
         caller: &Caller,
+        client: &GrayClient,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
-        let request = self.compare_configs(caller, listened)?;
+        let request = self.compare_configs(caller, client, listened)?;
         let needs_barrier = || {
             self.configs
                 .listeners
@@ -158,18 +160,19 @@ impl Gateway {
         {
             return Err(refusal);
         }
-        self.listen_request(caller, listened)
+        self.listen_request(caller, client, listened)
     }
 
     fn listen_request(
         &self,
         caller: &Caller,
+        client: &GrayClient,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
         let store = self.configs();
         let keys = listened.iter().filter_map(|it| ListenKey::of(&store, &it.name).ok());
         self.configs.feed.listen(keys.map(|it| it.key));
-        ListenRequest::new(caller, listened, &self.guard.borrow(), &self.configs.current())
+        ListenRequest::new(caller, client, listened, &self.guard.borrow(), &self.configs.current())
     }
 
     /// The entries that the response to a request reports as changed.

@@ -7,8 +7,8 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use rollcall_base::http::reply;
 use rollcall_core::gateway::Refusal;
-use rollcall_core::gateway::config_store::{ConfigOutcome, kind_of};
-use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_core::gateway::config_store::{ChosenVersion, ConfigOutcome, kind_of};
+use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
 use rollcall_io::http::{HttpResponse, http_date};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ impl ConfigStoreHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
         let grant = self.gateway.config_grant(request.caller);
-        self.gateway.read_config(&grant, &parameters::name(request))
+        self.gateway.find_config(&grant, &parameters::name(request), "")
     }
 
     pub(super) async fn get_config(
@@ -40,13 +40,16 @@ impl ConfigStoreHandler {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let (api, not_found) = (request.call.version(), StatusCode::NOT_FOUND);
-        let Some(entry) = self.find_config(request)? else {
+        let (grant, name) = (self.gateway.config_grant(request.caller), parameters::name(request));
+        let (client, tag) = (parameters::gray_client(request), parameters::text(request, "tag"));
+        let Some(version) = self.gateway.read_config(&grant, &name, &client, tag)? else {
             return Ok(uncached(match api {
                 ApiVersion::V1 => text_response(not_found, format!("{NOT_FOUND}\n")),
                 ApiVersion::V2 => coded_response(not_found, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),
                 ApiVersion::V3 => coded_response(StatusCode::OK, RESOURCE_NOT_FOUND, None),
             }));
         };
+        let entry = &version.entry;
         let content = Arc::clone(entry.content());
         let response = match api {
             ApiVersion::V1 => uncached(text_response(
@@ -63,17 +66,17 @@ impl ConfigStoreHandler {
                     "success": true,
                     "message": null,
                     "requestId": null,
-                    "contentType": kind_of(&entry),
+                    "contentType": version.kind(),
                     "md5": entry.md5(),
                     "lastModified": entry.modified_ms(),
                     "encryptedDataKey": entry.data_key(),
-                    "tag": null,
-                    "beta": false,
+                    "tag": entry.gray().and_then(GrayRule::selected_tag),
+                    "beta": version.is_beta(),
                 });
                 return with_content(api, fields, content).await;
             }
         };
-        Ok(with_headers(response, &entry))
+        Ok(with_headers(response, &version))
     }
 
     pub(super) async fn describe_config(
@@ -134,7 +137,8 @@ impl ConfigStoreHandler {
                 .publish_config(caller, parameters::publish(request), self.checks_names.get())
                 .await?
         } else {
-            gateway.remove_config(caller, &parameters::name(request)).await?
+            let gray = parameters::text(request, "tag");
+            gateway.remove_config(caller, &parameters::name(request), gray).await?
         };
         let failed = StatusCode::INTERNAL_SERVER_ERROR;
         Ok(match (outcome, request.call.version()) {
@@ -158,15 +162,18 @@ async fn with_content(
     .await
 }
 
-fn with_headers(mut response: HttpResponse, entry: &ConfigEntry) -> HttpResponse {
+fn with_headers(mut response: HttpResponse, version: &ChosenVersion) -> HttpResponse {
+    let entry = &version.entry;
     let modified = http_date(entry.modified_ms());
     let headers = [
         ("content-md5", entry.md5()),
-        ("config-type", kind_of(entry)),
+        ("config-type", version.kind()),
         ("last-modified", &modified),
         ("encrypted-data-key", entry.data_key()),
     ];
-    for (name, value) in headers {
+    let gray =
+        entry.gray().map(|it| it.selected_tag().map_or(("isbeta", "true"), |tag| ("tag", tag)));
+    for (name, value) in headers.into_iter().chain(gray) {
         // A format that an operator has set need not be a valid header value.
         if let Ok(value) = HeaderValue::from_str(value) {
             response.headers_mut().insert(name, value);

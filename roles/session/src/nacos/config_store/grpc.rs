@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::gateway::config_store::{ConfigOutcome, unsupported};
+use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::GrpcMessage;
@@ -31,17 +31,16 @@ impl ConfigStoreHandler {
         request: ConfigRequest,
         request_id: &str,
     ) -> Result<GrpcMessage, Refusal> {
-        if let Some(feature) = request.unsupported {
-            return Err(unsupported(feature));
-        }
         let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&request.action));
+        let tag = request.tag.as_str();
         let outcome = match request.action {
             ConfigAction::Query(name) => {
-                return self.query_config(connection, caller, &name, request_id).await;
+                return self.query_config(connection, caller, &name, tag, request_id).await;
             }
             ConfigAction::Listen(listened) => {
+                let client = connection.gray.borrow().clone();
                 let compared = gateway
-                    .compare_current_configs(Some(connection.id()), caller, &listened)
+                    .compare_current_configs(Some(connection.id()), caller, &client, &listened)
                     .await?;
                 gateway.listen_to_configs(connection, &compared)?;
                 return Ok(response::listened(request_id, &gateway.changed_configs(&compared)));
@@ -53,7 +52,7 @@ impl ConfigStoreHandler {
             ConfigAction::Publish(publish) => {
                 gateway.publish_config(caller, *publish, self.checks_names.get()).await?
             }
-            ConfigAction::Remove(name) => gateway.remove_config(caller, &name).await?,
+            ConfigAction::Remove(name) => gateway.remove_config(caller, &name, tag).await?,
         };
         Ok(match outcome {
             ConfigOutcome::Written => kind.written(request_id),
@@ -66,6 +65,7 @@ impl ConfigStoreHandler {
         connection: &GrpcClient,
         caller: &Caller,
         name: &ConfigName,
+        tag: &str,
         request_id: &str,
     ) -> Result<GrpcMessage, Refusal> {
         let grant = self.gateway.config_grant(caller);
@@ -73,7 +73,9 @@ impl ConfigStoreHandler {
         loop {
             let has_room = connection.outbox.has_room_for_response();
             if has_room {
-                let Some(entry) = self.gateway.read_config(&grant, name)? else {
+                let read =
+                    self.gateway.read_config(&grant, name, &connection.gray.borrow(), tag)?;
+                let Some(version) = read else {
                     self.gateway.on_config_read(connection, name, "");
                     return Ok(ConfigResponseKind::Query.failed(
                         request_id,
@@ -83,11 +85,16 @@ impl ConfigStoreHandler {
                 };
                 if let Some(encoded) = self
                     .query_cache
-                    .try_encode(Arc::clone(&entry), &self.gateway.transfer_memory)
+                    .try_encode(Arc::clone(&version.entry), &self.gateway.transfer_memory)
                     .await?
                 {
-                    self.gateway.on_config_read(connection, name, entry.md5());
-                    return Ok(response::queried(request_id, encoded));
+                    self.gateway.on_config_read(connection, name, version.entry.md5());
+                    return Ok(response::queried(
+                        request_id,
+                        version.kind(),
+                        version.is_beta(),
+                        encoded,
+                    ));
                 }
             }
             if Clock::monotonic() >= until || connection.outbox.is_closed() {

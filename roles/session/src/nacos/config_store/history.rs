@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
+use super::beta::rule_json;
 use super::json_body;
 use super::lists::page_start;
 use super::responses::{RESOURCE_NOT_FOUND, coded_response, text_response, uncached, unless_empty};
@@ -110,8 +111,8 @@ fn record(api: ApiVersion, version: &VersionSummary) -> Value {
         "srcIp": version.author.address,
         "srcUser": unless_empty(&version.author.name),
         "opType": operation,
-        "publishType": "formal",
-        "grayName": "",
+        "publishType": if version.gray_name.is_empty() { "formal" } else { "gray" },
+        "grayName": version.gray_name,
     });
     if api == ApiVersion::V3 {
         fields["namespaceId"] = key.namespace().into();
@@ -155,7 +156,13 @@ fn add_sides<'a>(
 
 /// The attributes that a tool needs for a rollback, as JSON in a string.
 fn ext_info(entry: &ConfigEntry) -> String {
-    let all =
-        [("type", kind_of(entry)), ("config_tags", entry.tags()), ("c_desc", entry.description())];
+    let rule = entry.gray().map(rule_json).unwrap_or_default();
+    let all = [
+        ("type", kind_of(entry)),
+        ("config_tags", entry.tags()),
+        ("c_desc", entry.description()),
+        ("gray_name", entry.gray_name()),
+        ("gray_rule", &rule),
+    ];
     Value::from_iter(all.into_iter().filter(|(_, it)| !it.is_empty())).to_string()
 }

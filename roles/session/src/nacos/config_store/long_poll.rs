@@ -16,7 +16,7 @@ use crate::gateway::{Gateway, HttpError};
 use crate::nacos::http::{RoutedRequest, malformed};
 
 use super::ConfigStoreHandler;
-use super::parameters::header;
+use super::parameters::{gray_client, header};
 use super::responses::{text_response, uncached};
 
 const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
@@ -39,8 +39,9 @@ impl ConfigStoreHandler {
         let listened = request.form.raw("Listening-Configs").and_then(long_poll::decode);
         let listened = listened
             .ok_or_else(|| malformed("parameter Listening-Configs is missing or invalid"))?;
+        let client = gray_client(request);
         let compared =
-            self.gateway.compare_current_configs(None, request.caller, &listened).await?;
+            self.gateway.compare_current_configs(None, request.caller, &client, &listened).await?;
         let changed = self.gateway.changed_configs(&compared);
         let Some(timeout) = header(request, TIMEOUT_HEADER) else {
             return Ok(short_poll_response(&changed, header(request, "Client-Version")));

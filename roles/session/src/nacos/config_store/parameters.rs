@@ -4,7 +4,8 @@
 use hyper::StatusCode;
 use rollcall_core::gateway::config_store::namespace_in;
 use rollcall_core::gateway::{Protocol, Refusal};
-use rollcall_core::protocol::nacos::config_store::{self, ConfigName, ConfigPublish};
+use rollcall_core::meta::config_store::GrayClient;
+use rollcall_core::protocol::nacos::config_store::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
 use rollcall_io::http::HttpResponse;
 
@@ -86,16 +87,29 @@ pub(super) fn publish(request: &RoutedRequest<'_>) -> ConfigPublish {
         description: text(request, "desc").to_owned(),
         tags: tags(request).unwrap_or_default().to_owned(),
         data_key: verbatim(request, "encryptedDataKey"),
+        beta_addresses: beta_addresses(request),
+        gray_tag: text(request, "tag").to_owned(),
         omits_app: request.form.raw("appName").is_none(),
         omits_tags: tags(request).is_none(),
     }
 }
 
-pub(super) fn unsupported_feature(request: &RoutedRequest<'_>) -> Option<&'static str> {
-    config_store::unsupported_feature(|name| {
-        let as_header = (name == "betaIps").then(|| header(request, name)).flatten();
-        request.form.value(name).or(as_header)
-    })
+/// The addresses of a beta. Nacos reads only the header. A parameter is honored too, because ignoring
+/// it would publish to all clients.
+fn beta_addresses(request: &RoutedRequest<'_>) -> String {
+    let header = request.http.head.headers.get("betaIps");
+    let header = header.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+    let header = header.filter(|it| !it.trim().is_empty());
+    header.unwrap_or_else(|| text(request, "betaIps").to_owned())
+}
+
+/// What the rules of gray releases see of a request. All versions of an entry need the same permission,
+/// so the headers of any sender count.
+pub(super) fn gray_client(request: &RoutedRequest<'_>) -> GrayClient {
+    let forwarded = header(request, "x-forwarded-for").and_then(|it| it.split(',').next());
+    let address = forwarded.or_else(|| header(request, "x-real-ip")).unwrap_or_default();
+    let tag = header(request, "vipserver-tag").unwrap_or_default();
+    GrayClient::new(request.caller.peer.ip(), address.trim(), tag)
 }
 
 impl ConfigStoreHandler {
@@ -113,7 +127,9 @@ impl ConfigStoreHandler {
         use ConfigOperation::*;
         let group = group_parameter(request);
         let required: &[&str] = match operation {
-            Get | Describe | Catalog | Remove | Versions | Previous => &["dataId", group],
+            Get | Describe | Catalog | Remove | Beta | StopBeta | Versions | Previous => {
+                &["dataId", group]
+            }
             Version | VersionSides => &["dataId", group, "nid"],
             Publish => &["dataId", group, "content"],
             _ => return None,

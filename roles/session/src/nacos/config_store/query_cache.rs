@@ -7,9 +7,8 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use rollcall_core::gateway::Refusal;
-use rollcall_core::gateway::config_store::kind_of;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
+use rollcall_core::meta::config_store::ConfigEntry;
 use rollcall_core::protocol::nacos::config_store::response::QueriedConfig;
 use rollcall_core::support::transfer_memory::{
     ReservedBuffer, TransferKind, TransferMemory, TransferReservation,
@@ -20,7 +19,8 @@ use crate::gateway::off_core_if_large;
 /// The cache of one core.
 #[derive(Default)]
 pub(super) struct QueryCache {
-    entries: RefCell<BTreeMap<ConfigKey, CachedQuery>>,
+    /// By the address of the entry, which tells its versions apart.
+    entries: RefCell<BTreeMap<usize, CachedQuery>>,
     /// The size of the kept encodings.
     kept_bytes: Cell<usize>,
     /// Whether a thread works on a large entry.
@@ -28,7 +28,8 @@ pub(super) struct QueryCache {
 }
 
 struct CachedQuery {
-    entry: Weak<ConfigEntry>,
+    /// Keeps the address from being reused.
+    _entry: Weak<ConfigEntry>,
     encoding: Encoding,
 }
 
@@ -69,9 +70,7 @@ impl QueryCache {
     }
 
     fn find(&self, entry: &Arc<ConfigEntry>) -> Option<Encoding> {
-        let entries = self.entries.borrow();
-        let known = entries.get(entry.key())?;
-        (known.entry.as_ptr() == Arc::as_ptr(entry)).then(|| known.encoding.clone())
+        self.entries.borrow().get(&Arc::as_ptr(entry).addr()).map(|it| it.encoding.clone())
     }
 
     async fn encode(
@@ -108,8 +107,8 @@ impl QueryCache {
     }
 
     fn insert(&self, entry: &Arc<ConfigEntry>, encoding: Encoding) {
-        let cached = CachedQuery { entry: Arc::downgrade(entry), encoding };
-        self.entries.borrow_mut().insert(entry.key().clone(), cached);
+        let cached = CachedQuery { _entry: Arc::downgrade(entry), encoding };
+        self.entries.borrow_mut().insert(Arc::as_ptr(entry).addr(), cached);
     }
 
     /// Frees the memory that only the cache holds.
@@ -135,7 +134,6 @@ async fn with_fields<T: Send + 'static>(
         work(&QueriedConfig {
             content: entry.content(),
             md5: entry.md5(),
-            content_type: kind_of(&entry),
             last_modified: entry.modified_ms(),
             encrypted_data_key: entry.data_key(),
         })

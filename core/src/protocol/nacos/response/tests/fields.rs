@@ -135,13 +135,7 @@ fn responses_without_a_list_have_the_fields_of_nacos() {
 fn configuration_messages_have_the_fields_of_nacos() {
     let name =
         ConfigName { data_id: "d".to_owned(), group: "G".to_owned(), tenant: "dev".to_owned() };
-    let entry = QueriedConfig {
-        content: "a",
-        md5: "m",
-        content_type: "text",
-        last_modified: 9,
-        encrypted_data_key: "",
-    };
+    let entry = QueriedConfig { content: "a", md5: "m", last_modified: 9, encrypted_data_key: "" };
     let found = json!({
         "content": "a", "encryptedDataKey": "", "contentType": "text", "md5": "m",
         "lastModified": 9, "beta": false,
@@ -153,7 +147,11 @@ fn configuration_messages_have_the_fields_of_nacos() {
 
     assert_request(&config_store::notification(7, &name), "ConfigChangeNotifyRequest", &notified);
     for (message, kind, own) in [
-        (config_store::queried(ID, entry.encode(0).into()), "ConfigQueryResponse", found),
+        (
+            config_store::queried(ID, "text", false, entry.encode(0).into()),
+            "ConfigQueryResponse",
+            found,
+        ),
         (ConfigResponseKind::Publish.written(ID), "ConfigPublishResponse", json!({})),
         (ConfigResponseKind::Remove.written(ID), "ConfigRemoveResponse", json!({})),
         (

@@ -1,0 +1,72 @@
+//! All entries and their gray versions.
+//!
+//! Gray versions have their own map, so lists and searches never see them, and a read pays almost
+//! nothing for them.
+
+use std::sync::Arc;
+
+use super::entry::{ConfigEntry, EntryLayout};
+use super::entry_map::{EntryMap, Position, Totals};
+use super::key::ConfigKey;
+
+#[derive(Clone, Default)]
+pub(super) struct EntrySet {
+    pub(super) ordinary: EntryMap,
+    pub(super) gray: EntryMap,
+    /// How written entries are encoded.
+    pub(super) layout: EntryLayout,
+}
+
+impl EntrySet {
+    pub(super) fn len(&self) -> usize {
+        self.ordinary.len() + self.gray.len()
+    }
+
+    pub(super) fn totals(&self) -> Totals {
+        let (ordinary, gray) = (self.ordinary.totals(), self.gray.totals());
+        Totals {
+            content_bytes: ordinary.content_bytes + gray.content_bytes,
+            memory_bytes: ordinary.memory_bytes + gray.memory_bytes,
+            needing_upgrade: ordinary.needing_upgrade + gray.needing_upgrade,
+        }
+    }
+
+    pub(super) fn find(&self, (key, gray_name): (&ConfigKey, &str)) -> Option<&Arc<ConfigEntry>> {
+        match gray_name {
+            "" => self.ordinary.get(key),
+            _ => self.gray.all_of(key).find(|it| it.gray_name() == gray_name),
+        }
+    }
+
+    /// The gray versions of an entry in their order of precedence, and then the ordinary one.
+    pub(super) fn versions<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.gray.all_of(key).chain(self.ordinary.get(key))
+    }
+
+    pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) {
+        self.map_of(&entry).insert(entry);
+    }
+
+    pub(super) fn remove(&mut self, entry: &ConfigEntry) {
+        self.map_of(entry).remove(entry.id());
+    }
+
+    /// Stores entries as records from now on, and converts those whose MD5 field carries other fields.
+    pub(super) fn migrate_to_records(&mut self) {
+        self.layout = EntryLayout::Record;
+        let stored = self.ordinary.clone();
+        let is_packed = |it: &&Arc<ConfigEntry>| !it.tags().is_empty() || !it.data_key().is_empty();
+        for entry in stored.iter_from(Position::default()).filter(is_packed) {
+            let mut entry = Arc::clone(entry);
+            entry.set_layout(EntryLayout::Record);
+            self.ordinary.insert(entry);
+        }
+    }
+
+    fn map_of(&mut self, entry: &ConfigEntry) -> &mut EntryMap {
+        if entry.gray().is_some() { &mut self.gray } else { &mut self.ordinary }
+    }
+}

@@ -1,0 +1,71 @@
+//! The admin API for gray releases. `POST /api/config/set` starts one.
+
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use super::{EntryJson, check_key_parameters, check_parameters, editor, success};
+use crate::api::{ApiCall, chunked};
+use crate::config_store;
+use crate::config_store::gray::{GrayStatus, Replaces, required_name_in};
+use crate::node::AdminNode;
+
+/// `GET /api/configs/gray`: the gray versions of all entries, without their content.
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &[])?;
+    let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
+    chunked::respond(async move |out| {
+        let listed = store.iter_gray().filter(|it| rights.may_list(it.key()));
+        let rows = listed.map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
+        out.values("{\"configs\":[", rows).await;
+        out.raw("]}").await;
+    })
+    .await
+}
+
+/// `GET /api/config/gray?namespace=&group=&dataId=`.
+pub(crate) async fn status(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_key_parameters(call, &[])?;
+    let key = config_store::key_in(&call.params)?;
+    if !call.configs.may_list(&key) {
+        call.configs.check_read(&key)?;
+    }
+    if node.meta().configs().gray_versions(&key).next().is_none() {
+        config_store::find(node, &key)?;
+    }
+    Ok(reply::json(&GrayStatus::of(node, &key).await))
+}
+
+/// `POST /api/config/gray/widen?namespace=&group=&dataId=&betaIps=`.
+pub(crate) async fn widen(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_change(call, &["betaIps"])?;
+    let key = config_store::key_in(&call.params)?;
+    let addresses = call.params.raw("betaIps").ok_or_else(|| ApiError::missing("betaIps"))?;
+    let is_changed = editor(node, call)?.widen_beta(&key, addresses).await?;
+    Ok(success(json!({ "changed": is_changed })))
+}
+
+/// `POST /api/config/gray/promote?namespace=&group=&dataId=&gray=&ifMd5=&replacesMd5=&force=`.
+pub(crate) async fn promote(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    check_change(call, &["gray", "ifMd5", "replacesMd5", "force"])?;
+    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let replaces = Replaces::from_params(&call.params)?;
+    editor(node, call)?.promote_gray(&key, &name, call.params.raw("ifMd5"), replaces).await?;
+    Ok(reply::success())
+}
+
+/// `POST /api/config/gray/stop?namespace=&group=&dataId=&gray=&ifMd5=&via=`.
+pub(crate) async fn stop(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_change(call, &["gray", "ifMd5", "via"])?;
+    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    editor(node, call)?.stop_gray(&key, &name, call.params.raw("ifMd5")).await?;
+    Ok(reply::success())
+}
+
+fn check_change(call: &ApiCall, parameters: &[&str]) -> Result<(), ApiError> {
+    check_key_parameters(call, parameters)?;
+    super::check_no_body(call)
+}

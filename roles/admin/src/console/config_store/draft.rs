@@ -1,0 +1,179 @@
+//! The fields of the editor's form, and the change that they make.
+//!
+//! The form carries a checksum of each attribute as the edit found it. An attribute that the user has
+//! not touched is therefore left as it is, and one that someone else has changed too is a conflict.
+
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::meta::config_store::{ConfigCondition, ConfigEntry, ConfigKey, GrayRule};
+use rollcall_core::model::names::{Name, mix};
+
+use super::textarea;
+use crate::config_store::{ConfigEdit, gray, record};
+
+/// How messages name the results of [`Draft::attributes`].
+const ATTRIBUTE_NAMES: [&str; 5] = ["type", "application", "description", "tags", "addresses"];
+
+/// The fields of the form.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Draft<'a> {
+    pub(super) namespace: &'a str,
+    pub(super) group: &'a str,
+    pub(super) data_id: &'a str,
+    /// Empty if it follows from the dataId.
+    pub(super) kind: &'a str,
+    pub(super) app: &'a str,
+    pub(super) description: &'a str,
+    /// `None` keeps them.
+    pub(super) tags: Option<&'a str>,
+    /// It edits a gray version, which has a rule in place of the attributes above.
+    pub(super) is_gray: bool,
+    pub(super) beta_ips: &'a str,
+    pub(super) gray_tag: &'a str,
+    pub(super) content: &'a str,
+    /// The MD5 of the content that the edit began with. Empty for a new entry or gray version.
+    pub(super) md5: &'a str,
+    /// The [`Self::checksums`] that the edit began with. If it is empty, all attributes count as edited.
+    pub(super) base: &'a str,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn of(entry: &'a ConfigEntry) -> Self {
+        Self {
+            kind: entry.kind(),
+            app: entry.app(),
+            description: entry.description(),
+            tags: Some(entry.tags()),
+            is_gray: entry.gray().is_some(),
+            beta_ips: entry.gray().and_then(GrayRule::beta_addresses).unwrap_or_default(),
+            gray_tag: entry.gray().and_then(GrayRule::selected_tag).unwrap_or_default(),
+            content: entry.content(),
+            md5: entry.md5(),
+            ..Self::blank(entry.key())
+        }
+    }
+
+    pub(super) fn blank(key: &'a ConfigKey) -> Self {
+        let (namespace, group, data_id) = (key.namespace(), key.group(), key.data_id());
+        Self { namespace, group, data_id, ..Self::default() }
+    }
+
+    pub(super) fn submitted(form: &'a Params) -> Self {
+        let field = |name| form.raw(name).unwrap_or_default();
+        Self {
+            namespace: field("namespace").trim(),
+            group: field("group").trim(),
+            data_id: field("dataId").trim(),
+            kind: field("type"),
+            app: field("app"),
+            description: field("description"),
+            tags: form.raw("tags"),
+            is_gray: form.raw("release").is_some(),
+            beta_ips: field("betaIps"),
+            gray_tag: field("grayTag").trim(),
+            content: field("content"),
+            md5: field("md5"),
+            base: field("base"),
+        }
+    }
+
+    pub(super) fn key(&self) -> Result<ConfigKey, ApiError> {
+        record::key(self.namespace, self.group, self.data_id)
+            .map_err(|why| ApiError::Invalid { why })
+    }
+
+    /// The name of the gray version, or an empty text.
+    pub(super) fn gray_name(&self) -> Result<Name, ApiError> {
+        let beta_ips = Some(self.beta_ips).filter(|it| !it.trim().is_empty());
+        Ok(self.rule(beta_ips)?.map(|it| it.name().into()).unwrap_or_default())
+    }
+
+    fn rule(&self, beta_ips: Option<&str>) -> Result<Option<GrayRule>, ApiError> {
+        let tag = Some(self.gray_tag).filter(|it| !it.is_empty());
+        let rule = match (self.is_gray, beta_ips, tag) {
+            (false, ..) => Ok(None),
+            (true, None, None) => Err("a gray release needs addresses or a tag".to_owned()),
+            _ => record::gray_rule(beta_ips, tag),
+        };
+        rule.map_err(|why| ApiError::Invalid { why })
+    }
+
+    /// Whether a browser returns these fields as they are. An `input` drops line breaks.
+    pub(super) fn is_editable(&self) -> bool {
+        let is_plain = |text: &str| !text.contains(['\0', '\r', '\n']);
+        let texts = [self.content, self.description];
+        let lines = [self.app, self.kind, self.tags.unwrap_or_default(), self.beta_ips];
+        texts.into_iter().all(textarea::can_hold) && lines.into_iter().all(is_plain)
+    }
+
+    /// The attributes that the form has.
+    fn attributes(&self) -> [Option<&'a str>; 5] {
+        let kind = Some(self.kind).filter(|it| !it.is_empty());
+        match self.is_gray {
+            true => [None, None, None, None, Some(self.beta_ips)],
+            false => [kind, Some(self.app), Some(self.description), self.tags, None],
+        }
+    }
+
+    /// A checksum of each attribute.
+    pub(super) fn checksums(&self) -> String {
+        self.attributes().map(|it| checksum(it.unwrap_or_default())).join("-")
+    }
+
+    /// The attributes that the user has changed.
+    fn edited(&self) -> [Option<&'a str>; 5] {
+        let mut base = self.base.split('-');
+        self.attributes().map(|value| {
+            let before = base.next();
+            value.filter(|it| before != Some(&checksum(it)))
+        })
+    }
+
+    /// The names of the edited attributes that someone else has changed since they had the checksums `seen`.
+    pub(super) fn conflicts(&self, current: &ConfigEntry, seen: &str) -> Vec<&'static str> {
+        let theirs = Draft::of(current).attributes().map(|it| checksum(it.unwrap_or_default()));
+        let seen = seen.split('-').filter(|it| !it.is_empty());
+        let all = ATTRIBUTE_NAMES.into_iter().zip(self.edited()).zip(theirs).zip(seen);
+        let conflicts = all.filter(|(((_, mine), theirs), seen)| {
+            theirs != seen && mine.is_some_and(|it| checksum(it) != *theirs)
+        });
+        conflicts.map(|(((name, _), _), _)| name).collect()
+    }
+
+    /// The change that this draft makes to the `current` version, or to the ordinary one if it starts a
+    /// gray release.
+    pub(super) fn edit(&self, current: Option<&ConfigEntry>) -> Result<ConfigEdit, ApiError> {
+        let original = current.map(Draft::of).unwrap_or_default();
+        // What is created again has nothing to keep.
+        let is_kept = current.is_some() && original.is_gray == self.is_gray;
+        let [kind, app, description, tags, beta_ips] =
+            if is_kept { self.edited() } else { self.attributes() };
+        let beta_ips = match beta_ips {
+            Some(typed) if typed.trim().is_empty() => None,
+            Some(typed) => {
+                Some(gray::address_list(typed).map_err(|why| ApiError::Invalid { why })?)
+            }
+            None => Some(original.beta_ips.to_owned()).filter(|it| !it.is_empty()),
+        };
+        Ok(ConfigEdit {
+            content: textarea::restore_line_endings(self.content, original.content).into(),
+            kind: kind.map(str::to_owned),
+            app: app.map(str::to_owned),
+            description: description
+                .map(|it| textarea::restore_line_endings(it, original.description)),
+            tags: tags.map(str::to_owned),
+            data_key: None,
+            gray: self.rule(beta_ips.as_deref())?,
+            expected: match self.md5 {
+                "" => ConfigCondition::Absent,
+                md5 => ConfigCondition::Md5(md5.into()),
+            },
+        })
+    }
+}
+
+/// A browser changes line endings, so they do not count.
+fn checksum(text: &str) -> String {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    format!("{:x}", text.bytes().fold(1, |state, byte| mix(state ^ u64::from(byte))))
+}

@@ -1,0 +1,237 @@
+//! The pages of gray releases. The editor starts one, and changes its content.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::Permission;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey};
+use rollcall_io::http::HttpResponse;
+
+use super::comparison::compare;
+use super::editor::parse_form;
+use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, permission_notice};
+use crate::api::ApiCall;
+use crate::config_store;
+use crate::config_store::gray::{
+    GrayStatus, Replaces, expression, outdated_warning, required_name_in,
+};
+use crate::console::namespaces::Namespace;
+use crate::console::{PageContext, figures, link, parts, paths, redirect};
+use crate::node::AdminNode;
+
+/// The section on the page of an entry, if it has gray versions.
+pub(super) async fn section(context: &PageContext<'_>, key: &ConfigKey) -> Option<Markup> {
+    context.node.meta().configs().gray_versions(key).next()?;
+    let status = GrayStatus::of(context.node, key).await;
+    Some(html! {
+        h2 { "Gray releases" }
+        (notices(&status, |_| true))
+        div.wide { table #gray {
+            thead { tr {
+                th scope="col" { "Version" } th scope="col" { "For" }
+                th.number scope="col" { "Listeners" } th scope="col" { "Published" }
+            } }
+            tbody {
+                @for version in &status.versions { tr {
+                    th scope="row" { a href=(gray_link(paths::CONFIG_GRAY, key, &version.name)) { (version.name) } }
+                    td.entry { (audience(&version.name, &version.rule)) }
+                    td.number { (figures::count(version.listeners as u64)) }
+                    td.soft { (figures::ago(context.now_ms, version.modified_ms)) }
+                } }
+                tr {
+                    th scope="row" { "ordinary" } td { "All other clients" }
+                    td.number { (figures::count(status.ordinary_listeners as u64)) } td {}
+                }
+            }
+        } }
+    })
+}
+
+/// The first gray versions of all entries, for the list of entries.
+pub(super) fn in_progress(context: &PageContext<'_>) -> Markup {
+    let settings = context.node.meta();
+    let listed = settings.configs().iter_gray().filter(|it| context.configs.may_list(it.key()));
+    let shown: Vec<_> = listed.take(limits::CONSOLE_ROWS_MAX + 1).collect();
+    html! { @if !shown.is_empty() { details #gray {
+        summary { "Gray releases in progress" }
+        ul { @for gray in shown.iter().take(limits::CONSOLE_ROWS_MAX) {
+            @let key = gray.key();
+            li {
+                span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" }
+                a href=(gray_link(paths::CONFIG_GRAY, key, gray.gray_name())) { (key.data_id()) }
+                " " (badge(gray.gray_name()))
+            }
+        } }
+        @if shown.len() > limits::CONSOLE_ROWS_MAX { p.soft { code { "rollcall config gray list" } " prints all." } }
+    } } }
+}
+
+/// Names a gray version. The ordinary version gets no badge.
+pub(super) fn badge(gray_name: &str) -> Markup {
+    html! { @if !gray_name.is_empty() { span.badge.plain { (gray_name) } } }
+}
+
+fn audience(name: &str, rule: &str) -> String {
+    match name {
+        BETA => format!("Clients at {}", rule.replace(',', ", ")),
+        _ => format!("Clients with the tag {rule}"),
+    }
+}
+
+fn notices(status: &GrayStatus, is_shown: impl Fn(&str) -> bool) -> Markup {
+    let versions = status.versions.iter().filter(|it| is_shown(&it.name));
+    html! {
+        (parts::unresponsive_notice(&status.unanswered))
+        @for warning in versions.flat_map(|it| &it.warnings) { p.notice role="alert" { "Warning: " (warning) "." } }
+    }
+}
+
+/// The gray version that the parameters name.
+fn requested(context: &PageContext<'_>) -> Result<Arc<ConfigEntry>, ApiError> {
+    let key = config_store::key_in(context.params)?;
+    config_store::find_version(context.node, &key, &required_name_in(context.params)?)
+}
+
+/// How a promotion would change the ordinary version.
+async fn differences(ordinary: Option<Arc<ConfigEntry>>, gray: &ConfigEntry) -> Markup {
+    let promoted = gray.promoted(ordinary.as_deref(), gray.modified_ms());
+    compare(ordinary, Some(Arc::new(promoted))).await.markup
+}
+
+/// `/console/config/gray?namespace=&group=&dataId=&gray=`.
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let gray = requested(context)?;
+    let (key, name) = gray.id();
+    let status = GrayStatus::of(context.node, key).await;
+    let listeners = status.versions.iter().find(|it| it.name == name).map_or(0, |it| it.listeners);
+    let total =
+        status.versions.iter().map(|it| it.listeners).sum::<usize>() + status.ordinary_listeners;
+    let (may_read, may_write) = (context.configs.may_read(key), context.configs.may_write(key));
+    let comparison = match may_read {
+        true => differences(config_store::find(context.node, key).ok(), &gray).await,
+        false => permission_notice(context, Permission::ReadConfig),
+    };
+    Ok(html! {
+        (entry_heading(context, key, &format!("Gray release {name}")))
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
+        (notices(&status, |it| it == name))
+        p.description { (audience(name, gray.gray().map_or("", expression))) }
+        (fact_list(&[
+            ("Listeners", &format!("{listeners} of {total}")),
+            ("Size", &figures::bytes(gray.content().len() as u64)),
+            ("Published", &figures::ago(context.now_ms, gray.modified_ms())),
+            ("MD5", if may_read { gray.md5() } else { "" }),
+        ]))
+        p.buttons {
+            @if may_write && may_read {
+                a.button href=(gray_link(paths::CONFIG_GRAY_PROMOTE, key, name)) { "Promote…" }
+                a.button.quiet href=(gray_link(paths::CONFIG_EDIT, key, name)) { "Edit…" }
+            }
+            a.button.quiet href=(entry_link(paths::CONFIG_LISTENERS, key)) { "Listeners" }
+            @if may_write { a.button.quiet href=(gray_link(paths::CONFIG_GRAY_STOP, key, name)) { "Stop…" } }
+        }
+        @if may_write && name == BETA { form.search method="post" action=(entry_link(paths::CONFIG_GRAY_WIDEN, key)) {
+            label { span { "Further addresses" } input name="betaIps" required placeholder="10.0.0.8, 10.0.0.9"; }
+            button { "Widen" }
+        } }
+        h2 { "Differences from the ordinary version" }
+        (comparison)
+        @if may_read { details { summary { "Whole content" } (content(&gray, false)) } }
+        @if !may_write { (permission_notice(context, Permission::WriteConfig)) }
+    })
+}
+
+/// `GET /console/config/gray/promote?namespace=&group=&dataId=&gray=`.
+pub(crate) async fn confirm_promotion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let gray = requested(context)?;
+    let (key, name) = gray.id();
+    let heading = entry_heading(context, key, &format!("Promote {name}?"));
+    if !context.configs.may_read(key) {
+        return Ok(html! { (heading) (permission_notice(context, Permission::ReadConfig)) });
+    }
+    let ordinary = config_store::find(context.node, key).ok();
+    let warning = ordinary.as_ref().and_then(|it| outdated_warning(&gray, it));
+    // The promotion covers only what this page shows.
+    let target = format!(
+        "{}&ifMd5={}&replacesMd5={}",
+        gray_link(paths::CONFIG_GRAY_PROMOTE, key, name),
+        gray.md5(),
+        ordinary.as_ref().map_or("", |it| it.md5())
+    );
+    let comparison = differences(ordinary, &gray).await;
+    Ok(html! {
+        (heading)
+        @if let Some(warning) = &warning { p.notice role="alert" { "Warning: " (warning) "." } }
+        p { "This content becomes the ordinary content, and the gray release ends. Both happen in one write." }
+        (comparison)
+        (confirmation(context, &gray, &target, html! { button.grave[warning.is_some()] { "Promote" } }))
+    })
+}
+
+/// `GET /console/config/gray/stop?namespace=&group=&dataId=&gray=`.
+pub(crate) async fn confirm_stop(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let gray = requested(context)?;
+    let (key, name) = gray.id();
+    let target = gray_link(paths::CONFIG_GRAY_STOP, key, name);
+    let has_ordinary = config_store::find(context.node, key).is_ok();
+    Ok(html! {
+        (entry_heading(context, key, &format!("Stop {name}?")))
+        p {
+            @if has_ordinary { "Its clients return to the ordinary content at once, unless another gray release selects them." }
+            @else { "The entry has no ordinary content, so its clients see it as deleted, unless another gray release selects them." }
+            " You can restore the gray release as long as the history keeps it."
+        }
+        (confirmation(context, &gray, &target, html! { button.grave { "Stop gray release" } }))
+    })
+}
+
+fn confirmation(
+    context: &PageContext<'_>,
+    gray: &ConfigEntry,
+    target: &str,
+    button: Markup,
+) -> Markup {
+    let (key, name) = gray.id();
+    html! { @if context.configs.may_write(key) {
+        form.buttons method="post" action=(target) {
+            (button)
+            a.button.quiet href=(gray_link(paths::CONFIG_GRAY, key, name)) { "Cancel" }
+        }
+    } @else { (permission_notice(context, Permission::WriteConfig)) } }
+}
+
+/// `POST /console/config/gray/widen?namespace=&group=&dataId=`, with the form field `betaIps`.
+pub(crate) async fn widen(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let (key, form) = (config_store::key_in(&call.params)?, parse_form(&call.request)?);
+    let addresses = form.raw("betaIps").unwrap_or_default();
+    call.config_editor(node, PROTOCOL).widen_beta(&key, addresses).await?;
+    Ok(redirect(&(gray_link(paths::CONFIG_GRAY, &key, BETA) + "&done=true")))
+}
+
+/// `POST /console/config/gray/promote`, with the parameters of the admin API.
+pub(crate) async fn promote(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    let (md5, replaces) = (call.params.raw("ifMd5"), Replaces::from_params(&call.params)?);
+    call.config_editor(node, PROTOCOL).promote_gray(&key, &name, md5, replaces).await?;
+    Ok(redirect(&(entry_link(paths::CONFIG, &key) + "&done=true")))
+}
+
+/// `POST /console/config/gray/stop?namespace=&group=&dataId=&gray=`.
+pub(crate) async fn stop(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
+    call.config_editor(node, PROTOCOL).stop_gray(&key, &name, None).await?;
+    Ok(redirect(&match config_store::find(node, &key) {
+        Ok(_) => entry_link(paths::CONFIG, &key) + "&done=true",
+        Err(_) => link(paths::CONFIGS, &[("done", "true")]),
+    }))
+}
+
+pub(super) fn gray_link(path: &str, key: &ConfigKey, name: &str) -> String {
+    let [namespace, group, data_id] = [key.namespace(), key.group(), key.data_id()];
+    link(path, &[("namespace", namespace), ("group", group), ("dataId", data_id), ("gray", name)])
+}

@@ -1,0 +1,168 @@
+//! Adds versions to the history, and decides which are deleted.
+//!
+//! A version becomes *surplus* when enough later versions of its entry exist. Surplus versions are
+//! deleted first, so one busy entry cannot evict the history of the others.
+
+use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigVersion, HistoryCursor};
+
+use super::{
+    Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS, damaged,
+    records_of, row_of,
+};
+use crate::database::{METADATA, decode, encode};
+
+/// The ids of the surplus versions. Release 0.5.0 ignores it, so it may name deleted ones.
+const SURPLUS: TableDefinition<u64, ()> = TableDefinition::new("config_surplus");
+/// redb rounds a record and its headers up to a power of two. One record also suits a slow link.
+const RECORD_BYTES: usize = (32 << 10) - 256;
+
+/// What the history is to be after a write.
+pub(in crate::store) struct HistoryUpdate<'a> {
+    /// Its end.
+    pub(in crate::store) cursor: Option<HistoryCursor>,
+    /// The id up to which the stored versions belong to it, if they are of a history with another number.
+    pub(in crate::store) shared: &'a dyn Fn(u64) -> u64,
+    pub(in crate::store) retention: HistoryRetention,
+}
+
+/// Adds versions, and deletes what does not belong to the history. Returns whether anything has changed.
+pub(in crate::store) fn write(
+    write: &WriteTransaction,
+    update: HistoryUpdate<'_>,
+    versions: impl IntoIterator<Item = ConfigVersion>,
+) -> Result<bool, redb::Error> {
+    let mut metadata = write.open_table(METADATA)?;
+    let stored = metadata.remove(EXTENT_KEY)?.and_then(|it| decode::<Extent>(it.value()));
+    let shared_id = stored.zip(update.cursor).and_then(|(stored, cursor)| {
+        match stored.history == cursor.history {
+            true => Some(cursor.last_id),
+            false => Some((update.shared)(stored.history)).filter(|id| *id > 0),
+        }
+    });
+    if shared_id.is_none() {
+        write.delete_table(VERSIONS)?;
+        write.delete_table(SUMMARIES)?;
+        write.delete_table(INDEX)?;
+        write.delete_table(SURPLUS)?;
+    }
+    let Some(HistoryCursor { history, last_id }) = update.cursor else {
+        return Ok(true);
+    };
+    let (expired_id, bytes) = shared_id.and(stored).map_or((0, 0), |it| (it.expired_id, it.bytes));
+    let mut tables = HistoryWriter {
+        extent: Extent { history, expired_id, bytes },
+        retention: update.retention,
+        versions: write.open_table(VERSIONS)?,
+        summaries: write.open_table(SUMMARIES)?,
+        index: write.open_table(INDEX)?,
+        surplus: write.open_table(SURPLUS)?,
+    };
+    tables.truncate(shared_id.unwrap_or_default())?;
+    for version in versions.into_iter().filter(|it| it.id <= last_id) {
+        tables.insert(&version)?;
+    }
+    tables.prune()?;
+    metadata.insert(EXTENT_KEY, &*encode(&tables.extent))?;
+    Ok(stored != Some(tables.extent))
+}
+
+struct HistoryWriter<'a> {
+    extent: Extent,
+    retention: HistoryRetention,
+    versions: Table<'a, (u64, u32), Bytes>,
+    summaries: Table<'a, u64, Bytes>,
+    index: Table<'a, (Bytes, u64), ()>,
+    surplus: Table<'a, u64, ()>,
+}
+
+impl HistoryWriter<'_> {
+    fn insert(&mut self, version: &ConfigVersion) -> Result<(), redb::Error> {
+        let id = version.id;
+        if self.retention.bytes_max == 0 {
+            return Ok(());
+        }
+        self.remove(id)?;
+        let compressed = zstd::bulk::compress(&encode(version), 1)?;
+        let (key, summary) = (encode(&version.key), version.summary());
+        let mut bytes =
+            limits::CONFIG_VERSION_OVERHEAD_BYTES + 2 * (key.len() + encode(&summary).len());
+        for (number, record) in (0..).zip(compressed.chunks(RECORD_BYTES)) {
+            self.versions.insert((id, number), record)?;
+            bytes += record.len().next_power_of_two();
+        }
+        let bytes = bytes as u64;
+        let mut row = encode(&SummaryRow { bytes, summary });
+        row.extend(version.gray_name().as_bytes());
+        self.summaries.insert(id, &*row)?;
+        self.index.insert((&*key, id), ())?;
+        self.extent.bytes += bytes;
+        self.mark_surplus(&key, id)
+    }
+
+    /// Marks the versions of an entry that are not among its latest, after one was added.
+    fn mark_surplus(&mut self, key: &[u8], added: u64) -> Result<(), redb::Error> {
+        let (bytes_max, mut bytes) = (self.retention.bytes_max, 0);
+        for (later, indexed) in self.index.range((key, 0)..=(key, u64::MAX))?.rev().enumerate() {
+            let id = indexed?.0.value().1;
+            if self.surplus.get(id)?.is_some() {
+                // So are all earlier ones, apart from one that a peer has just sent.
+                if added < id {
+                    self.surplus.insert(added, ())?;
+                }
+                break;
+            }
+            bytes += row_of(self.summaries.get(id)?.ok_or_else(damaged)?.value())?.bytes;
+            let share = if later == 0 { 2 } else { limits::CONFIG_LATEST_VERSIONS_SHARE };
+            if later >= limits::CONFIG_LATEST_VERSIONS || bytes > bytes_max / share {
+                self.surplus.insert(id, ())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, id: u64) -> Result<(), redb::Error> {
+        self.surplus.remove(id)?;
+        let Some(row) = self.summaries.remove(id)? else {
+            return Ok(());
+        };
+        let row = row_of(row.value())?;
+        self.versions.retain_in(records_of(id), |_, _| false)?;
+        self.index.remove((&*encode(&row.summary.key), id))?;
+        self.extent.bytes = self.extent.bytes.saturating_sub(row.bytes);
+        Ok(())
+    }
+
+    /// Deletes the versions above an id, which the recovery of a cluster has undone.
+    fn truncate(&mut self, last_id: u64) -> Result<(), redb::Error> {
+        self.extent.expired_id = self.extent.expired_id.min(last_id);
+        loop {
+            let newest = self.summaries.last()?.map_or(0, |(id, _)| id.value());
+            if newest <= last_id {
+                return Ok(());
+            }
+            self.remove(newest)?;
+        }
+    }
+
+    fn prune(&mut self) -> Result<(), redb::Error> {
+        while let Some(id) = self.next_to_delete()? {
+            self.remove(id)?;
+            self.extent.expired_id = self.extent.expired_id.max(id);
+        }
+        Ok(())
+    }
+
+    fn next_to_delete(&self) -> Result<Option<u64>, redb::Error> {
+        let Some((_, oldest)) = self.summaries.first()? else {
+            return Ok(None);
+        };
+        let oldest = row_of(oldest.value())?.summary;
+        if oldest.at_ms < self.retention.since_ms {
+            return Ok(Some(oldest.id));
+        }
+        let surplus = self.surplus.first()?.map(|(id, _)| id.value());
+        Ok((self.extent.bytes > self.retention.bytes_max).then(|| surplus.unwrap_or(oldest.id)))
+    }
+}

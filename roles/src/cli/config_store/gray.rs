@@ -1,0 +1,190 @@
+//! `rollcall config gray`.
+
+use rollcall_admin::config_store::gray::GrayStatus;
+use rollcall_admin::config_store::record;
+use rollcall_admin::console::figures;
+use rollcall_core::meta::config_store::{BETA, ConfigKey, GrayRule};
+use rollcall_io::clock::Clock;
+use serde::Deserialize;
+
+use super::listeners::warn_of_unanswered;
+use super::{ParsedContent, history, request, set};
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::{GrayArgs, GrayCommand, GrayStartArgs, SetArgs};
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+
+const STATUS: &str = "/api/config/gray";
+
+#[derive(Deserialize)]
+struct ParsedList {
+    configs: Vec<ParsedGray>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedGray {
+    namespace: String,
+    group: String,
+    data_id: String,
+    gray: String,
+    beta_ips: Option<String>,
+    gray_tag: Option<String>,
+    modified_ms: u64,
+}
+
+impl GrayCommand {
+    pub(super) fn http(&self) -> &[String] {
+        let entry = match self {
+            Self::List { admin, .. } => return &admin.http,
+            Self::Start(args) => &args.entry,
+            Self::Status { entry, .. } | Self::Widen { entry, .. } => entry,
+            Self::Get(version)
+            | Self::Diff(version)
+            | Self::Stop(version)
+            | Self::Promote { version, .. } => &version.entry,
+        };
+        &entry.admin.http
+    }
+
+    pub(super) fn run(&self, client: &CommandClient) -> Result<Output, Error> {
+        let change = |key: &ConfigKey, action: &str| -> Result<_, StatusError> {
+            client.confirmed(&request(client, "POST", &format!("{STATUS}/{action}"), key, "")?)
+        };
+        match self {
+            Self::Start(args) => start(client, args),
+            Self::Status { entry, json } => status(client, &entry.key()?, *json),
+            Self::List { json, .. } => list(client, *json),
+            Self::Get(version) => {
+                let (key, name) = version.select(client)?;
+                let route = format!("/api/config?gray={}", escaped(&name));
+                let parsed: ParsedContent =
+                    client.parse(&request(client, "GET", &route, &key, "")?)?;
+                Ok(Output::document(parsed.content))
+            }
+            Self::Diff(version) => {
+                let (key, name) = version.select(client)?;
+                Ok(history::diff_gray(client, &key, &name)?)
+            }
+            Self::Widen { entry, ips } => {
+                let key = entry.key()?;
+                change(&key, &format!("widen?betaIps={}", escaped(ips)))?;
+                Ok(Output::line(format!("The beta of {key} includes {ips}"))
+                    .then(reach(client, &key, BETA)))
+            }
+            Self::Promote { version, if_md5, force } => {
+                let (key, name) = version.select(client)?;
+                let mut action = format!("promote?gray={}&force={force}", escaped(&name));
+                action.extend(if_md5.iter().map(|md5| format!("&ifMd5={md5}")));
+                change(&key, &action)?;
+                Ok(Output::line(format!("Promoted the gray version {name} of {key}")))
+            }
+            Self::Stop(version) => {
+                let (key, name) = version.select(client)?;
+                change(&key, &format!("stop?gray={}", escaped(&name)))?;
+                Ok(Output::line(format!("Stopped the gray version {name} of {key}")))
+            }
+        }
+    }
+}
+
+impl GrayArgs {
+    /// The entry, and the name of its gray version.
+    fn select(&self, client: &CommandClient) -> Result<(ConfigKey, String), Error> {
+        let key = self.entry.key()?;
+        if self.beta {
+            return Ok((key, BETA.to_owned()));
+        } else if let Some(tag) = &self.tag {
+            let rule = GrayRule::tag(tag).map_err(|it| Error::input(it.to_string()))?;
+            return Ok((key, rule.name().to_owned()));
+        }
+        let versions = fetch_status(client, &key)?.versions;
+        let names: Vec<_> = versions.into_iter().map(|it| it.name).collect();
+        match names.as_slice() {
+            [name] => Ok((key, name.clone())),
+            [] => Err(StatusError::Refused(format!("{key} has no gray version")).into()),
+            _ => Err(Error::input(format!(
+                "{key} has the gray versions {}; select one with --beta or --tag",
+                names.join(", ")
+            ))),
+        }
+    }
+}
+
+fn fetch_status(client: &CommandClient, key: &ConfigKey) -> Result<GrayStatus, StatusError> {
+    client.parse(&request(client, "GET", STATUS, key, "")?)
+}
+
+fn start(client: &CommandClient, args: &GrayStartArgs) -> Result<Output, Error> {
+    let rule = record::gray_rule(args.ips.as_deref(), args.tag.as_deref()).map_err(Error::input)?;
+    let rule = rule.ok_or_else(|| Error::input("pass --ips or --tag".to_owned()))?;
+    let GrayStartArgs { entry, content, file, encrypted_data_key, if_md5, if_absent, .. } =
+        args.clone();
+    let key = entry.key()?;
+    let (kind, app, description, tags) = Default::default();
+    let args = SetArgs {
+        entry,
+        content,
+        file,
+        kind,
+        app,
+        description,
+        tags,
+        encrypted_data_key,
+        if_md5,
+        if_absent,
+    };
+    Ok(set(client, &args, Some(&rule))?.then(reach(client, &key, rule.name())))
+}
+
+/// How many listeners get a gray version. The change is stored, so a failure here is only a warning.
+fn reach(client: &CommandClient, key: &ConfigKey, name: &str) -> Output {
+    let status = fetch_status(client, key)
+        .inspect_err(|error| warn(&format!("cannot count the listeners: {error}")));
+    let line = status.ok().and_then(|status| {
+        warn_of_unanswered(&status.unanswered);
+        let total = status.versions.iter().map(|it| it.listeners).sum::<usize>()
+            + status.ordinary_listeners;
+        let version = status.versions.into_iter().find(|it| it.name == name)?;
+        version.warnings.iter().for_each(|it| warn(it));
+        Some(format!("Listeners that get it: {} of {total}", version.listeners))
+    });
+    Output::lines(Vec::from_iter(line))
+}
+
+fn status(client: &CommandClient, key: &ConfigKey, json: bool) -> Result<Output, Error> {
+    let body = request(client, "GET", STATUS, key, "")?;
+    let status: GrayStatus = client.parse(&body)?;
+    warn_of_unanswered(&status.unanswered);
+    status.versions.iter().flat_map(|it| &it.warnings).for_each(|it| warn(it));
+    if json {
+        return Ok(Output::json(&body));
+    }
+    let now_ms = Clock::now().wall_ms;
+    let rows = status.versions.into_iter().map(|it| {
+        [it.name, it.listeners.to_string(), figures::ago(now_ms, it.modified_ms), it.rule]
+    });
+    let count = status.ordinary_listeners.to_string();
+    let ordinary = ["ordinary", &count, "-", "all other clients"].map(str::to_owned);
+    Ok(table(["VERSION", "LISTENERS", "PUBLISHED", "FOR"], rows.chain([ordinary])))
+}
+
+fn list(client: &CommandClient, json: bool) -> Result<Output, Error> {
+    let body = client.request("GET", "/api/configs/gray", "")?;
+    let ParsedList { configs } = client.parse(&body)?;
+    if json {
+        return Ok(Output::json(&body));
+    }
+    if configs.is_empty() {
+        return Ok(Output::line("No gray release is in progress"));
+    }
+    let now_ms = Clock::now().wall_ms;
+    let rows = configs.into_iter().map(|it| {
+        let rule = it.beta_ips.or(it.gray_tag).unwrap_or_default();
+        [it.namespace, it.group, it.data_id, it.gray, figures::ago(now_ms, it.modified_ms), rule]
+    });
+    Ok(table(["NAMESPACE", "GROUP", "DATA_ID", "VERSION", "PUBLISHED", "FOR"], rows))
+}
