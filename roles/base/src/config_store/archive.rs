@@ -2,9 +2,13 @@
 //!
 //! Nothing is written to disk, and no more is decompressed than the store could hold.
 
+mod apps;
 mod error;
+mod events;
 mod layout;
+mod memory;
 mod metadata;
+mod paths;
 mod writer;
 
 use std::collections::BTreeSet;
@@ -16,18 +20,25 @@ use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey
 use zip::ZipArchive;
 
 use crate::config_store::kind::{inferred_kind, known_kind};
-use layout::{APP_METADATA, ArchivedFile, Layout, YAML_METADATA};
+use apps::Apps;
+use layout::{ArchivedFile, Layout};
+use memory::ReaderMemory;
 use metadata::Metadata;
+use paths::{APP_METADATA, YAML_METADATA};
 
 pub use error::ArchiveError;
+pub use memory::directory_memory_bytes;
+pub use paths::renamed_count;
 pub use writer::{ExportFormat, write};
 
-/// The size of a metadata file: about 500 bytes for each entry of a full store.
-const METADATA_BYTES_MAX: usize = 64 << 20;
-/// The memory that parsing takes for each byte of metadata.
-const METADATA_EXPANSION: usize = 16;
-/// How much is decompressed in all.
-const DECOMPRESSED_BYTES_MAX: usize = limits::CONFIG_TOTAL_BYTES_MAX + METADATA_BYTES_MAX;
+/// A metadata file may have this size in any archive, and more in one with many files.
+const METADATA_BYTES_MIN: usize = 16 << 20;
+/// The further memory for each byte of UTF-16 while it is converted.
+const UTF16_EXPANSION: usize = 3;
+/// A longer name is shortened in messages. Valid names are shorter.
+const NAME_CHARS_MAX: usize = 512;
+/// The memory of a line of the report, apart from its text.
+const LINE_OVERHEAD_BYTES: usize = 96;
 
 /// The content of an export.
 #[derive(Default)]
@@ -36,7 +47,7 @@ pub struct Export {
     pub entries: Vec<ConfigEntry>,
     /// The entries that cannot be imported, each as `NAME: reason`.
     pub invalid: Vec<String>,
-    /// What else is left out.
+    /// What else is left out or unexpected, each as `NAME: remark`.
     pub warnings: Vec<String>,
 }
 
@@ -54,7 +65,9 @@ pub fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String>
     read_within(source, namespace, UnlistedFiles::Import, &mut |_| true).map_err(|it| it.why)
 }
 
-/// Like [`read`], but asks `reserve` for the memory of each file before it unpacks that, and fails at the first refusal.
+/// Like [`read`], but asks `reserve` for memory before it uses that, and fails at the first refusal.
+///
+/// The caller reserves [`directory_memory_bytes`] first.
 pub fn read_within(
     source: impl Read + Seek,
     namespace: &str,
@@ -66,99 +79,116 @@ pub fn read_within(
     if zip.has_duplicate_names() {
         return Err("it has several files with the same name".to_owned().into());
     }
-    // Many programs write UTF-8 names without setting the UTF-8 flag.
-    let layout = Layout::of(zip.file_names_raw().map(String::from_utf8_lossy))?;
+    // Files that share their data would multiply the time to unpack it.
+    let files = (0..zip.len()).filter_map(|index| zip.by_index_data(index).ok());
+    let packed_bytes = files.map(|it| it.compressed_size()).fold(0, u64::saturating_add);
+    if packed_bytes > zip.central_directory_start() {
+        return Err("its files overlap".to_owned().into());
+    }
     let mut reader = ExportReader {
         zip,
         namespace,
         unlisted,
-        reserve,
-        decompressed_bytes: 0,
+        memory: ReaderMemory::new(reserve),
+        content_bytes: 0,
+        largest_content_bytes: 0,
         metadata: Metadata::default(),
         export: Export::default(),
     };
-    let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
-    let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
-    if entries.len() > limits::CONFIG_ENTRIES_MAX {
-        let (count, limit) = (entries.len(), limits::CONFIG_ENTRIES_MAX);
-        return Err(format!("it has {count} entries: limit is {limit}").into());
-    }
-    for file in &layout.outside {
-        reader.warn(&file.name(), "ignored, because it is outside the export");
-    }
-    for file in in_root {
-        reader.read_metadata(file)?;
-    }
-    reader.read_entries(&entries)?;
+    reader.read_all()?;
     Ok(reader.export)
 }
 
-struct ExportReader<'a, R> {
+struct ExportReader<'a, 'm, R> {
     zip: ZipArchive<R>,
     namespace: &'a str,
     unlisted: UnlistedFiles,
-    reserve: &'a mut dyn FnMut(usize) -> bool,
-    decompressed_bytes: usize,
+    memory: ReaderMemory<'m>,
+    /// The total size of the contents that were unpacked, valid or not.
+    content_bytes: usize,
+    largest_content_bytes: usize,
     metadata: Metadata,
     export: Export,
 }
 
-impl<R: Read + Seek> ExportReader<'_, R> {
-    fn warn(&mut self, name: &str, what: &str) {
-        self.export.warnings.push(format!("{name}: {what}"));
-    }
-
-    /// Reserves `factor` times the size of a file, unless it will be refused as longer than `limit`.
-    fn reserve_for(
-        &mut self,
-        file: &ArchivedFile,
-        limit: usize,
-        factor: usize,
-    ) -> Result<(), String> {
-        let bytes = self.zip.by_index_raw(file.index).map_or(0, |it| it.size());
-        if bytes <= limit as u64 && !(self.reserve)(factor * bytes as usize) {
-            return Err("there is not enough memory to unpack it".to_owned());
+impl<R: Read + Seek> ExportReader<'_, '_, R> {
+    fn read_all(&mut self) -> Result<(), ArchiveError> {
+        // The layout depends on the entries that this file lists.
+        let top_metadata = self.zip.index_for_name_raw(YAML_METADATA.as_bytes());
+        if let Some(index) = top_metadata {
+            self.read_metadata(index, YAML_METADATA)?;
         }
-        Ok(())
+        // Many programs write UTF-8 names without setting the UTF-8 flag.
+        let names = self.zip.file_names_raw().map(String::from_utf8_lossy);
+        let layout = Layout::of(names, |group, data_id| self.metadata.lists(group, data_id))?;
+        let mut paths = BTreeSet::new();
+        if let Some(file) = layout.files.iter().find(|file| !paths.insert(&file.path)) {
+            let why = format!("it has several files named {:.NAME_CHARS_MAX$}", file.name());
+            return Err(why.into());
+        }
+        let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
+        let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
+        if entries.len() > limits::CONFIG_ENTRIES_MAX {
+            let (count, limit) = (entries.len(), limits::CONFIG_ENTRIES_MAX);
+            return Err(format!("it has {count} entries: limit is {limit}").into());
+        }
+        for file in &layout.outside {
+            self.warn(&file.name(), "ignored, because it is outside the export")?;
+        }
+        for file in in_root.into_iter().filter(|file| Some(file.index) != top_metadata) {
+            match file.name().as_str() {
+                name @ (YAML_METADATA | APP_METADATA) => self.read_metadata(file.index, name)?,
+                name => self.warn(name, "ignored, because it is not in the folder of a group")?,
+            }
+        }
+        Ok(self.read_entries(&entries)?)
     }
 
-    fn read_metadata(&mut self, file: &ArchivedFile) -> Result<(), ArchiveError> {
-        let name = file.name();
-        let add = match name.as_str() {
-            YAML_METADATA => Metadata::add_items,
-            APP_METADATA => Metadata::add_apps,
-            _ => {
-                self.warn(&name, "ignored, because it is not in the folder of a group");
-                return Ok(());
-            }
-        };
-        self.reserve_for(file, METADATA_BYTES_MAX, METADATA_EXPANSION)?;
-        let bytes = self.decompress(file, METADATA_BYTES_MAX);
-        let text = bytes.and_then(|it| saved_text::decode(it).map_err(|why| format!("it {why}")));
-        let added =
-            text.map_err(ArchiveError::from).and_then(|text| add(&mut self.metadata, &text));
-        added.map_err(|error| error.in_file(&name))
+    /// A line of the report, whose memory is reserved.
+    fn line(&self, name: &str, what: &str) -> Result<String, String> {
+        let mut line = format!("{name:.NAME_CHARS_MAX$}: {what}");
+        line.shrink_to_fit();
+        self.memory.reserve(LINE_OVERHEAD_BYTES + line.len()).map(|()| line)
+    }
+
+    fn warn(&mut self, name: &str, what: &str) -> Result<(), String> {
+        self.line(name, what).map(|line| self.export.warnings.push(line))
+    }
+
+    fn read_metadata(&mut self, index: usize, name: &str) -> Result<(), ArchiveError> {
+        let text = self.metadata_text(index).map_err(ArchiveError::from);
+        let added = text.and_then(|text| match name {
+            YAML_METADATA => self.metadata.add_items(&text, &self.memory),
+            _ => Apps::parse(&text, &self.memory).map(|apps| self.metadata.apps = apps),
+        });
+        added.map_err(|error| error.in_file(name))
+    }
+
+    fn metadata_text(&mut self, index: usize) -> Result<String, String> {
+        let files = self.zip.len().min(limits::CONFIG_ENTRIES_MAX);
+        let limit = METADATA_BYTES_MIN.max(files * limits::CONFIG_HEADER_BYTES_MAX);
+        let bytes = self.decompress(index, limit)?;
+        if matches!(bytes.first(), Some(0xfe | 0xff)) {
+            self.memory.reserve(UTF16_EXPANSION * bytes.len())?;
+        }
+        saved_text::decode(bytes).map_err(|why| format!("it {why}"))
     }
 
     fn read_entries(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
-        let mut paths = BTreeSet::new();
         for file in files {
-            if !paths.insert(&file.path) {
-                return Err(format!("it has several files named {}", file.name()));
-            }
-            self.reserve_for(file, limits::CONFIG_CONTENT_BYTES_MAX, 1)?;
             match self.read_entry(file) {
                 Ok(entry) => self.export.entries.push(entry),
-                Err(why) => self.export.invalid.push(format!("{}: {why}", file.name())),
+                // If memory was refused, this ends the import.
+                Err(why) => self.export.invalid.push(self.line(&file.name(), &why)?),
             }
-            if self.decompressed_bytes > DECOMPRESSED_BYTES_MAX {
+            if self.content_bytes > limits::CONFIG_TOTAL_BYTES_MAX {
                 let limit = limits::CONFIG_TOTAL_BYTES_MAX;
                 return Err(format!("its entries are too large: limit is {limit} bytes"));
             }
         }
         for (group, data_id) in std::mem::take(&mut self.metadata.items).into_keys() {
             let what = "the metadata lists it, but the archive has no such file";
-            self.warn(&format!("{group}/{data_id}"), what);
+            self.warn(&format!("{group}/{data_id}"), what)?;
         }
         Ok(())
     }
@@ -167,7 +197,8 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         let [group, data_id] = file.path.as_slice() else {
             return Err("the path is not GROUP/DATA_ID".to_owned());
         };
-        if self.unlisted == UnlistedFiles::Skip && self.metadata.is_unlisted(group, data_id) {
+        let is_unlisted = self.metadata.has_item_list && !self.metadata.lists(group, data_id);
+        if is_unlisted && self.unlisted == UnlistedFiles::Skip {
             return Err(format!("{YAML_METADATA} does not list it"));
         }
         let attributes = self.metadata.take(group, data_id);
@@ -175,13 +206,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
             return Err("the name is not UTF-8".to_owned());
         }
         let key = ConfigKey::new(self.namespace, group, data_id).map_err(|it| it.to_string())?;
-        let bytes = self.decompress(file, limits::CONFIG_CONTENT_BYTES_MAX)?;
-        let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
-        if content.trim_ascii().is_empty() {
-            return Err(
-                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
-            );
-        }
+        let content = self.content(file.index)?;
         let kind = attributes
             .kind
             .as_deref()
@@ -195,17 +220,42 @@ impl<R: Read + Seek> ExportReader<'_, R> {
             .and_then(|it| it.with_tags(&attributes.tags.unwrap_or_default()))
             .and_then(|it| it.with_data_key(&attributes.data_key.unwrap_or_default()))
             .map_err(|refusal| refusal.to_string())?;
+        if is_unlisted {
+            let what = format!("{YAML_METADATA} does not list it, so it has default attributes");
+            self.warn(&file.name(), &what)?;
+        }
         for field in attributes.dropped {
-            let what = format!("its field {field} is dropped, because it is unknown or not text");
-            self.warn(&file.name(), &what);
+            let what =
+                format!("its field {field:.64} is dropped, because it is unknown or not text");
+            self.warn(&file.name(), &what)?;
         }
         Ok(entry)
     }
 
-    /// The bytes of a file. The size that the archive states is not trusted.
-    fn decompress(&mut self, file: &ArchivedFile, limit: usize) -> Result<Vec<u8>, String> {
+    fn content(&mut self, index: usize) -> Result<String, String> {
+        let limit = limits::CONFIG_CONTENT_BYTES_MAX;
+        let stated_bytes = self.zip.by_index_data(index).map_or(0, |it| it.size());
+        if stated_bytes <= limit as u64 {
+            let bytes = stated_bytes as usize;
+            self.content_bytes += bytes;
+            // One content at a time exists twice, while it is copied into its entry.
+            self.memory.reserve(bytes.saturating_sub(self.largest_content_bytes))?;
+            self.largest_content_bytes = self.largest_content_bytes.max(bytes);
+        }
+        let bytes = self.decompress(index, limit)?;
+        let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
+        if content.trim_ascii().is_empty() {
+            return Err(
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
+            );
+        }
+        Ok(content)
+    }
+
+    /// The bytes of a file, whose memory is reserved. The size that the archive states is not trusted.
+    fn decompress(&mut self, index: usize, limit: usize) -> Result<Vec<u8>, String> {
         let unreadable = |error: &dyn std::error::Error| format!("cannot unpack the file: {error}");
-        let source = self.zip.by_index(file.index).map_err(|error| unreadable(&error))?;
+        let source = self.zip.by_index(index).map_err(|error| unreadable(&error))?;
         let stated_bytes = source.size();
         if source.is_symlink() {
             return Err("the file is a symbolic link".to_owned());
@@ -213,9 +263,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         if stated_bytes > limit as u64 {
             return Err(format!("too large with {stated_bytes} bytes: limit is {limit}"));
         }
-        let mut bytes = Vec::with_capacity(stated_bytes as usize);
+        self.memory.reserve(stated_bytes as usize)?;
+        let mut bytes = Vec::with_capacity(stated_bytes as usize + 1);
         let read = source.take(stated_bytes + 1).read_to_end(&mut bytes);
-        self.decompressed_bytes += bytes.len();
         read.map_err(|error| unreadable(&error))?;
         if bytes.len() as u64 > stated_bytes {
             return Err("the file is longer than the archive states".to_owned());
@@ -225,84 +275,4 @@ impl<R: Read + Seek> ExportReader<'_, R> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::{Cursor, Write};
-
-    use zip::ZipWriter;
-    use zip::write::SimpleFileOptions;
-
-    use super::*;
-
-    fn zipped(files: &[(&str, &[u8])]) -> Vec<u8> {
-        let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
-        for (name, content) in files {
-            let started = zip.start_file(*name, SimpleFileOptions::default());
-            started.expect("a new name");
-            zip.write_all(content).expect("memory");
-        }
-        zip.finish().expect("memory").into_inner()
-    }
-
-    #[test]
-    fn a_false_size_does_not_lift_the_limit() {
-        let large = vec![b'a'; 2 << 20];
-        let mut zip = zipped(&[("G/a", &large)]);
-        let stated = (large.len() as u32).to_le_bytes();
-        while let Some(at) = zip.windows(4).rposition(|it| it == stated) {
-            zip[at..at + 4].copy_from_slice(&[9, 0, 0, 0]);
-        }
-
-        let export = read(Cursor::new(zip), "public").expect("an archive");
-
-        assert_eq!((export.entries.len(), export.invalid.len()), (0, 1));
-    }
-
-    #[test]
-    fn a_damaged_archive_never_yields_other_content() {
-        let metadata = b"metadata:\n- {dataId: a, group: G, type: yaml}\n";
-        let zip = zipped(&[("G/a", b"port: 8080\n"), (YAML_METADATA, metadata)]);
-
-        for at in 0..zip.len() {
-            let mut flipped = zip.clone();
-            flipped[at] ^= 0x55;
-            for bytes in [&flipped[..], &zip[..at]] {
-                let entries = read(Cursor::new(bytes), "").unwrap_or_default().entries;
-                assert!(entries.iter().all(|it| &**it.content() == "port: 8080\n"));
-            }
-        }
-    }
-
-    #[test]
-    fn an_entry_survives_an_export_if_there_is_memory_for_it() {
-        let key = ConfigKey::new("dev", "null", "cipher-商店.yml").expect("a valid key");
-        let attributes = ConfigAttributes {
-            kind: "json".into(),
-            app: "007".into(),
-            description: " \"a\": \\ #\r\n\0\u{85}\u{2028}\u{feff}😀".into(),
-        };
-        let entry = ConfigEntry::new(key, "a\r\n".into(), attributes, 0)
-            .and_then(|it| it.with_tags("a,b")?.with_data_key("k=="));
-        let entry = entry.expect("a small entry");
-
-        let [older, newer] = [ExportFormat::V1, ExportFormat::V2].map(|format| {
-            let mut zip = Vec::new();
-            write(&mut zip, [&entry], format).expect("memory");
-            let refused =
-                read_within(Cursor::new(&zip), "dev", UnlistedFiles::Skip, &mut |_| false);
-            assert!(refused.is_err());
-            read(Cursor::new(zip), "dev").expect("an archive").entries
-        });
-
-        assert_eq!((older[0].app(), older[0].md5()), ("007", entry.md5()));
-        assert_eq!(newer, [entry]);
-    }
-
-    #[test]
-    fn two_spellings_of_one_path_are_refused() {
-        let zip = zipped(&[("G/a", b"1"), ("G\\a", b"2")]);
-
-        let error = read(Cursor::new(zip), "").err();
-
-        assert_eq!(error.as_deref(), Some("it has several files named G/a"));
-    }
-}
+mod tests;

@@ -37,10 +37,12 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     warn_if_stale(export.stale);
     let elsewhere = if args.namespace.is_none() { export.elsewhere } else { 0 };
     let encrypted = entries.iter().filter(|it| !it.data_key().is_empty()).count();
+    let renamed = archive::renamed_count(entries.iter().map(|it| it.key()));
     for (count, what) in [
         (export.unreadable, "entries that are left out because you may not read them"),
         (elsewhere, "entries in other namespaces, which need their own export with --namespace"),
         (encrypted, "encrypted entries, whose data keys Nacos does not import"),
+        (renamed, "entries whose names are unsafe as file names, which only Rollcall imports"),
     ] {
         if count > 0 {
             warn(&format!("{what}: {count}"));

@@ -1,13 +1,9 @@
 //! Finds the export within an archive, which people may have unpacked and zipped again.
 
-/// The metadata of an export with types and descriptions.
-pub(super) const YAML_METADATA: &str = ".metadata.yml";
-/// The metadata of an older export, which names only applications and is not YAML.
-pub(super) const APP_METADATA: &str = ".meta.yml";
+use super::paths::{self, APP_METADATA, SYSTEM_FOLDER, YAML_METADATA};
+
 /// A path is split into at most this many parts, because each takes memory.
 const DEPTH_MAX: usize = 16;
-/// The files that file managers add to a folder.
-const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 
 /// A file of the archive.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,6 +12,8 @@ pub(super) struct ArchivedFile {
     pub(super) index: usize,
     /// Its folders and its name. Never empty.
     pub(super) path: Vec<String>,
+    /// Whether it is known to be an entry, whatever else its name may mean.
+    is_entry: bool,
 }
 
 /// The files of an export.
@@ -30,14 +28,20 @@ pub(super) struct Layout {
 
 impl ArchivedFile {
     /// Returns `None` for a directory, and for a file that an operating system added.
-    fn new(index: usize, name: &str) -> Option<Self> {
+    fn new(index: usize, name: &str, is_listed: impl Fn(&str, &str) -> bool) -> Option<Self> {
+        if let Some((group, data_id)) = name.split_once('/')
+            && is_listed(group, data_id)
+        {
+            return Some(Self { index, path: vec![group.into(), data_id.into()], is_entry: true });
+        }
         let parts = name.splitn(DEPTH_MAX, ['/', '\\']).filter(|part| !matches!(*part, "" | "."));
-        let path: Vec<_> = parts.map(str::to_owned).collect();
+        let mut path: Vec<_> = parts.map(str::to_owned).collect();
         let file = path.last().filter(|_| !name.ends_with(['/', '\\']))?;
-        let is_added = file.starts_with("._")
-            || SYSTEM_FILES.iter().any(|it| it.eq_ignore_ascii_case(file))
-            || path.iter().any(|part| part == "__MACOSX");
-        (!is_added).then_some(Self { index, path })
+        if paths::is_system_file(file) || path.iter().any(|part| part == SYSTEM_FOLDER) {
+            return None;
+        }
+        let is_entry = paths::restore(&mut path);
+        Some(Self { index, path, is_entry })
     }
 
     pub(super) fn name(&self) -> String {
@@ -50,16 +54,21 @@ impl ArchivedFile {
 
     fn is_metadata(&self) -> bool {
         let name = self.path.last().map(String::as_str);
-        matches!(name, Some(YAML_METADATA | APP_METADATA))
+        !self.is_entry && matches!(name, Some(YAML_METADATA | APP_METADATA))
     }
 }
 
 impl Layout {
     /// The layout of an archive with these names, in order. The error says why it is not one export.
-    pub(super) fn of(names: impl Iterator<Item = impl AsRef<str>>) -> Result<Self, String> {
+    ///
+    /// Nacos renames no entry, so a path is taken literally if `is_listed` accepts its two parts.
+    pub(super) fn of(
+        names: impl Iterator<Item = impl AsRef<str>>,
+        is_listed: impl Fn(&str, &str) -> bool,
+    ) -> Result<Self, String> {
         let files: Vec<_> = names
             .enumerate()
-            .filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref()))
+            .filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref(), &is_listed))
             .collect();
         let root = root(&files)?.to_vec();
         let is_inside = |file: &ArchivedFile| file.folder().starts_with(&root);
@@ -78,7 +87,7 @@ fn root(files: &[ArchivedFile]) -> Result<&[String], String> {
         return match metadata.find(|other| other.folder() != first.folder()) {
             None => Ok(first.folder()),
             Some(other) => Err(format!(
-                "it holds several exports ({} and {}); zip and import each one separately",
+                "it holds several exports ({:.512} and {:.512}); zip and import each one separately",
                 first.name(),
                 other.name()
             )),
@@ -100,7 +109,7 @@ mod tests {
 
     /// The root and the files below it.
     fn found(names: &[&str]) -> (String, Vec<String>) {
-        let layout = Layout::of(names.iter()).expect("one export");
+        let layout = Layout::of(names.iter(), |_, _| false).expect("one export");
         let files = layout.files.iter().map(ArchivedFile::name);
         (layout.root.join("/"), files.collect())
     }
@@ -131,11 +140,11 @@ mod tests {
     fn the_metadata_marks_the_export() {
         let names = ["notes.txt", "x/.metadata.yml", "x/G/a"];
 
-        let layout = Layout::of(names.iter()).expect("one export");
+        let layout = Layout::of(names.iter(), |_, _| false).expect("one export");
 
         assert_eq!((layout.root.join("/"), layout.files.len()), ("x".into(), 2));
         assert_eq!(layout.outside[0].name(), "notes.txt");
-        let several = Layout::of(["dev/.metadata.yml", "prod/.meta.yml"].iter());
+        let several = Layout::of(["dev/.metadata.yml", "prod/.meta.yml"].iter(), |_, _| false);
         assert!(several.is_err_and(|why| why.contains("several exports")));
     }
 }

@@ -1,12 +1,21 @@
-//! Parses the two metadata files of Nacos's exports.
+//! Parses `.metadata.yml`, and combines it with the metadata of the older format.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use yaml_rust2::Event;
-use yaml_rust2::parser::Parser;
 use yaml_rust2::scanner::TScalarStyle;
 
+use super::apps::Apps;
 use super::error::ArchiveError;
+use super::events::Events;
+use super::memory::{ReaderMemory, check_count};
+
+/// How many fields an item may have. An export writes up to seven.
+const ITEM_FIELDS_MAX: usize = 32;
+/// The memory of an item in the table, and of one of its fields, apart from their texts.
+const ITEM_OVERHEAD_BYTES: usize = 448;
+const FIELD_OVERHEAD_BYTES: usize = 64;
 
 /// What an export says about its entries besides their content.
 #[derive(Debug, Default)]
@@ -14,9 +23,8 @@ pub(super) struct Metadata {
     /// The items of `.metadata.yml`, by group and dataId.
     pub(super) items: BTreeMap<(String, String), Attributes>,
     /// Whether the export has a `.metadata.yml`.
-    has_item_list: bool,
-    /// The applications of `.meta.yml`, by [`app_key`].
-    apps: BTreeMap<String, String>,
+    pub(super) has_item_list: bool,
+    pub(super) apps: Apps,
 }
 
 /// The attributes of one entry.
@@ -32,43 +40,28 @@ pub(super) struct Attributes {
 }
 
 impl Metadata {
-    /// Whether there is a `.metadata.yml` that does not list this entry.
-    pub(super) fn is_unlisted(&self, group: &str, data_id: &str) -> bool {
-        let key = (group.to_owned(), data_id.to_owned());
-        self.has_item_list && !self.items.contains_key(&key)
+    /// Whether `.metadata.yml` lists this entry.
+    pub(super) fn lists(&self, group: &str, data_id: &str) -> bool {
+        self.items.contains_key(&(group.to_owned(), data_id.to_owned()))
     }
 
     /// Removes and returns the attributes of an entry.
     pub(super) fn take(&mut self, group: &str, data_id: &str) -> Attributes {
         let item = self.items.remove(&(group.to_owned(), data_id.to_owned()));
         item.unwrap_or_else(|| Attributes {
-            app: self.apps.get(&app_key(group, data_id)).cloned(),
+            app: self.apps.get(group, data_id).map(str::to_owned),
             ..Attributes::default()
         })
     }
 
-    /// Adds the lines of `.meta.yml`, each of the form `GROUP.name~extension.app=APPLICATION`.
-    pub(super) fn add_apps(&mut self, text: &str) -> Result<(), ArchiveError> {
-        let text = text.replace("\r\n", "\n");
-        for (line, number) in text.split(['\r', '\n']).map(str::trim).zip(1..) {
-            if matches!(line, "" | "---" | "...") || line.starts_with('#') {
-                continue;
-            }
-            let pair = line
-                .split_once('=')
-                .and_then(|(key, app)| Some((key.trim().strip_suffix(".app")?, app)));
-            let Some((key, app)) = pair else {
-                let why = format!("line {number} is not GROUP.DATA_ID.app=APPLICATION");
-                return Err(ArchiveError::invalid_item(why));
-            };
-            self.apps.insert(key.to_owned(), app.trim().to_owned());
-        }
-        Ok(())
-    }
-
     /// Adds the items of `.metadata.yml`: a list of flat mappings under the key `metadata`.
-    pub(super) fn add_items(&mut self, text: &str) -> Result<(), ArchiveError> {
-        let mut reader = ItemReader { parser: Parser::new_from_str(text), line: 1 };
+    pub(super) fn add_items(
+        &mut self,
+        text: &str,
+        memory: &ReaderMemory<'_>,
+    ) -> Result<(), ArchiveError> {
+        let lookahead = Cell::new(0);
+        let mut reader = ItemReader { events: Events::new(text, memory, &lookahead), memory };
         reader.open_list()?;
         self.has_item_list = true;
         while let Some(item) = reader.next_item()? {
@@ -83,16 +76,9 @@ impl Metadata {
             dropped.extend(fields.into_keys());
             let attributes = Attributes { kind, app, description, tags, data_key, dropped };
             self.items.insert((group, data_id), attributes);
+            check_count(self.items.len())?;
         }
         Ok(reader.close()?)
-    }
-}
-
-/// How `.meta.yml` names an entry: the last dot of the dataId becomes a tilde.
-pub(super) fn app_key(group: &str, data_id: &str) -> String {
-    match data_id.rsplit_once('.') {
-        Some((name, extension)) => format!("{group}.{name}~{extension}"),
-        None => format!("{group}.{data_id}"),
     }
 }
 
@@ -105,21 +91,14 @@ struct Item {
 }
 
 /// Reads YAML events instead of a document, so that `007` stays text and aliases are not expanded.
-struct ItemReader<'a> {
-    parser: Parser<std::str::Chars<'a>>,
-    line: usize,
+struct ItemReader<'a, 'm> {
+    events: Events<'a, 'm>,
+    memory: &'a ReaderMemory<'m>,
 }
 
-impl ItemReader<'_> {
-    fn next_event(&mut self) -> Result<Event, String> {
-        let token = self.parser.next_token();
-        let (event, marker) = token.map_err(|error| format!("invalid YAML: {error}"))?;
-        self.line = marker.line();
-        Ok(event)
-    }
-
+impl ItemReader<'_, '_> {
     fn expected(&self, what: &str) -> String {
-        format!("expected {what} at line {}", self.line)
+        format!("expected {what} at line {}", self.events.line)
     }
 
     fn open_list(&mut self) -> Result<(), String> {
@@ -144,7 +123,7 @@ impl ItemReader<'_> {
 
     fn expect_all(&mut self, steps: &[fn(&Event) -> bool], what: &str) -> Result<(), String> {
         for is_expected in steps {
-            if !is_expected(&self.next_event()?) {
+            if !is_expected(&self.events.next_event()?) {
                 return Err(self.expected(what));
             }
         }
@@ -152,21 +131,26 @@ impl ItemReader<'_> {
     }
 
     fn next_item(&mut self) -> Result<Option<Item>, String> {
-        match self.next_event()? {
+        match self.events.next_event()? {
             Event::SequenceEnd => return Ok(None),
             Event::MappingStart(..) => {}
             _ => return Err(self.expected("an item with dataId and group")),
         }
-        let mut item = Item { line: self.line, fields: BTreeMap::new(), dropped: Vec::new() };
-        loop {
-            let name = match self.next_event()? {
+        let mut item =
+            Item { line: self.events.line, fields: BTreeMap::new(), dropped: Vec::new() };
+        self.memory.reserve(ITEM_OVERHEAD_BYTES)?;
+        for _ in 0..=ITEM_FIELDS_MAX {
+            let name = match self.events.next_event()? {
                 Event::MappingEnd => return Ok(Some(item)),
                 Event::Scalar(name, ..) => name,
                 _ => return Err(self.expected("the name of a field")),
             };
-            let Event::Scalar(value, style, _, tag) = self.next_event()? else {
-                return Err(self.expected(&format!("text as the value of {name}")));
+            let Event::Scalar(value, style, _, tag) = self.events.next_event()? else {
+                return Err(self.expected(&format!("text as the value of {name:.64}")));
             };
+            self.memory.reserve(FIELD_OVERHEAD_BYTES + name.len() + value.len())?;
+            // The parser's strings have spare capacity.
+            let (name, value) = (name.as_str().to_owned(), value.as_str().to_owned());
             let is_null = style == TScalarStyle::Plain && matches!(&*value, "~" | "null");
             // Nacos writes text with control characters as `!!binary`.
             if tag.is_some_and(|tag| tag.suffix == "binary") {
@@ -175,6 +159,10 @@ impl ItemReader<'_> {
                 item.fields.insert(name, value);
             }
         }
+        Err(format!(
+            "the item at line {} has too many fields: limit is {ITEM_FIELDS_MAX}",
+            item.line
+        ))
     }
 }
 
@@ -184,7 +172,7 @@ mod tests {
 
     fn parsed(text: &str) -> Result<Metadata, ArchiveError> {
         let mut metadata = Metadata::default();
-        metadata.add_items(text).map(|()| metadata)
+        metadata.add_items(text, &ReaderMemory::new(&mut |_| true)).map(|()| metadata)
     }
 
     #[test]
@@ -217,7 +205,8 @@ mod tests {
             ("items: []", "expected `metadata:` and a list at line 1"),
             ("metadata:\n- a", "expected an item"),
             ("metadata:\n- dataId: a", "at line 2 lacks group or dataId"),
-            ("metadata:\n- {group: &a G, dataId: *a}", "expected text"),
+            ("metadata:\n- {group: &a G, dataId: *a}", "the anchor at line 2"),
+            ("metadata:\n- {group: [G]}", "expected text"),
             ("metadata:\n- {group: 'G", "invalid YAML"),
             ("metadata: []\nmetadata: []", "the end of the file"),
         ] {
@@ -225,19 +214,5 @@ mod tests {
 
             assert!(error.contains(why), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn the_older_format_names_applications() {
-        let mut metadata = Metadata::default();
-
-        let added = metadata.add_apps("---\nG.a.b~yaml.app=shop\r\n\r\nG.plain.app=x=y\r\n");
-
-        assert_eq!(added, Ok(()));
-        assert_eq!(metadata.take("G", "a.b.yaml").app.as_deref(), Some("shop"));
-        assert_eq!(metadata.take("G", "plain").app.as_deref(), Some("x=y"));
-        assert_eq!(metadata.take("H", "plain"), Attributes::default());
-        let damaged = metadata.add_apps("G.a.app=x\r\nnonsense");
-        assert!(damaged.is_err_and(|it| it.why.starts_with("line 2 ")));
     }
 }

@@ -8,8 +8,8 @@ use rollcall_core::meta::config_store::ConfigEntry;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
-use super::layout::{APP_METADATA, YAML_METADATA};
-use super::metadata::app_key;
+use super::apps;
+use super::paths::{APP_METADATA, ExportPaths, YAML_METADATA};
 
 /// The metadata of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,41 +28,36 @@ pub fn write(
 ) -> io::Result<()> {
     // Java reads a file whose size follows its data only if it is deflated.
     let options = SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
-    let (mut zip, mut metadata) = (ZipWriter::new_stream(sink), String::new());
-    for entry in entries {
-        let entry: &ConfigEntry = entry.borrow();
-        let key = entry.key();
-        zip.start_file(format!("{}/{}", key.group(), key.data_id()), options)?;
+    let (mut zip, mut paths) = (ZipWriter::new_stream(sink), ExportPaths::default());
+    let mut written = Vec::new();
+    for held in entries {
+        let entry: &ConfigEntry = held.borrow();
+        zip.start_file(paths.add(entry.key()), options)?;
         zip.write_all(entry.content().as_bytes())?;
-        match format {
-            ExportFormat::V1 => add_app(&mut metadata, entry),
-            ExportFormat::V2 => add_item(&mut metadata, entry),
-        }
+        written.push(held);
     }
-    let head = match (format, metadata.is_empty()) {
-        (ExportFormat::V1, true) => None,
-        (ExportFormat::V1, false) => Some((APP_METADATA, "")),
-        (ExportFormat::V2, true) => Some((YAML_METADATA, "metadata: []\n")),
-        (ExportFormat::V2, false) => Some((YAML_METADATA, "metadata:\n")),
-    };
-    if let Some((name, head)) = head {
-        zip.start_file(name, options)?;
-        zip.write_all(head.as_bytes())?;
-        zip.write_all(metadata.as_bytes())?;
+    let entries: Vec<&ConfigEntry> = written.iter().map(Borrow::borrow).collect();
+    match format {
+        ExportFormat::V1 => {
+            let mut lines = apps::lines(&entries).peekable();
+            // Nacos refuses an empty file.
+            if lines.peek().is_some() {
+                zip.start_file(APP_METADATA, options)?;
+            }
+            lines.try_for_each(|line| zip.write_all(line.as_bytes()))?;
+        }
+        ExportFormat::V2 => {
+            let head = if entries.is_empty() { "metadata: []\n" } else { "metadata:\n" };
+            zip.start_file(YAML_METADATA, options)?;
+            zip.write_all(head.as_bytes())?;
+            entries.iter().try_for_each(|entry| zip.write_all(item(entry).as_bytes()))?;
+        }
     }
     zip.finish()?.into_inner().flush()
 }
 
-/// The format cannot escape its separators, and Nacos refuses a whole file with a misplaced one.
-fn add_app(metadata: &mut String, entry: &ConfigEntry) {
-    let (key, app) = (entry.key(), entry.app());
-    if !app.trim().is_empty() && !app.contains(['\r', '\n', '=', '|']) {
-        let name = app_key(key.group(), key.data_id());
-        metadata.extend([name.as_str(), ".app=", app, "\r\n"]);
-    }
-}
-
-fn add_item(metadata: &mut String, entry: &ConfigEntry) {
+/// The item of `.metadata.yml` for an entry.
+fn item(entry: &ConfigEntry) -> String {
     let fields = [
         ("appName", entry.app()),
         ("configTags", entry.tags()),
@@ -72,13 +67,14 @@ fn add_item(metadata: &mut String, entry: &ConfigEntry) {
         ("group", entry.key().group()),
         ("type", kind_of(entry)),
     ];
-    let mut indent = "- ";
+    let (mut item, mut indent) = (String::new(), "- ");
     // Nacos writes `appName` even if it is empty.
     let is_written = |&(name, value): &(&str, &str)| name == "appName" || !value.is_empty();
     for (name, value) in fields.into_iter().filter(is_written) {
-        metadata.extend([indent, name, ": ", scalar(value).as_str(), "\n"]);
+        item.extend([indent, name, ": ", scalar(value).as_str(), "\n"]);
         indent = "  ";
     }
+    item
 }
 
 /// A text as YAML. Ordinary names have no quotes, as scripts that search Nacos's exports expect.
@@ -88,7 +84,8 @@ fn scalar(text: &str) -> String {
         return "''".to_owned();
     }
     let is_plain = text.starts_with(char::is_alphabetic)
-        && text.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it))
+        && text.chars().all(|it| it.is_alphanumeric() || "_-.:".contains(it))
+        && !text.ends_with(':')
         && !KEYWORDS.iter().any(|it| it.eq_ignore_ascii_case(text));
     if is_plain {
         return text.to_owned();
@@ -113,9 +110,8 @@ mod tests {
     fn an_entry_without_attributes_has_the_item_that_nacos_writes() {
         let key = ConfigKey::new("", "G", "a").expect("a valid key");
         let entry = ConfigEntry::new(key, "1".into(), ConfigAttributes::default(), 0);
-        let mut item = String::new();
 
-        add_item(&mut item, &entry.expect("a small entry"));
+        let item = item(&entry.expect("a small entry"));
 
         assert_eq!(item, "- appName: ''\n  dataId: a\n  group: G\n  type: text\n");
     }
