@@ -28,8 +28,10 @@ use crate::gateway::{Gateway, no_memory, off_core};
 const PIECE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// The memory of a compressor and of the pieces in flight.
 const EXPORT_BUFFER_BYTES: usize = 1 << 20;
-/// Begins each record of a zip file's directory.
-const DIRECTORY_SIGNATURE: &[u8] = b"PK\x01\x02";
+/// The JSON around one name in the report of an import.
+const REPORT_ITEM_BYTES: usize = 32;
+/// The longest escape in JSON.
+const JSON_ESCAPE_BYTES: usize = 6;
 
 /// A request to import the zip file in a multipart form.
 pub(crate) struct ImportUpload {
@@ -46,6 +48,8 @@ pub(crate) struct ImportOutcome {
     pub(crate) skipped: Vec<ConfigKey>,
     /// What else is left out, each as `NAME: reason`.
     pub(crate) unrecognized: Vec<String>,
+    /// The memory for a response that names all of these.
+    pub(crate) memory: TransferReservation,
 }
 
 /// Why an import has failed.
@@ -107,13 +111,14 @@ impl Gateway {
             let Export { entries, mut invalid, warnings } = unpack(&upload, &mut memory)?;
             entries.iter().try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
-            Ok::<_, ImportFailure>((
-                ImportPlan::new(&store, entries, upload.policy, now_ms),
-                invalid,
-                memory,
-            ))
+            let plan = ImportPlan::new(&store, entries, upload.policy, now_ms);
+            let report_bytes = report_memory_bytes(&plan.skipped, &invalid);
+            Ok::<_, ImportFailure>((plan, invalid, report_bytes, memory))
         });
-        let (ImportPlan { writes, failed, skipped }, unrecognized, _memory) = planned.await??;
+        let (plan, unrecognized, report_bytes, _unpacked) = planned.await??;
+        let ImportPlan { writes, failed, skipped } = plan;
+        // A refusal after the writes would hide that they have happened.
+        let memory = self.reserve(TransferKind::Response, report_bytes).await?;
         let mut written = 0;
         for (command, kept) in writes {
             let count = command.keys().count();
@@ -127,8 +132,18 @@ impl Gateway {
             })?;
             written += count;
         }
-        Ok(ImportOutcome { written, failed, skipped, unrecognized })
+        Ok(ImportOutcome { written, failed, skipped, unrecognized, memory })
     }
+}
+
+/// The memory of a report, whose names exist twice while it is encoded.
+fn report_memory_bytes(skipped: &[ConfigKey], unrecognized: &[String]) -> usize {
+    let keys = skipped.iter().map(|it| it.group().len() + it.data_id().len());
+    let lines = unrecognized.iter().map(|line| {
+        let escaped = line.bytes().filter(|it| matches!(it, ..b' ' | b'"' | b'\\'));
+        line.len() + escaped.count() * JSON_ESCAPE_BYTES
+    });
+    keys.chain(lines).map(|bytes| 2 * (REPORT_ITEM_BYTES + bytes)).sum()
 }
 
 /// Sends the pieces of a zip file, and then `None` if it is complete.
@@ -175,10 +190,7 @@ fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, Im
     let Some(zip) = Form::file(&upload.content_type, &upload.body, "file") else {
         return Ok(Export::default());
     };
-    // The directory is read as a whole, and may be all that the file consists of.
-    let files =
-        zip.windows(DIRECTORY_SIGNATURE.len()).filter(|it| *it == DIRECTORY_SIGNATURE).count();
-    memory.add(zip.len() + files * limits::CONFIG_ARCHIVED_FILE_BYTES)?;
+    memory.add(zip.len().saturating_add(archive::directory_memory_bytes(zip)))?;
     let mut reserved = Ok(());
     let export = archive::read_within(
         Cursor::new(zip),
@@ -212,7 +224,7 @@ impl ImportMemory {
     /// Blocks until the node has the memory.
     fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
         let limit = self.node.limit() / Self::STEP_BYTES * Self::STEP_BYTES;
-        self.used += bytes;
+        self.used = self.used.saturating_add(bytes);
         if self.used > limit {
             let message = format!(
                 "the unpacked file is too large for this node's memory: limit is {limit} bytes; use `rollcall config import`"

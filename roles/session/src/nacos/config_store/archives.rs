@@ -1,5 +1,7 @@
 //! The HTTP requests that export and import entries as a zip file.
 
+mod report;
+
 use std::collections::BTreeSet;
 
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
@@ -15,9 +17,8 @@ use rollcall_core::meta::config_store::ConfigKey;
 use rollcall_core::protocol::http::parameters::number;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
-use serde_json::{Value, json};
 
-use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
+use crate::gateway::{ImportFailure, ImportUpload, off_core};
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
 
@@ -115,11 +116,7 @@ impl ConfigStoreHandler {
                 Ok(it) => ((0, "success".to_owned()), Some(it)),
             };
         // The report can name every entry of a full store.
-        let body = off_core(move || {
-            let mut body = json!({"code": code, "message": message});
-            body["data"] = outcome.map_or_else(|| json!({"succCount": 0}), report);
-            body.to_string()
-        });
+        let body = off_core(move || report::encode(code, &message, outcome));
         Ok(reply::typed(reply::JSON, body.await?))
     }
 }
@@ -128,25 +125,4 @@ impl ConfigStoreHandler {
 fn checked(namespace: &str) -> Result<&str, Refusal> {
     ConfigKey::new(namespace, "any", "any")?;
     Ok(namespace)
-}
-
-fn report(outcome: ImportOutcome) -> Value {
-    let mut report = json!({"succCount": outcome.written, "skipCount": outcome.skipped.len()});
-    for (field, keys) in [("failData", outcome.failed.as_slice()), ("skipData", &outcome.skipped)] {
-        if !keys.is_empty() {
-            report[field] = keys
-                .iter()
-                .map(|it| json!({"dataId": it.data_id(), "group": it.group()}))
-                .collect();
-        }
-    }
-    if !outcome.unrecognized.is_empty() {
-        let items = outcome.unrecognized.iter().map(|line| {
-            let (name, reason) = line.split_once(": ").unwrap_or((line, ""));
-            json!({"itemName": name, "reason": reason})
-        });
-        report["unrecognizedCount"] = items.len().into();
-        report["unrecognizedData"] = items.collect();
-    }
-    report
 }
