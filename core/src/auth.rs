@@ -16,6 +16,7 @@ mod password_queue;
 mod pattern;
 mod provisional;
 mod rotation;
+mod secret_change;
 mod signer;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,7 @@ pub use password_queue::{PasswordJob, PasswordQueue};
 pub use pattern::Pattern;
 pub use provisional::{password_id, password_salt};
 pub use rotation::{ImportState, KeySecret, TooManySecrets};
+pub use secret_change::SecretChange;
 pub use signer::Signer;
 
 /// The key name for clients without credentials. It can have permissions like any other key.

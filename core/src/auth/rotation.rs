@@ -19,7 +19,7 @@ pub struct KeySecret {
     /// The secret is valid before this time.
     pub until_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    password_hash: Option<PasswordHash>,
+    pub(super) password_hash: Option<PasswordHash>,
 }
 
 /// The state of a key that was imported from Nacos.
@@ -106,8 +106,13 @@ impl AccessKey {
     /// A key that was created again keeps its clients, unless its password is known to differ. Hashes
     /// with different salts cannot be compared, so that case is like a rotation: tokens last until they
     /// expire, and the next login needs the restored password.
+    ///
+    /// If the backup hides the key's password, `existing` keeps all its secrets.
     #[must_use]
     pub fn restored_over(mut self, existing: &Self, now_ms: u64) -> Self {
+        if self.lacks_hash() {
+            return self.restored_with_secrets_of(existing);
+        }
         self.fill_hashes(existing);
         let is_same_key = existing.has_generation(self.generation());
         let may_share_password = match (&self.password_hash, &existing.password_hash) {
@@ -120,7 +125,7 @@ impl AccessKey {
         let generations = [&self.aliases[..], &[self.generation()]].concat();
         let has_same_secret =
             self.born_ms == existing.born_ms && self.password_hash == existing.password_hash;
-        if self.lacks_hash() && may_share_password || has_same_secret {
+        if has_same_secret {
             let imported = self.imported;
             self = self.with_secrets_of(existing);
             self.imported = imported;
@@ -135,6 +140,36 @@ impl AccessKey {
         self.aliases.clone_from(&existing.aliases);
         generations.into_iter().for_each(|it| self.add_alias(it));
         self
+    }
+
+    /// Like [`Self::restored_over`], for a backup that hides the hash of any key. Such a backup removes
+    /// no password, not even from a key that had a generated secret at the time.
+    #[must_use]
+    pub fn restored_without_hashes_over(self, existing: &Self, now_ms: u64) -> Self {
+        let mut hashes = existing.secrets(now_ms).filter_map(|it| it.password_hash);
+        if self.password_hash.is_none() && hashes.any(|it| it.is_valid()) {
+            self.restored_with_secrets_of(existing)
+        } else {
+            self.restored_over(existing, now_ms)
+        }
+    }
+
+    /// Restores the permissions and none of the secrets.
+    fn restored_with_secrets_of(self, existing: &Self) -> Self {
+        let may_share_clients = existing.has_generation(self.generation())
+            || self.password_hash.is_some() && existing.password_hash.is_some();
+        let generations = [&self.aliases[..], &[self.generation()]].concat();
+        // Another import would replace a password that an operator has set since the backup.
+        let imported = match (self.imported, existing.imported) {
+            (restored, _) if self.born_ms == existing.born_ms => restored,
+            (Some(restored), Some(ImportState::Unchanged)) => Some(restored),
+            (_, current) => current.and(Some(ImportState::Changed)),
+        };
+        let mut key = Self { imported, ..self.with_secrets_of(existing) };
+        if may_share_clients {
+            generations.into_iter().for_each(|it| key.add_alias(it));
+        }
+        key
     }
 
     /// Whether it has no password and was never rotated, so that every release understands it.
@@ -238,6 +273,11 @@ impl AccessKey {
     /// Whether it had a password whose hash is missing, as in a backup by a reader.
     pub fn lacks_hash(&self) -> bool {
         self.password_hash.as_ref().is_some_and(|it| !it.is_valid())
+    }
+
+    /// Whether the hash of its password or of a previous one is missing.
+    pub fn lacks_any_hash(&self) -> bool {
+        self.secrets(0).filter_map(|it| it.password_hash).any(|it| !it.is_valid())
     }
 
     /// Takes missing hashes from the same secrets of `existing`.

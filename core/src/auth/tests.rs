@@ -233,6 +233,74 @@ fn a_public_value_has_no_hash_and_restoring_it_loses_none() {
     assert_eq!(public_value(&nacos_tokens_id(), &public), None);
 }
 
+/// The key after a rotation to a password or to a generated secret.
+fn rotated(key: &AccessKey, password: Option<&str>, overlap_ms: u64) -> AccessKey {
+    let mut after = key.clone();
+    after.rotate(password.map(hash), NOW, NOW + overlap_ms).expect("room");
+    after.identify_password(&root(), Some(key), NOW);
+    after.imported = after.imported.and(Some(ImportState::Changed));
+    after
+}
+
+#[test]
+fn a_hidden_hash_restores_the_permissions_and_changes_no_secret() {
+    let one = with_password();
+    let mut backup = AccessKey { subscribe: vec!["shop".into()], ..one.clone() };
+    backup.hide_hashes();
+
+    for existing in [
+        one.clone(),
+        rotated(&one, Some("b"), 0),
+        rotated(&one, Some("b"), 10),
+        rotated(&one, None, 0),
+        rotated(&one, None, 10),
+        key(&["*"], &[], NOW),
+    ] {
+        let restored = backup.clone().restored_over(&existing, NOW);
+
+        assert_eq!(restored, AccessKey { subscribe: backup.subscribe.clone(), ..existing });
+    }
+}
+
+#[test]
+fn only_a_backup_with_hashes_replaces_a_password_with_a_generated_secret() {
+    let backup = key(&["*"], &[], NOW - 1);
+    let [with_password, without] = [Some("b"), None].map(|it| rotated(&backup, it, 0));
+
+    assert_eq!(backup.clone().restored_without_hashes_over(&with_password, NOW), with_password);
+    assert_eq!(backup.clone().restored_over(&with_password, NOW).password_hash, None);
+    assert_eq!(backup.clone().restored_without_hashes_over(&without, NOW).born_ms, backup.born_ms);
+}
+
+#[test]
+fn a_restore_reports_each_secret_that_it_revives_or_ends() {
+    use SecretChange::{Added, OverlapEnded, PasswordEnded, Revived, SecretEnded};
+    let (plain, chosen) = (key(&["*"], &[], NOW - 1), with_password());
+    let second = rotated(&plain, None, 0);
+    let hidden = AccessKey { password_hash: Some(PasswordHash::hidden()), ..chosen.clone() };
+    let cases: [(&AccessKey, AccessKey, &[SecretChange]); 13] = [
+        (&plain, plain.clone(), &[]),
+        (&plain, second.clone(), &[Revived, SecretEnded]),
+        (&plain, rotated(&plain, None, 10), &[Revived, SecretEnded]),
+        (&plain, rotated(&second, None, 10), &[Revived, SecretEnded, OverlapEnded]),
+        (&plain, key(&["*"], &[], NOW), &[Added, SecretEnded]),
+        (&second, plain.clone(), &[Added, SecretEnded]),
+        (&second, rotated(&second, None, 0), &[Revived, SecretEnded]),
+        (&second, rotated(&second, Some("b"), 0), &[Revived, PasswordEnded]),
+        (&rotated(&plain, None, 10), second.clone(), &[]),
+        (&chosen, rotated(&chosen, Some("b"), 0), &[Revived, PasswordEnded]),
+        (&chosen, rotated(&chosen, Some("a"), 0), &[]),
+        (&chosen, hidden.clone(), &[Added]),
+        (&hidden, rotated(&chosen, Some("b"), 10), &[]),
+    ];
+
+    for (number, (backup, existing, expected)) in cases.into_iter().enumerate() {
+        let restored = backup.clone().restored_over(&existing, NOW);
+
+        assert_eq!(SecretChange::between(&existing, &restored, NOW), expected, "case {number}");
+    }
+}
+
 #[test]
 fn a_known_password_decides_all_claims_on_its_hash() {
     let (mut cache, right) = (PasswordCache::default(), "r".repeat(72));
