@@ -100,9 +100,8 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             print(open(flags, admin)?.last_ref_time(scale, json)?)
         }
         Command::Backup(args) => back_up(flags, args),
-        Command::Restore { file, without_configs, admin } => {
-            let client = open(flags, admin)?;
-            print(backup::restore(&client, &file, !without_configs)?)
+        Command::Restore(args) => {
+            print(backup::run_restore(&open(flags, args.admin.clone())?, &args)?)
         }
         Command::ExportSofaregistry { servers, ids, output, .. } => {
             export_sofaregistry(&servers, &ids, output.as_deref())

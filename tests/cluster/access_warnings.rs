@@ -73,9 +73,12 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
         String::from_utf8(output.stderr).expect("text")
     };
 
+    let dry_run = Cli::line("restore --dry-run").arg(backup.path()).at(node.addresses.meta).ok();
+    assert!(dry_run.contains("access key  orders") && !dry_run.contains("billing"), "{dry_run}");
     assert_eq!(
         restore(&node),
-        "rollcall: warning: access is widened: key orders may now publish orders\n"
+        "rollcall: warning: key orders: the restore revives a key that was removed, with its secret or password\n\
+         rollcall: warning: access is widened: key orders may now publish orders\n"
     );
     assert_eq!(restore(&node), "");
     // These keys close a registry that was open.
@@ -83,4 +86,7 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
     warnings(&node, "remove-key orders");
     warnings(&node, "add-key orders --publish orders");
     assert!(restore(&node).contains("the secret of key orders has changed"));
+    warnings(&node, "rotate-key orders --overlap 0");
+    let warning = "rollcall: warning: key orders: the restore revives a secret or password";
+    assert!(restore(&node).starts_with(warning));
 }

@@ -16,7 +16,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 39] = [
+const ADMIN_COMMANDS: [&str; 40] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -39,6 +39,7 @@ const ADMIN_COMMANDS: [&str; 39] = [
     "center remove west",
     "backup",
     "restore BACKUP",
+    "restore BACKUP --dry-run",
     "restore EMPTY",
     "access add-key orders",
     "access rotate-key orders --overlap 1h",
@@ -387,6 +388,15 @@ fn a_backup_replaces_its_file_with_a_private_one_unless_it_fails() {
 
     assert_eq!(file.metadata().expect("it exists").mode() & 0o777, 0o600);
     assert_eq!(folder.path().read_dir().expect("it exists").count(), 1);
+}
+
+#[test]
+fn a_dry_run_stops_at_a_node_that_has_no_preview() {
+    let mock = Mock::start(vec![response(404, FAILURE), ok(SUCCESS)]);
+
+    let output = run("restore BACKUP --dry-run", mock.address, None);
+
+    assert_refused("restore", &output, "", "cannot preview a restore");
 }
 
 #[test]

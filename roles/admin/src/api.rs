@@ -1,7 +1,7 @@
 //! The handlers of the admin API, one module per resource.
 
 mod address_lists;
-pub(super) mod backup;
+pub mod backup;
 pub(super) mod busiest;
 pub(super) mod centers;
 mod chunked;

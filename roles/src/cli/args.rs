@@ -30,7 +30,7 @@ use serde::Deserialize;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
-pub use backup::BackupArgs;
+pub use backup::{BackupArgs, RestoreArgs};
 pub use config_store::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,
@@ -229,17 +229,7 @@ pub enum Command {
     /// Save the operator settings and the config entries as JSON
     Backup(BackupArgs),
     /// Restore operator settings and config entries from a backup
-    Restore {
-        /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
-        /// Skip the config entries in the file
-        #[arg(long)]
-        without_configs: bool,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Restore(RestoreArgs),
     /// Print the persistent data of a running SOFARegistry, for `restore`
     ExportSofaregistry {
         /// Its session servers, with their HTTP port if that is not 9603

@@ -1,11 +1,15 @@
 //! `rollcall backup` and `rollcall restore`.
 
 mod file;
+mod preview;
+mod selection;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use rollcall_admin::api::backup::hides_hash;
 use rollcall_admin::config_store::import::ImportAction;
+use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_core::auth::{ANONYMOUS, AccessKey};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
@@ -15,14 +19,14 @@ use rollcall_core::protocol::nacos::PersistentInstance;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::cli::args::OnConflict;
+use crate::cli::args::{OnConflict, RestoreArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::config_store::upload;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};
 use crate::cli::status::StatusError;
-use file::{BackupFile, OMITTED, VALUES};
+use file::{BackupFile, OMITTED, Sections, VALUES};
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
@@ -80,40 +84,79 @@ fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {
     }
 }
 
-/// Restores a file, and returns the confirmation. The configuration entries come last, after the
-/// keys that protect them.
+/// `rollcall restore`: restores or previews a file, or the entries that `args` select from it.
+pub fn run_restore(client: &CommandClient, args: &RestoreArgs) -> Result<Output, Error> {
+    let selected = selection::keys(args).map_err(Error::input)?;
+    let file = read(&args.file, !args.without_configs)?;
+    if selected.is_empty() {
+        return Ok(match args.dry_run {
+            true => preview::dry_run(client, Some(&file.settings), &file.configs)?,
+            false => restore_file(client, &file)?,
+        });
+    }
+    let configs = selection::records(file.configs, &selected).map_err(StatusError::Explained)?;
+    if args.dry_run {
+        return Ok(preview::dry_run(client, None, &configs)?);
+    }
+    Ok(Output::line(format!("Restored {}", restore_entries(client, &configs)?)))
+}
+
+/// Restores a file, and returns the confirmation.
 pub fn restore(
     client: &CommandClient,
     path: &Path,
     with_configs: bool,
 ) -> Result<Output, StatusError> {
-    let file = read(path).map_err(StatusError::Refused)?;
-    file.warnings.iter().for_each(|warning| warn(warning));
+    restore_file(client, &read(path, with_configs)?)
+}
+
+/// The configuration entries come last, after the keys that protect them.
+fn restore_file(client: &CommandClient, file: &BackupFile) -> Result<Output, StatusError> {
+    preview::warn_about_secrets(client, &file.settings)?;
     let mut report = match restore_settings(client, &file.settings)? {
         1 => "Restored 1 setting".to_owned(),
         count => format!("Restored {count} settings"),
     };
-    if with_configs && !file.configs.is_empty() {
-        let stored = upload::store(client, &file.configs, OnConflict::Overwrite).map_err(|error| {
+    if !file.configs.is_empty() {
+        let entries = restore_entries(client, &file.configs).map_err(|error| {
             error.with_consequence(
                 "the settings were restored, but not all configuration entries; for a node whose release has none, use --without-configs",
             )
         })?;
-        let replaced = stored.actions.iter().filter(|it| **it == ImportAction::Overwrite);
-        if let count @ 1.. = replaced.count() {
-            warn(&format!(
-                "existing configuration entries were replaced, and their listeners notified: {count}"
-            ));
-        }
-        report += &match file.configs.len() {
-            1 => " and 1 configuration entry".to_owned(),
-            count => format!(" and {count} configuration entries"),
-        };
+        report += &format!(" and {entries}");
     }
     Ok(Output::line(report))
 }
 
-fn read(path: &Path) -> Result<BackupFile, String> {
+/// Returns the number of entries, as a part of the confirmation.
+fn restore_entries(
+    client: &CommandClient,
+    configs: &[ConfigRecord],
+) -> Result<String, StatusError> {
+    let stored = upload::store(client, configs, OnConflict::Overwrite)?;
+    let replaced = stored.actions.iter().filter(|it| **it == ImportAction::Overwrite);
+    if let count @ 1.. = replaced.count() {
+        warn(&format!(
+            "existing configuration entries were replaced, and their listeners notified: {count}"
+        ));
+    }
+    Ok(match configs.len() {
+        1 => "1 configuration entry".to_owned(),
+        count => format!("{count} configuration entries"),
+    })
+}
+
+/// Reads a file and prints its warnings.
+fn read(path: &Path, with_configs: bool) -> Result<BackupFile, StatusError> {
+    let mut file = parse(path).map_err(StatusError::Refused)?;
+    file.warnings.iter().for_each(|warning| warn(warning));
+    if !with_configs {
+        file.configs.clear();
+    }
+    Ok(file)
+}
+
+fn parse(path: &Path) -> Result<BackupFile, String> {
     let bytes =
         std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let text = saved_text::decode(bytes).map_err(|why| format!("it {why}"));
@@ -123,10 +166,7 @@ fn read(path: &Path) -> Result<BackupFile, String> {
 }
 
 /// Returns the number of settings. They may be too large for one request, so they are sent in batches.
-fn restore_settings(
-    client: &CommandClient,
-    sections: &BTreeMap<String, Vec<Value>>,
-) -> Result<usize, StatusError> {
+fn restore_settings(client: &CommandClient, sections: &Sections) -> Result<usize, StatusError> {
     let total: usize = sections.values().map(Vec::len).sum();
     if total == 0 {
         // An empty backup is sent too: the result must not claim success for a node that would refuse it.
@@ -137,12 +177,11 @@ fn restore_settings(
         let batches = restore_batches(kind, settings).into_iter();
         batches.map(move |batch| (kind, batch))
     });
-    let mut done = 0;
+    let (mut done, hides_hashes) = (0, hides_hashes(sections));
     let mut keys_left = sections.values().flatten().filter(|it| is_key(it)).count();
     for (kind, batch) in batches {
         keys_left -= batch.iter().filter(|it| is_key(it)).count();
-        let query = if keys_left > 0 { "?moreKeys=true" } else { "" };
-        let path = format!("{BACKUP}{query}");
+        let path = format!("{BACKUP}{}", query(keys_left > 0, hides_hashes));
         let outcome = client.post_for_data(&path, &json!({ kind: batch }).to_string());
         outcome.map_err(|error| match done {
             0 => error,
@@ -153,6 +192,40 @@ fn restore_settings(
         done += batch.len();
     }
     Ok(total)
+}
+
+/// The query that tells the node what the other requests of a restore hold.
+fn query(has_more_keys: bool, hides_hashes: bool) -> &'static str {
+    match (has_more_keys, hides_hashes) {
+        (true, true) => "?moreKeys=true&hidesHashes=true",
+        (true, false) => "?moreKeys=true",
+        (false, true) => "?hidesHashes=true",
+        (false, false) => "",
+    }
+}
+
+/// Whether the backup's author could not read the password hashes.
+fn hides_hashes(sections: &Sections) -> bool {
+    sections.values().flatten().any(|value| {
+        let [group, data] = ["group", "data"].map(|it| value[it].as_str().unwrap_or_default());
+        hides_hash(group, data)
+    })
+}
+
+/// Divides settings into requests of at most `bytes_max`, unless a single setting is larger.
+fn batches_by_size(settings: Vec<&Value>, bytes_max: usize) -> Vec<Vec<&Value>> {
+    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for setting in settings {
+        let setting_bytes = setting.to_string().len();
+        if !batch.is_empty() && bytes + setting_bytes > bytes_max {
+            batches.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+        batch.push(setting);
+        bytes += setting_bytes;
+    }
+    batches.extend((!batch.is_empty()).then_some(batch));
+    batches
 }
 
 fn is_key(value: &Value) -> bool {
@@ -169,17 +242,7 @@ fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>>
     let (mut keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(|it| is_key(it));
     // The key anonymous goes last, because the existing one may admit the clients of the other keys.
     keys.sort_by_key(|key| key["dataId"] == ANONYMOUS);
-    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for key in keys {
-        let key_bytes = key.to_string().len();
-        if !batch.is_empty() && bytes + key_bytes > KEY_BATCH_BYTES_MAX {
-            batches.push(std::mem::take(&mut batch));
-            bytes = 0;
-        }
-        batch.push(key);
-        bytes += key_bytes;
-    }
-    batches.extend((!batch.is_empty()).then_some(batch));
+    let mut batches = batches_by_size(keys, KEY_BATCH_BYTES_MAX);
     let is_instance = |value: &&Value| value["group"] == PersistentInstance::STORAGE_GROUP;
     let (instances, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_instance);
     // A node may lack the memory for all instances, so only what needs them comes after them.

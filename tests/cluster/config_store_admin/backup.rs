@@ -70,3 +70,41 @@ fn restore_takes_a_saved_backup_and_a_response_of_sofaregistry() {
     let query = "/persistentData/query?dataInfoId=c%23%40%23I%23%40%23G";
     assert_eq!(http::get(node.addresses.meta, query).body, response);
 }
+
+#[test]
+fn a_dry_run_names_what_would_change_and_single_entries_are_restored_alone() {
+    let node = Rollcall::start(1);
+    let operator = Operator::of(&node);
+    operator.succeeds("config set changed new", b"");
+    operator.succeeds("config set same old", b"");
+    let entry = |namespace, id| json!({"namespace": namespace, "dataId": id, "content": "old"});
+    let backup = json!({
+        "values": [{"dataId": "flag", "instanceId": "I", "group": "G", "data": "on"}],
+        "configs": [entry("public", "changed"), entry("public", "same"), entry("dev", "lost")],
+    });
+    let (backup, before) = (backup.to_string().into_bytes(), operator.succeeds("backup", b""));
+
+    let table = operator.succeeds("restore INPUT --dry-run", &backup);
+    let one = operator.succeeds("restore INPUT --dry-run --entry changed", &backup);
+    let missing = ["no configuration entry public/DEFAULT_GROUP/lost", "dev/DEFAULT_GROUP/lost"];
+    operator.fails("restore INPUT --entry changed --entry lost", &backup, 1, &missing);
+    operator.fails("restore INPUT --namespace dev", &backup, 64, &["--entry"]);
+
+    let expected = "\
+WOULD BE     KIND          NAME                          DETAILS
+created      value         flag#@#I#@#G
+overwritten  config entry  public/DEFAULT_GROUP/changed
+created      config entry  dev/DEFAULT_GROUP/lost
+Dry run: 1 setting and 2 configuration entries would change; nothing was changed
+";
+    assert_eq!(table, expected);
+    assert!(one.contains("/changed") && !one.contains("flag") && !one.contains("lost"), "{one}");
+    assert_eq!(operator.succeeds("backup", b""), before);
+
+    let report = operator.succeeds("restore INPUT --entry lost --namespace dev", &backup);
+
+    assert_eq!(report, "Restored 1 configuration entry\n");
+    assert_eq!(operator.succeeds("config get lost --namespace dev", b""), "old");
+    assert_eq!(operator.succeeds("config get changed", b""), "new");
+    assert_eq!(operator.json("backup")["values"], json!([]));
+}

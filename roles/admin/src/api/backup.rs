@@ -1,5 +1,7 @@
 //! Backup and restore of the operator settings and the configuration entries as one JSON document.
 
+pub mod preview;
+
 use std::sync::Arc;
 
 use rollcall_base::http::reply::{self, ApiError};
@@ -148,21 +150,14 @@ pub(crate) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    reply::check_type(call.headers(), reply::JSON)?;
-    let backup: Backup =
-        serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
-            why: match error.is_data() {
-                true => format!("is not a valid backup: {}", record::without_value(&error)),
-                false => format!("is not JSON: {error}"),
-            },
-        })?;
+    let backup = parse(call)?;
     let entries = record::to_entries(&backup.configs, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
     // Values that this node has already are skipped.
     settings::require_current(node).await?;
     // The entries come last, after the keys that protect them.
-    let mut commands = commands(node, backup)?;
+    let mut commands = commands(node, call, backup)?;
     let effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
@@ -174,6 +169,17 @@ pub(crate) async fn restore(
     Ok(match detail {
         Some(detail) => with_detail(response, detail),
         None => response,
+    })
+}
+
+/// The backup in the body of a request.
+fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
+    reply::check_type(call.headers(), reply::JSON)?;
+    serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
+        why: match error.is_data() {
+            true => format!("is not a valid backup: {}", record::without_value(&error)),
+            false => format!("is not JSON: {error}"),
+        },
     })
 }
 
@@ -228,12 +234,25 @@ fn password_warning(state: &MetaState, name: &str, key: &AccessKey) -> Option<St
     })
 }
 
+/// Whether a value of a backup is an access key with a hash that the backup's author could not read.
+pub fn hides_hash(group: &str, data: &str) -> bool {
+    let key = AccessKey::from_stored(&DataInfoId::new("", "", group), data);
+    key.is_some_and(|it| it.lacks_any_hash())
+}
+
 /// The commands that bring the node's settings in line with `backup`.
-fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, ApiError> {
+fn commands(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    backup: Backup,
+) -> Result<Vec<MetaCommand>, ApiError> {
+    // The key that shows it may be in another request of the same restore.
+    let hides_hashes = call.params.boolean("hidesHashes")?.unwrap_or_default()
+        || backup.values.iter().any(|it| hides_hash(&it.group, &it.data));
     let (state, mut commands) = (node.meta(), Vec::new());
     for mut value in backup.values {
         let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
-        value.data = keys::restored_value(node, &id, value.data)?;
+        value.data = keys::restored_value(node, &id, value.data, hides_hashes);
         let before = state.provided(&id);
         // Each cluster has its own records, but an earlier release includes them in a backup.
         if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {

@@ -123,13 +123,16 @@ pub(super) fn restored_value(
     node: &dyn AdminNode,
     id: &DataInfoId,
     value: String,
-) -> Result<String, ApiError> {
+    hides_hashes: bool,
+) -> String {
     let Some(key) = AccessKey::from_stored(id, &value) else {
-        return Ok(value);
+        return value;
     };
-    let existing = AccessKey::find(&node.meta(), id.data_id());
-    let merged = existing.map(|it| key.clone().restored_over(&it, node.wall_ms()));
-    Ok(merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string()))
+    let merged = AccessKey::find(&node.meta(), id.data_id()).map(|existing| match hides_hashes {
+        true => key.clone().restored_without_hashes_over(&existing, node.wall_ms()),
+        false => key.clone().restored_over(&existing, node.wall_ms()),
+    });
+    merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string())
 }
 
 /// Keeps an open registry open until a restore has stored all its keys. They are committed one by one,

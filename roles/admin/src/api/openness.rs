@@ -111,6 +111,17 @@ impl Restrictions {
     }
 }
 
+/// The permissions that a key gains and loses when `key` replaces `earlier`.
+pub(super) fn permission_changes(earlier: Option<&AccessKey>, key: &AccessKey) -> Vec<String> {
+    let describe = |verb: &str, gain| match gain {
+        Gain::Services(what) => format!("{verb} the permission to {what}"),
+        Gain::Role(role) => format!("{verb} the admin role {}", role.as_str()),
+    };
+    let granted = gains(key, earlier, false).into_iter().map(|it| describe("grants", it));
+    let revoked = earlier.into_iter().flat_map(|it| gains(it, Some(key), false));
+    granted.chain(revoked.map(|it| describe("revokes", it))).collect()
+}
+
 /// Something that a key may do and could not before.
 enum Gain {
     Services(String),

@@ -1,4 +1,4 @@
-//! The arguments of `rollcall backup`.
+//! The arguments of `rollcall backup` and `rollcall restore`.
 
 use std::path::PathBuf;
 
@@ -24,6 +24,32 @@ pub struct BackupArgs {
     /// Accepted for consistency; the output is always JSON
     #[arg(long)]
     pub json: bool,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall restore`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct RestoreArgs {
+    /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// List the access keys, other settings and config entries that would change, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Skip the config entries in the file
+    #[arg(long)]
+    pub without_configs: bool,
+    /// Restore only this config entry, and no settings: DATA_ID or NAMESPACE/GROUP/DATA_ID; repeatable
+    #[arg(long = "entry", value_name = "ENTRY", conflicts_with = "without_configs")]
+    pub entries: Vec<String>,
+    /// Namespace id of each --entry that is only a DATA_ID
+    #[arg(long, value_name = "ID", default_value = "public", requires = "entries")]
+    pub namespace: String,
+    /// Group of each --entry that is only a DATA_ID
+    #[arg(long, default_value = "DEFAULT_GROUP", requires = "entries")]
+    pub group: String,
     /// The node to contact
     #[command(flatten)]
     pub admin: AdminArgs,

@@ -282,9 +282,14 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall restore",
         details: "Settings and entries that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
-                  The command prints a warning if it changes the secret or the permissions of a key, or replaces a value.\n\n\
+                  The command warns before it changes the secret of a key, and after it changes permissions or replaces a value.\n\
+                  It does not ask for confirmation, so run it with --dry-run first.\n\n\
                   The file may instead hold one or more responses of SOFARegistry to `GET /persistentData/query`.",
-        examples: &["rollcall restore operators.json"],
+        examples: &[
+            "rollcall restore operators.json --dry-run",
+            "rollcall restore operators.json",
+            "rollcall restore operators.json --entry orders.yaml --namespace prod",
+        ],
     },
     HelpTopic {
         path: "rollcall import-nacos",

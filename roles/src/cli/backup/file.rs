@@ -13,11 +13,13 @@ const CONFIGS: &str = "configs";
 /// The list of the sections that the backup's author could not read.
 pub(super) const OMITTED: &str = "omitted";
 
+/// Lists of settings by kind. The node checks them.
+pub(super) type Sections = BTreeMap<String, Vec<Value>>;
+
 /// What a file restores.
 #[derive(Default)]
 pub(super) struct BackupFile {
-    /// Lists of settings by kind. The node checks them.
-    pub(super) settings: BTreeMap<String, Vec<Value>>,
+    pub(super) settings: Sections,
     pub(super) configs: Vec<ConfigRecord>,
     pub(super) warnings: Vec<String>,
 }

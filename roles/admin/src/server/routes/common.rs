@@ -1,11 +1,12 @@
 //! The routes of Rollcall's own API, which all three admin ports serve.
 
 use rollcall_base::http::reply::Produces::{Anything, Text};
+use rollcall_core::auth::AdminRole::Administer;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::history::Cause::{Operator, Revoked};
 use rollcall_core::meta::Switch;
 
-use super::{Route, administer, get, operate, set_switches, vital};
+use super::{Route, administer, get, operate, post_query, set_switches, vital};
 use crate::api::instances::OverrideAction;
 use crate::api::{
     backup, busiest, centers, cluster, config_store, health, history, instances, keys, links, load,
@@ -75,6 +76,9 @@ pub(super) fn settings() -> Vec<Route> {
         administer("/api/centers/remove", centers::remove),
         get("/api/operators", backup::show).configs(Show),
         administer("/api/operators", backup::restore).with_large_body().removes(Operator),
+        post_query("/api/operators/preview", backup::preview::show)
+            .requires(Administer)
+            .with_large_body(),
         get("/api/configs", config_store::list).configs(Read),
         get("/api/configs/export", config_store::export).configs(Read),
         // A node that restarts without a leader has its saved entries.

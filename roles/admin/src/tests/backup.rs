@@ -1,0 +1,139 @@
+//! Restores and their previews.
+
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, public_value};
+use rollcall_core::meta::Switch;
+use rollcall_core::model::names::DataInfoId;
+
+use super::*;
+
+const RESTORE: &str = "/api/operators";
+const PREVIEW: &str = "/api/operators/preview";
+/// A time before that of the fake node.
+const EARLIER_MS: u64 = 1_700_000_000_000;
+
+fn value(id: &DataInfoId, data: &str) -> Value {
+    json!({"dataId": id.data_id(), "instanceId": id.instance_id(), "group": id.group(), "data": data})
+}
+
+fn stored(name: &str, key: &AccessKey) -> Value {
+    value(&AccessKey::id(name), &key.value())
+}
+
+/// The key as the backup of a reader has it.
+fn hidden(name: &str, key: &AccessKey) -> Value {
+    let id = AccessKey::id(name);
+    value(&id, &public_value(&id, &key.value()).expect("a key"))
+}
+
+fn key(publish: &str) -> AccessKey {
+    AccessKey::new(vec![publish.into()], Vec::new(), AdminRole::Nothing, EARLIER_MS)
+}
+
+/// The key after a rotation without an overlap, to a password or to a generated secret.
+fn rotated(mut key: AccessKey, password: Option<&str>) -> AccessKey {
+    let hash = password.and_then(|it| PasswordHash::parse(&format!("$2a$10${}", it.repeat(53))));
+    key.rotate(hash, EARLIER_MS, EARLIER_MS).expect("room");
+    key
+}
+
+fn post(node: &Rc<FakeNode>, path: &str, body: &Value) -> Value {
+    let port = TestPort::of(node, META).with("content-type", "application/json");
+    let response = port.post(path, &body.to_string());
+    assert!(
+        response.status == StatusCode::OK && response.json()["success"] != false,
+        "{response:?}"
+    );
+    response.json()
+}
+
+fn node_with(values: &[Value]) -> Rc<FakeNode> {
+    let node = empty();
+    post(&node, RESTORE, &json!({ "values": values }));
+    node
+}
+
+/// Each change as one line.
+fn lines(preview: &Value) -> Vec<String> {
+    let changes = preview["changes"].as_array().expect("a list").iter();
+    let fields =
+        changes.map(|it| ["action", "kind", "name", "details"].map(|name| it[name].to_string()));
+    fields.map(|it| it.join(" ").replace('"', "")).collect()
+}
+
+#[test]
+fn a_preview_names_each_change_and_makes_none() {
+    let flag = DataInfoId::new("flag", "I", "G");
+    let node = node_with(&[
+        stored("same", &key("a")),
+        stored("moved", &key("b")),
+        stored("rotated", &rotated(key("a"), None)),
+        stored("removed", &key("a")),
+        value(&flag, "new"),
+    ]);
+    post(&node, RESTORE, &json!({"removedValues": [["removed", "", "ACCESS_KEY"]]}));
+    let mut values =
+        ["same", "moved", "rotated", "removed"].map(|it| stored(it, &key("a"))).to_vec();
+    values.push(hidden("locked", &rotated(key("a"), Some("p"))));
+    values.extend([value(&flag, "s3cret"), value(&Switch::StopPush.data_info_id(), "true")]);
+    let client = json!({"ip": "10.0.0.7", "publishers": true, "subscribers": false, "app": "pay"});
+    let (backup, before) =
+        (json!({"values": values, "clientsOff": [client]}), node.meta.borrow().clone());
+
+    let preview = post(&node, PREVIEW, &backup);
+
+    assert!(*node.meta.borrow() == before);
+    let expected = [
+        "overwrite key moved [grants the permission to publish a,revokes the permission to publish b]",
+        "overwrite key rotated [revives a secret or password that was rotated away,ends the current secret]",
+        "create key removed [revives a key that was removed, with its secret or password,grants the permission to publish a]",
+        "create key locked [creates it without a working password, because the backup lacks the hash,grants the permission to publish a]",
+        "overwrite value flag#@#I#@#G []",
+        "create switch session.stop.push.data.switch [sets it to true]",
+        "create client 10.0.0.7 (app pay) [disables its publishers]",
+    ];
+    assert_eq!(lines(&preview), expected);
+    assert_eq!(preview["warnings"].as_array().map(Vec::len), Some(3), "{preview}");
+    post(&node, RESTORE, &backup);
+    assert_eq!(post(&node, PREVIEW, &backup), json!({"changes": [], "warnings": []}));
+}
+
+#[test]
+fn a_preview_names_the_temporary_key_only_after_an_interrupted_restore() {
+    let node = empty();
+    let backup = json!({"values": [stored("a", &key("a")), stored("b", &key("b"))]});
+
+    let preview = post(&node, PREVIEW, &backup);
+    assert_eq!(lines(&preview).len(), 2);
+    assert!(preview["warnings"][0].to_string().contains("locks out"), "{preview}");
+
+    post(&node, &format!("{RESTORE}?moreKeys=true"), &backup);
+    assert_eq!(lines(&post(&node, PREVIEW, &backup)), [format!("remove key {ANONYMOUS} []")]);
+}
+
+#[test]
+fn a_backup_with_hidden_hashes_changes_no_password() {
+    let chosen = rotated(key("a"), Some("p"));
+    let keys = [
+        ("other", rotated(chosen.clone(), Some("q"))),
+        ("generated", rotated(chosen.clone(), None)),
+        ("first", chosen.clone()),
+    ];
+    let node = node_with(&keys.each_ref().map(|(name, key)| stored(name, key)));
+    let before = AccessKey::all(&node.meta.borrow());
+    let values =
+        [hidden("other", &chosen), hidden("generated", &chosen), hidden("first", &key("a"))];
+
+    post(&node, RESTORE, &json!({ "values": values }));
+    post(&node, &format!("{RESTORE}?hidesHashes=true"), &json!({"values": [values[2]]}));
+
+    assert_eq!(AccessKey::all(&node.meta.borrow()), before);
+}
+
+#[test]
+fn a_preview_refuses_configuration_entries_instead_of_ignoring_them() {
+    let port = TestPort::of(&empty(), META).with("content-type", "application/json");
+
+    let response = port.post(PREVIEW, r#"{"configs":[{"dataId":"a","content":"1"}]}"#);
+
+    assert_eq!(response.status, StatusCode::BAD_REQUEST, "{response:?}");
+}

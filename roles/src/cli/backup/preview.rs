@@ -1,0 +1,146 @@
+//! Asks the node what a restore would change: for `--dry-run`, and for the warnings that precede a restore.
+
+use rollcall_admin::api::backup::preview::{
+    RestorePreview, SettingAction, SettingChange, SettingKind,
+};
+use rollcall_admin::config_store::import::ImportAction;
+use rollcall_admin::config_store::record::ConfigRecord;
+use rollcall_core::auth::ANONYMOUS;
+use serde_json::{Value, json};
+
+use super::file::Sections;
+use super::{batches_by_size, hides_hashes, is_key, query, selection};
+use crate::cli::args::OnConflict;
+use crate::cli::client::CommandClient;
+use crate::cli::config_store::upload;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+
+/// The path that previews a restore. A node of 0.5.0 or earlier does not serve it.
+const PREVIEW: &str = "/api/operators/preview";
+/// The size of the settings in one request, unless a single setting is larger.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
+/// The cells of one line of a dry run.
+type Row = [String; 4];
+
+/// Lists what restoring these settings and entries would change.
+pub(super) fn dry_run(
+    client: &CommandClient,
+    settings: Option<&Sections>,
+    configs: &[ConfigRecord],
+) -> Result<Output, StatusError> {
+    let mut preview = RestorePreview::default();
+    if let Some(sections) = settings {
+        if !has_preview(client)? {
+            return Err(StatusError::Refused(format!(
+                "{} does not serve this command, so it cannot preview a restore; nothing was changed; use --http to name an admin HTTP port of a node with a release after 0.5.0",
+                client.address
+            )));
+        }
+        preview = fetch(client, sections, |_| true)?;
+    }
+    let entries = entry_rows(client, configs)?;
+    preview.warnings.iter().for_each(|warning| warn(warning));
+    preview.changes.sort_by_key(|it| it.kind);
+    let summary = Output::line(summary(preview.changes.len(), entries.len()));
+    if preview.changes.is_empty() && entries.is_empty() {
+        return Ok(summary);
+    }
+    let rows = preview.changes.into_iter().map(setting_row).chain(entries);
+    Ok(table(["WOULD BE", "KIND", "NAME", "DETAILS"], rows).then(summary))
+}
+
+/// Prints how restoring the access keys among these settings would change their secrets.
+pub(super) fn warn_about_secrets(
+    client: &CommandClient,
+    sections: &Sections,
+) -> Result<(), StatusError> {
+    if !sections.values().flatten().any(is_key) {
+        return Ok(());
+    }
+    if has_preview(client)? {
+        fetch(client, sections, is_key)?.warnings.iter().for_each(|warning| warn(warning));
+    } else {
+        warn(
+            "this node cannot preview a restore, which may revive secrets that were rotated away and replace passwords",
+        );
+    }
+    Ok(())
+}
+
+/// The request is small, because a node that lacks the route does not read the body.
+fn has_preview(client: &CommandClient) -> Result<bool, StatusError> {
+    let response = client.send("POST", PREVIEW, "{}")?;
+    if response.status == 404 {
+        return Ok(false);
+    }
+    client.parse::<RestorePreview>(&response.accept(client, PREVIEW)?).map(|_| true)
+}
+
+/// The preview of the settings that `is_included` selects.
+fn fetch(
+    client: &CommandClient,
+    sections: &Sections,
+    is_included: fn(&Value) -> bool,
+) -> Result<RestorePreview, StatusError> {
+    let batches = sections.iter().flat_map(|(kind, settings)| {
+        let mut settings: Vec<_> = settings.iter().filter(|it| is_included(it)).collect();
+        // The last request decides what becomes of the key anonymous, as in a restore.
+        settings.sort_by_key(|it| is_key(it) && it["dataId"] == ANONYMOUS);
+        batches_by_size(settings, BATCH_BYTES_MAX).into_iter().map(move |batch| (kind, batch))
+    });
+    let (mut batches, hides_hashes) = (batches.peekable(), hides_hashes(sections));
+    let mut total = RestorePreview::default();
+    while let Some((kind, batch)) = batches.next() {
+        let path = format!("{PREVIEW}{}", query(batches.peek().is_some(), hides_hashes));
+        let body = json!({ kind: batch }).to_string();
+        let mut part: RestorePreview = client.request_json("POST", &path, &body)?;
+        part.warnings.retain(|it| !total.warnings.contains(it));
+        total.changes.extend(part.changes);
+        total.warnings.extend(part.warnings);
+    }
+    Ok(total)
+}
+
+fn setting_row(change: SettingChange) -> Row {
+    let action = match change.action {
+        SettingAction::Create => "created",
+        SettingAction::Overwrite => "overwritten",
+        SettingAction::Remove => "removed",
+    };
+    let kind = match change.kind {
+        SettingKind::Key => "access key",
+        SettingKind::Switch => "switch",
+        SettingKind::Value => "value",
+        SettingKind::Client => "disabled client",
+    };
+    [action.to_owned(), kind.to_owned(), change.name, change.details.join("; ")]
+}
+
+/// The entries that would change. Warns if the store has no room for them.
+fn entry_rows(client: &CommandClient, configs: &[ConfigRecord]) -> Result<Vec<Row>, StatusError> {
+    let plan = upload::check(client, configs, OnConflict::Overwrite)?;
+    if let Some(why) = plan.lack_of_room() {
+        warn(&format!("the configuration entries do not fit: {why}"));
+    }
+    let rows = configs.iter().zip(plan.actions).filter_map(|(record, action)| {
+        let action = match action {
+            ImportAction::Create => "created",
+            ImportAction::Overwrite => "overwritten",
+            ImportAction::Unchanged | ImportAction::Skip | ImportAction::Abort => return None,
+        };
+        let name = selection::key_of(record)?.to_string();
+        Some([action.to_owned(), "config entry".to_owned(), name, String::new()])
+    });
+    Ok(rows.collect())
+}
+
+fn summary(settings: usize, entries: usize) -> String {
+    let settings_noun = if settings == 1 { "setting" } else { "settings" };
+    let entries_noun = if entries == 1 { "entry" } else { "entries" };
+    format!(
+        "Dry run: {settings} {settings_noun} and {entries} configuration {entries_noun} would change; nothing was changed"
+    )
+}
