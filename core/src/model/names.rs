@@ -237,7 +237,7 @@ fn ring_hash(data_id: &str, instance_id: &str, group: &str) -> u64 {
 }
 
 /// The SplitMix64 finalizer: every input bit affects every output bit.
-pub(crate) fn mix(value: u64) -> u64 {
+pub fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     value ^ (value >> 31)

@@ -10,7 +10,7 @@ use std::io::Read;
 use std::ops::RangeInclusive;
 
 use redb::{
-    Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata,
     TableDefinition,
 };
 use rollcall_core::limits;
