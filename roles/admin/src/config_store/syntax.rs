@@ -2,18 +2,17 @@
 //!
 //! A finding may quote the content, so it must not reach a log.
 
-use std::cell::Cell;
-use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
+#[cfg(test)]
+mod tests;
+mod yaml;
+
 use std::thread;
-use std::time::Instant;
 
 use rollcall_base::config_store::kind::inferred_kind;
 use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::ConfigEntry;
 use serde::de::IgnoredAny;
-use yaml_rust2::parser::{Event, Parser};
 
 const MESSAGE_CHARS_MAX: usize = 300;
 
@@ -43,7 +42,7 @@ pub(crate) fn warning(entry: &ConfigEntry) -> Option<String> {
 
 fn check(kind: &str, text: &str) -> Result<(), Finding> {
     let check = match kind {
-        "yaml" => check_yaml,
+        "yaml" => yaml::check,
         "json" => check_json,
         "toml" => check_toml,
         "xml" => check_xml,
@@ -95,101 +94,5 @@ fn check_xml(text: &str) -> Result<(), Finding> {
         Ok(_) => Ok(()),
         Err(roxmltree::Error::NodesLimitReached) => Err(Finding::Unchecked),
         Err(error) => Err(Finding::Broken(error.to_string())),
-    }
-}
-
-/// A YAML mapping whose end has not been read.
-#[derive(Default)]
-struct OpenMapping {
-    key_hashes: HashSet<u64>,
-    awaits_value: bool,
-}
-
-/// Reads events and builds no document, so aliases are not expanded.
-fn check_yaml(text: &str) -> Result<(), Finding> {
-    let deadline = Instant::now() + limits::CONFIG_ANALYSIS_TIMEOUT;
-    // The scanner may hold a whole `[...]` as tokens before the first event.
-    let buffered = Cell::new(0);
-    let mut parser = Parser::new(text.chars().take_while(|_| {
-        buffered.update(|count| count + 1);
-        buffered.get() <= limits::SYNTAX_BUFFERED_BYTES_MAX
-    }));
-    let (mut open, hasher) = (Vec::<Option<OpenMapping>>::new(), RandomState::new());
-    while Instant::now() < deadline && open.len() <= limits::SYNTAX_DEPTH_MAX {
-        let next = parser.next_token();
-        within(buffered.take(), limits::SYNTAX_BUFFERED_BYTES_MAX)?;
-        let (event, at) = next.map_err(|it| broken_at(it.marker().line(), it.info()))?;
-        if let Some(Some(mapping)) = open.last_mut() {
-            mapping.awaits_value = !mapping.awaits_value;
-            // Spring Boot refuses a repeated key, and other readers drop one of the values.
-            if let Event::Scalar(key, ..) = &event
-                && mapping.awaits_value
-                && key != "<<"
-                && !mapping.key_hashes.insert(hasher.hash_one(key))
-            {
-                return Err(broken_at(at.line(), &format!("the key {key:?} is repeated")));
-            }
-        }
-        match event {
-            Event::StreamEnd => return Ok(()),
-            Event::MappingStart(..) => open.push(Some(OpenMapping::default())),
-            Event::SequenceStart(..) => open.push(None),
-            Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
-            _ => {}
-        }
-    }
-    Err(Finding::Unchecked)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn valid_texts_pass() {
-        for (kind, text) in [
-            ("yaml", "a: &x {b: b}\r\nb: [a, a]\nc:\n  <<: *x\n  a: ${A:1}\n---\na: 2"),
-            ("json", "\u{feff}{\"a\": [1e999]}"),
-            ("toml", "[a]\nb = 1"),
-            ("xml", "<!DOCTYPE a SYSTEM \"a.dtd\"><a b='1'>服</a>"),
-            ("properties", "{["),
-        ] {
-            assert_eq!(check(kind, text), Ok(()), "{text}");
-        }
-    }
-
-    #[test]
-    fn an_error_names_its_line() {
-        for (kind, text, expected) in [
-            ("yaml", "a: 1\n b: 2", "line 2"),
-            ("yaml", "a:\n  b: [1]\na: 2", "line 3: the key \"a\" is repeated"),
-            ("json", "{\"a\": 1,\n}", "line 2"),
-            ("toml", "a = 1\na = 2", "line 2"),
-            ("xml", "<a>\n</b>", "2:1"),
-        ] {
-            let finding = check(kind, text);
-
-            assert!(
-                matches!(&finding, Err(Finding::Broken(why)) if why.contains(expected)),
-                "{finding:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn deep_and_expanding_texts_are_survived() {
-        let dotted = format!("{}a = {{", "a.".repeat(78)).repeat(78) + &"}".repeat(78);
-        assert_eq!(check("toml", &dotted), Ok(()));
-        for (kind, part) in [("json", "["), ("xml", "<a>"), ("yaml", "[")] {
-            assert!(matches!(check(kind, &part.repeat(50_000)), Err(Finding::Broken(_))), "{kind}");
-        }
-        for (kind, text) in [
-            ("yaml", "- ".repeat(50_000)),
-            ("yaml", format!("[{}]", "1,".repeat(100_000))),
-            ("toml", "[".repeat(50_000)),
-            ("xml", "<!DOCTYPE a [<!ENTITY b 'c'>]><a>&b;</a>".to_owned()),
-        ] {
-            assert_eq!(check(kind, &text), Err(Finding::Unchecked), "{kind}");
-        }
     }
 }
