@@ -1,141 +1,136 @@
 //! The differences between two texts in the unified format, for the console and the command line.
 
-use std::iter;
+mod changes;
+#[cfg(test)]
+mod tests;
+
 use std::time::Instant;
 
 use rollcall_core::limits;
-use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline, group_diff_ops};
 
+use self::changes::{Change, lines_of};
+
+/// `patch` takes less context on one side to mean that the text begins or ends there.
 const CONTEXT_LINES: usize = 3;
 
 /// Changes that are close to each other. It borrows the texts, so it is small whatever their size.
 pub struct Hunk<'a> {
     old_lines_before: usize,
     new_lines_before: usize,
-    /// Runs of whole lines, each with its sign.
-    blocks: Vec<(char, &'a str)>,
+    blocks: Vec<Block<'a>>,
+    is_coarse: bool,
 }
 
-impl Hunk<'_> {
+/// Whole lines with the same sign. It is never empty.
+#[derive(Clone, Copy)]
+pub(crate) struct Block<'a> {
+    /// A space, `-` or `+`.
+    pub(crate) sign: char,
+    pub(crate) text: &'a str,
+}
+
+impl<'a> Block<'a> {
+    pub(crate) fn line_count(self) -> usize {
+        lines_of(self.text).count()
+    }
+
+    /// The lines without their line feeds.
+    pub(crate) fn lines(self) -> impl Iterator<Item = &'a str> {
+        self.text.split_terminator('\n')
+    }
+
+    /// The line that follows a block without a final line feed, with its sign.
+    pub(crate) fn remark(self) -> Option<(char, &'a str)> {
+        (!self.text.ends_with('\n')).then_some(('\\', " No newline at end of file"))
+    }
+}
+
+impl<'a> Hunk<'a> {
     /// The line that says where the hunk is.
     pub fn header(&self) -> String {
-        let range = |before: usize, other_sign| {
-            let blocks = self.blocks.iter().filter(|(sign, _)| *sign != other_sign);
-            let count: usize = blocks.map(|(_, text)| lines_of(text).count()).sum();
+        let range = |before: usize, sign| {
+            let count = self.line_count(' ') + self.line_count(sign);
             format!("{},{count}", before + count.min(1))
         };
         format!(
             "@@ -{} +{} @@",
-            range(self.old_lines_before, '+'),
-            range(self.new_lines_before, '-')
+            range(self.old_lines_before, '-'),
+            range(self.new_lines_before, '+')
         )
     }
 
     /// The lines without their line feeds, each with its sign: a space, `-`, `+` or `\`.
     pub fn lines(&self) -> impl Iterator<Item = (char, &str)> {
-        self.blocks.iter().flat_map(|&(sign, text)| {
-            let is_open = !text.is_empty() && !text.ends_with('\n');
-            let lines = text.split_terminator('\n').map(move |line| (sign, line));
-            lines.chain(is_open.then_some(('\\', " No newline at end of file")))
-        })
+        let blocks = self.blocks.iter();
+        blocks.flat_map(|it| it.lines().map(|line| (it.sign, line)).chain(it.remark()))
+    }
+
+    /// Whether the comparison reached a limit, and may show unchanged lines as removed and added.
+    /// All hunks of a comparison return the same. They still turn the old text into the new one.
+    pub fn is_coarse(&self) -> bool {
+        self.is_coarse
+    }
+
+    pub(crate) fn blocks(&self) -> &[Block<'a>] {
+        &self.blocks
+    }
+
+    /// The number of lines with this sign.
+    pub(crate) fn line_count(&self, sign: char) -> usize {
+        self.blocks.iter().filter(|it| it.sign == sign).map(|it| it.line_count()).sum()
+    }
+
+    fn push(&mut self, sign: char, text: &'a str) {
+        self.blocks.extend((!text.is_empty()).then_some(Block { sign, text }));
     }
 }
 
-/// Compares two texts. If more than `lines_max` lines lie between the first and the last change, they
-/// all count as replaced.
+/// Compares two texts. `lines_max` bounds the memory: longer texts are compared in parts.
 pub fn hunks<'a>(old: &'a str, new: &'a str, lines_max: usize) -> Vec<Hunk<'a>> {
-    if old == new {
-        return Vec::new();
-    }
-    let head = common_bytes(lines_of(old), lines_of(new));
-    let tail = common_bytes(lines_of(&old[head..]).rev(), lines_of(&new[head..]).rev());
-    let (before, after) = (&old[..head], &old[old.len() - tail..]);
-    let start = head - context_bytes(lines_of(before).rev());
-    let skipped = lines_of(&before[..start]).count();
-    let (before, after) = (&before[start..], &after[..context_bytes(lines_of(after))]);
-    let [removed, added] = [old, new].map(|it| &it[head..it.len() - tail]);
-    if lines_of(removed).chain(lines_of(added)).count() > lines_max {
-        let blocks = vec![(' ', before), ('-', removed), ('+', added), (' ', after)];
-        return vec![Hunk { old_lines_before: skipped, new_lines_before: skipped, blocks }];
-    }
-    let [old, new] = [old, new]
-        .map(|it| lines_of(&it[start..it.len() - tail + after.len()]).collect::<Vec<_>>());
     let deadline = Instant::now() + limits::CONFIG_ANALYSIS_TIMEOUT;
-    let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
-    let groups = group_diff_ops(operations, CONTEXT_LINES);
-    groups.iter().map(|group| hunk_of(group, &old, &new, skipped)).collect()
+    hunks_until(old, new, lines_max, deadline)
 }
 
-fn hunk_of<'a>(group: &[DiffOp], old: &[&'a str], new: &[&'a str], skipped: usize) -> Hunk<'a> {
-    let mut blocks = Vec::new();
-    for (tag, in_old, in_new) in group.iter().map(DiffOp::as_tag_tuple) {
-        let [old, new] =
-            [old.get(in_old), new.get(in_new)].map(|it| it.unwrap_or_default().iter().copied());
-        match tag {
-            DiffTag::Equal => blocks.extend(iter::repeat(' ').zip(old)),
-            _ => blocks.extend(iter::repeat('-').zip(old).chain(iter::repeat('+').zip(new))),
+fn hunks_until<'a>(
+    old: &'a str,
+    new: &'a str,
+    lines_max: usize,
+    deadline: Instant,
+) -> Vec<Hunk<'a>> {
+    let (changes, is_coarse) = changes::find([old, new], lines_max, deadline);
+    let are_close = |[first, _]: &Change, [second, _]: &Change| {
+        lines_of(&old[first.end..second.start]).nth(2 * CONTEXT_LINES).is_none()
+    };
+    let mut hunks = Vec::new();
+    // Where the previous hunk ends: in bytes of the old text, and in lines of each text.
+    let (mut offset, mut old_lines, mut new_lines) = (0, 0, 0);
+    for group in changes.chunk_by(are_close) {
+        let before = &old[offset..group[0][0].start];
+        let skipped = &before[..before.len() - context_bytes(lines_of(before).rev())];
+        let skipped_lines = lines_of(skipped).count();
+        offset += skipped.len();
+        let mut hunk = Hunk {
+            old_lines_before: old_lines + skipped_lines,
+            new_lines_before: new_lines + skipped_lines,
+            blocks: Vec::new(),
+            is_coarse,
+        };
+        for [removed, added] in group {
+            hunk.push(' ', &old[offset..removed.start]);
+            hunk.push('-', &old[removed.clone()]);
+            hunk.push('+', &new[added.clone()]);
+            offset = removed.end;
         }
+        let after = &old[offset..][..context_bytes(lines_of(&old[offset..]))];
+        hunk.push(' ', after);
+        offset += after.len();
+        old_lines = hunk.old_lines_before + hunk.line_count(' ') + hunk.line_count('-');
+        new_lines = hunk.new_lines_before + hunk.line_count(' ') + hunk.line_count('+');
+        hunks.push(hunk);
     }
-    let first =
-        |start: fn(&DiffOp) -> usize| skipped + group.iter().map(start).min().unwrap_or_default();
-    Hunk {
-        old_lines_before: first(|it| it.old_range().start),
-        new_lines_before: first(|it| it.new_range().start),
-        blocks,
-    }
-}
-
-fn lines_of(text: &str) -> impl DoubleEndedIterator<Item = &str> {
-    text.split_inclusive('\n')
-}
-
-fn common_bytes<'a>(
-    old: impl Iterator<Item = &'a str>,
-    new: impl Iterator<Item = &'a str>,
-) -> usize {
-    old.zip(new).map_while(|(old, new)| (old == new).then_some(old.len())).sum()
+    hunks
 }
 
 fn context_bytes<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
     lines.take(CONTEXT_LINES).map(str::len).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn unified(old: &str, new: &str, lines_max: usize) -> String {
-        let mut text = String::new();
-        for hunk in hunks(old, new, lines_max) {
-            text += &hunk.header();
-            text.extend(hunk.lines().map(|(sign, line)| format!("|{sign}{line}")));
-        }
-        text
-    }
-
-    #[test]
-    fn one_change_looks_the_same_above_the_limit() {
-        for (old, new, expected) in [
-            ("a\n", "a\n", ""),
-            ("", "服\n", "@@ -0,0 +1,1 @@|+服"),
-            ("a\n\n", "", "@@ -1,2 +0,0 @@|-a|-"),
-            ("a\r\n", "a", "@@ -1,1 +1,1 @@|-a\r|+a|\\ No newline at end of file"),
-            (
-                "1\n2\n3\n4\n5\n6\n7\n8\n9\n",
-                "1\n2\n3\n4\n6\n7\n8\n9\n",
-                "@@ -2,7 +2,6 @@| 2| 3| 4|-5| 6| 7| 8",
-            ),
-        ] {
-            assert_eq!([0, 100].map(|limit| unified(old, new, limit)), [expected; 2]);
-        }
-    }
-
-    #[test]
-    fn distant_changes_have_a_hunk_each() {
-        let middle = "1\n2\n3\n4\n5\n6\n7\n";
-
-        let text = unified(&format!("a\n{middle}"), &format!("{middle}b\n"), 100);
-
-        assert_eq!(text, "@@ -1,4 +1,3 @@|-a| 1| 2| 3@@ -6,3 +5,4 @@| 5| 6| 7|+b");
-    }
 }

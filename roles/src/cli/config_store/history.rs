@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use rollcall_admin::config_store::diff::hunks;
+use rollcall_admin::config_store::diff::{Hunk, hunks};
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, record};
 use rollcall_base::http::time::utc;
 use rollcall_core::limits;
@@ -20,7 +20,7 @@ use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
-/// The number of lines that a diff matches. Each takes about 100 bytes.
+/// The number of lines that a diff matches at once. Each takes about 100 bytes.
 const COMPARED_LINES_MAX: usize = 2_000_000;
 
 #[derive(Deserialize)]
@@ -246,8 +246,12 @@ fn differences(old: &DiffSide, new: &DiffSide) -> Output {
     if from != to {
         head.extend([format!("--- {}", old.label), format!("+++ {}", new.label)]);
     }
+    let hunks = hunks(from, to, COMPARED_LINES_MAX);
+    if hunks.iter().any(Hunk::is_coarse) {
+        warn("the diff is coarse: it is complete, but may show unchanged lines as changed");
+    }
     let mut text = String::new();
-    for hunk in hunks(from, to, COMPARED_LINES_MAX) {
+    for hunk in hunks {
         text += &(hunk.header() + "\n");
         text.extend(hunk.lines().map(|(sign, line)| format!("{sign}{line}\n")));
     }

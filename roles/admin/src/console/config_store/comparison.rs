@@ -2,16 +2,17 @@
 //!
 //! This can take seconds, so it runs on another thread, for one request at a time.
 
+mod differences;
+
 use std::sync::Arc;
 
 use futures_channel::oneshot;
 use maud::{Markup, html};
-use rollcall_base::text::printable::printable;
-use rollcall_core::limits;
 use rollcall_core::meta::config_store::ConfigEntry;
 use rollcall_io::executor::rt;
 
-use crate::config_store::{diff, record, syntax, wait_for_permit};
+use self::differences::differences;
+use crate::config_store::{record, syntax, wait_for_permit};
 use crate::node::LargeResponsePermit;
 
 thread_local! {
@@ -74,36 +75,4 @@ fn render(old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Comparison {
         @if old == new { p.none { "The content is the same." } } @else { (differences(old, new)) }
     };
     Comparison { markup, has_warning: !warnings.is_empty() }
-}
-
-fn differences(old: &str, new: &str) -> Markup {
-    let hunks = diff::hunks(old, new, limits::CONSOLE_COMPARED_LINES_MAX);
-    let headers: Vec<_> = hunks.iter().map(diff::Hunk::header).collect();
-    let all = hunks.iter().zip(&headers);
-    let all =
-        all.flat_map(|(hunk, header)| std::iter::once(('@', &header[1..])).chain(hunk.lines()));
-    // Carriage returns are noise where both texts have them.
-    let hides_returns = [old, new].iter().all(|it| it.is_empty() || it.contains('\r'));
-    let (mut lines, mut room, mut is_cut) = (Vec::new(), limits::CONSOLE_DIFF_BYTES_MAX, false);
-    for (sign, line) in all {
-        if lines.len() == limits::CONSOLE_DIFF_LINES_MAX {
-            is_cut = true;
-            break;
-        }
-        let line = line.strip_suffix('\r').filter(|_| hides_returns).unwrap_or(line);
-        // One long line leaves room for the next ones.
-        let (shown, rest) = line.split_at(line.floor_char_boundary(room / 4));
-        room -= shown.len();
-        is_cut |= !rest.is_empty();
-        let shown = shown.split('\t').map(printable).collect::<Vec<_>>().join("\t");
-        lines.push((sign, shown + if rest.is_empty() { "" } else { "…" }));
-    }
-    html! {
-        @if is_cut { p.notice { "Only a part of the differences is shown. " code { "rollcall config diff" } " prints all." } }
-        pre.diff { @for (sign, line) in lines { @match sign {
-            '-' => { del { (sign) (line) } }
-            '+' => { ins { (sign) (line) } }
-            _ => { span.soft[sign != ' '] { (sign) (line) } }
-        } } }
-    }
 }
