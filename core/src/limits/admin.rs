@@ -37,11 +37,9 @@ pub const CONSOLE_COMPARED_LINES_MAX: usize = 100_000;
 pub const CONSOLE_DIFF_LINES_MAX: usize = 2_000;
 /// Maximum size of those lines.
 pub const CONSOLE_DIFF_BYTES_MAX: usize = 512 << 10;
-/// Maximum nesting of a YAML text whose syntax is checked.
-pub const SYNTAX_DEPTH_MAX: usize = 200;
 /// Maximum length of text that a syntax check holds as tokens, which take up to 100 times as much.
 pub const SYNTAX_BUFFERED_BYTES_MAX: usize = 128 << 10;
-/// Maximum number of tables of a TOML text, or attributes of an XML text, whose syntax is checked.
+/// Maximum number of tables of a TOML text, anchors of a YAML text, or attributes of an XML text, whose syntax is checked.
 pub const SYNTAX_ITEMS_MAX: usize = 10_000;
 /// Maximum number of nodes of such an XML text.
 pub const SYNTAX_XML_NODES_MAX: u32 = 100_000;

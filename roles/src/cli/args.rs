@@ -31,8 +31,8 @@ use serde::Deserialize;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
-pub use config_gray::{GrayArgs, GrayCommand, GrayStartArgs};
 pub use backup::{BackupArgs, RestoreArgs};
+pub use config_gray::{GrayArgs, GrayCommand, GrayStartArgs};
 pub use config_store::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,

@@ -186,7 +186,6 @@ fn parse(call: &ApiCall) -> Result<Backup, ApiError> {
 /// What restoring does to settings and clients that exist. Changes of single keys are reported separately.
 fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<String> {
     let (mut effects, mut has_keys) = (Vec::new(), false);
-    let switches = Switch::ALL.map(Switch::data_info_id);
     for command in commands {
         match command {
             MetaCommand::Put { data_info_id, value, .. } if AccessKey::is_key_id(data_info_id) => {
@@ -196,8 +195,8 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
                     key.and_then(|it| password_warning(state, data_info_id.data_id(), &it)),
                 );
             }
-            MetaCommand::Put { data_info_id, value, .. } if switches.contains(data_info_id) => {
-                effects.push(format!("the switch {} is now {value}", data_info_id.data_id()));
+            MetaCommand::SetSwitch { switch, on, .. } => {
+                effects.push(format!("the switch {} is now {on}", switch.data_info_id().data_id()));
             }
             MetaCommand::Put { data_info_id, .. }
                 if state.provided(data_info_id).is_some_and(|it| it.value.is_some()) =>

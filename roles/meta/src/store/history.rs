@@ -9,10 +9,7 @@ mod writer;
 use std::io::Read;
 use std::ops::RangeInclusive;
 
-use redb::{
-    Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata,
-    TableDefinition,
-};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition};
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
     ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,

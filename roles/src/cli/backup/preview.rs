@@ -132,7 +132,12 @@ fn entry_rows(client: &CommandClient, configs: &[ConfigRecord]) -> Result<Vec<Ro
             ImportAction::Unchanged | ImportAction::Skip | ImportAction::Abort => return None,
         };
         let name = selection::key_of(record)?.to_string();
-        Some([action.to_owned(), "config entry".to_owned(), name, String::new()])
+        let (kind, rule) = match (&record.beta_ips, &record.gray_tag) {
+            (Some(addresses), _) => ("gray version", format!("beta for {addresses}")),
+            (_, Some(tag)) => ("gray version", format!("for the tag {tag}")),
+            (None, None) => ("config entry", String::new()),
+        };
+        Some([action.to_owned(), kind.to_owned(), name, rule])
     });
     Ok(rows.collect())
 }

@@ -19,6 +19,8 @@ struct ParsedExport {
     configs: Vec<ConfigRecord>,
     unreadable: usize,
     elsewhere: usize,
+    #[serde(default)]
+    gray: usize,
     stale: bool,
 }
 
@@ -41,6 +43,7 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     for (count, what) in [
         (export.unreadable, "entries that are left out because you may not read them"),
         (elsewhere, "entries in other namespaces, which need their own export with --namespace"),
+        (export.gray, "gray versions, which only a backup holds"),
         (encrypted, "encrypted entries, whose data keys Nacos does not import"),
         (renamed, "entries whose names are unsafe as file names, which only Rollcall imports"),
     ] {
