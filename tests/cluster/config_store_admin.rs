@@ -1,6 +1,7 @@
 //! Configuration entries as operators manage them: `rollcall config`, backups and the admin API.
 
 mod backup;
+mod gray;
 mod history;
 mod import;
 mod permissions;
@@ -9,7 +10,7 @@ use std::io::{Cursor, Write};
 use std::process::{Output, Stdio};
 
 use rollcall_core::limits;
-use rollcall_tests::{Cli, Options, Rollcall, http};
+use rollcall_tests::{Cli, Options, Rollcall, config_store, eventually, http};
 use serde_json::{Value, json};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
@@ -62,6 +63,15 @@ impl<'a> Operator<'a> {
         let output = self.run(line, input);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{line}: {stderr}");
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// Asserts that the command succeeds with this warning, and returns its standard output.
+    #[track_caller]
+    fn warns(self, line: &str, input: &[u8], warning: &str) -> String {
+        let output = self.run(line, input);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && stderr.contains(warning), "{line}: {stderr}");
         String::from_utf8(output.stdout).expect("text")
     }
 
@@ -135,11 +145,29 @@ fn an_entry_is_set_read_compared_and_deleted() {
 }
 
 #[test]
+fn an_entry_beyond_the_message_size_of_the_sdks_is_stored_with_a_warning() {
+    const WARNING: &str = "Nacos SDKs accept gRPC messages of up to 10485760 bytes";
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let operator = Operator::of(&node);
+    // A control character takes six bytes in JSON.
+    let [plain, escaped] = ["a", "\u{1}"].map(|it| it.repeat(1_800_000));
+
+    let quiet = operator.run("config set plain", plain.as_bytes());
+    operator.warns("config set escaped", escaped.as_bytes(), WARNING);
+
+    assert!(quiet.status.success() && quiet.stderr.is_empty(), "{quiet:?}");
+    assert!(config_store::get(&node, "escaped").body == escaped);
+    let logged = || node.logged("config entry is too large for SDKs");
+    eventually("the node logs the warning", || !logged().is_empty());
+    assert!(logged()[0].to_string().contains("DEFAULT_GROUP/escaped"), "{:?}", logged());
+}
+
+#[test]
 fn bad_input_is_refused_with_its_cause_and_changes_nothing() {
     let node = Rollcall::start(1);
     let operator = Operator::of(&node);
     let too_large = vec![b'a'; limits::CONFIG_CONTENT_BYTES_MAX + 1];
-    let cases: [(&str, &[u8], i32, &str); 9] = [
+    let cases: [(&str, &[u8], i32, &str); 11] = [
         ("config set a", b" \n", 64, "the content is empty"),
         ("config set a", b"a\n\xff", 64, "not UTF-8 (line 2)"),
         ("config set a", &too_large, 64, "limit is 8388608 bytes"),
@@ -148,6 +176,8 @@ fn bad_input_is_refused_with_its_cause_and_changes_nothing() {
         ("config set a --type ini", b"1", 64, "must be one of text"),
         ("config set a --if-md5 0", b"1", 64, "32 hexadecimal"),
         ("config get a --namespace a/b", b"", 64, "invalid namespace"),
+        ("config gray start a --ips 10.0.0.0/8", b"1", 64, "is not an IP address"),
+        ("config gray start a --tag a/b", b"1", 64, "invalid tag"),
         ("config export .", b"", 64, "not a regular file"),
     ];
     for (line, input, code, why) in cases {
@@ -158,6 +188,8 @@ fn bad_input_is_refused_with_its_cause_and_changes_nothing() {
         ("config/set", json!({"content": "1"})),
         ("config/set?dataId=a&tenant=dev", json!({"content": "1"})),
         ("config/set?dataId=a", json!({"content": "1", "casMd5": "0"})),
+        ("config/set?dataId=a", json!({"content": "1", "betaIps": ""})),
+        ("config/gray/stop?dataId=a&gray=beta", json!({"ifMd5": "0"})),
         ("configs/import", json!({"configs": [entry, entry]})),
         ("configs/import", json!({"configs": [entry, {"dataId": ""}]})),
         ("configs/import?onConflict=x", json!({"configs": [entry]})),

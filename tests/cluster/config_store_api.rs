@@ -1,6 +1,7 @@
 //! The Nacos configuration API: reads, writes and lists on every path. `listeners.rs` has the changes.
 
 mod archives;
+mod gray;
 mod history;
 mod listeners;
 mod stock;
@@ -204,6 +205,7 @@ fn unsupported_features_are_refused_by_name_and_content_reaches_no_log_or_config
     assert_eq!(api.call("ConfigPublishRequest", "a", published)["resultCode"], 200);
 
     assert_unsupported_features_are_refused(&mut api);
+    assert_eq!(api.send("POST", V1, "a", "betaIps: 10.0.0.1\r\n", "content=hunter3").body, "true");
 
     assert!(api.read_everywhere("a").iter().all(|it| it == "hunter2"));
     let mut configurator = api.node.client();
@@ -215,22 +217,22 @@ fn unsupported_features_are_refused_by_name_and_content_reaches_no_log_or_config
 }
 
 fn assert_unsupported_features_are_refused(api: &mut Api) {
-    for (method, path, data_id, headers, more, feature) in [
-        ("POST", V1, "a", "betaIps: 10.0.0.1\r\n", "", "beta releases"),
-        ("DELETE", V1, "a", "", "beta=true", "beta releases"),
-        ("DELETE", V2, "a", "", "tag=blue", "tags"),
-        ("POST", V1, "a", "", "clone=true", "clone"),
-        ("POST", V1, "a", "", "hunter4%", "percent escape"),
+    for (method, path, more, feature) in [
+        ("POST", V1, "grayName=beta", "grayName"),
+        ("DELETE", V2, "grayName=beta", "grayName"),
+        ("POST", V1, "tag=a/b", "invalid tag"),
+        ("POST", V1, "clone=true", "clone"),
+        ("POST", V1, "hunter4%", "percent escape"),
     ] {
-        let reply = api.send(method, path, data_id, headers, &format!("content=hunter3&{more}"));
+        let reply = api.send(method, path, "a", "", &format!("content=hunter3&{more}"));
         assert!(reply.status == 400 && reply.body.contains(feature), "{reply:?}");
     }
-    let beta = json!({"content": "hunter3", "additionMap": {"betaIps": "10.0.0.1"}});
+    let tagged = json!({"content": "hunter3", "additionMap": {"tag": "a/b"}});
     for (kind, fields, feature) in [
         ("ConfigPublishRequest", json!({"additionMap": "hunter3"}), "malformed"),
-        ("ConfigPublishRequest", beta, "beta releases"),
+        ("ConfigPublishRequest", tagged, "invalid tag"),
         ("ConfigFuzzyWatchRequest", json!({}), "FuzzyWatch"),
-        ("ConfigRemoveRequest", json!({"tag": "blue"}), "tags"),
+        ("ConfigRemoveRequest", json!({"tag": "a/b"}), "invalid tag"),
     ] {
         let response = api.call(kind, "a", fields);
         assert!(

@@ -16,7 +16,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 40] = [
+const ADMIN_COMMANDS: [&str; 49] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -55,6 +55,15 @@ const ADMIN_COMMANDS: [&str; 40] = [
     "config history",
     "config diff a",
     "config rollback a",
+    "config listeners a",
+    "config gray start a 1 --ips 127.0.0.1",
+    "config gray status a",
+    "config gray list",
+    "config gray get a --beta",
+    "config gray diff a --tag t",
+    "config gray widen a --ips 127.0.0.1",
+    "config gray promote a",
+    "config gray stop a --beta",
     "config export a.zip",
     "config import EXPORT",
 ];
@@ -234,6 +243,9 @@ fn the_tables_name_every_command() {
         for inner in subcommands(&[&name]) {
             assert!(is_covered(&format!("{name} {inner}")), "{name} {inner}");
         }
+    }
+    for name in subcommands(&["config", "gray"]) {
+        assert!(is_covered(&format!("config gray {name}")), "config gray {name}");
     }
 }
 

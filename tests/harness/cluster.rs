@@ -55,9 +55,13 @@ impl Cluster {
 
     /// Prepares a cluster in which each node has its own host. It has the default timers, which detect network faults.
     pub fn on(network: &Network) -> Self {
-        let hosts = network.hosts.iter();
-        let links = hosts.map(|host| SocketAddr::from((host.ip, PEER_PORT)));
-        Self::at(links.collect(), network.hosts.clone())
+        Self::on_hosts(&network.hosts)
+    }
+
+    /// Like [`Self::on`], for a network whose other hosts run clients.
+    pub fn on_hosts(hosts: &[Host]) -> Self {
+        let links = hosts.iter().map(|host| SocketAddr::from((host.ip, PEER_PORT)));
+        Self::at(links.collect(), hosts.to_vec())
     }
 
     fn at(peer_addresses: Vec<SocketAddr>, hosts: Vec<Host>) -> Self {

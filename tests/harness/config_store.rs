@@ -54,6 +54,13 @@ pub fn listen(client: &mut NacosGrpcClient, data_ids: &[&str]) -> Json {
     client.call("ConfigBatchListenRequest", &request)
 }
 
+/// Connects a client that declares this address and tag, and listens to one entry.
+pub fn gray_listener(node: &Rollcall, data_id: &str, address: &str, tag: &str) -> NacosGrpcClient {
+    let mut client = NacosGrpcClient::connect_declaring(node.nacos_grpc(), address, tag);
+    assert_eq!(listen(&mut client, &[data_id])["resultCode"], 200);
+    client
+}
+
 /// The form of a long poll for entries, from a client that has none of them.
 pub fn poll_form(data_ids: &[&str]) -> String {
     let lines = data_ids.iter().map(|it| format!("{it}%02{GROUP}%02%01"));
@@ -72,9 +79,14 @@ impl LongPoll {
 
     /// Sends a poll with this timeout.
     pub fn with_timeout(server: SocketAddr, form: &str, timeout_ms: u64) -> Self {
+        Self::with_headers(server, form, &format!("Long-Pulling-Timeout: {timeout_ms}\r\n"))
+    }
+
+    /// Sends a poll with these headers, each of which must end with CRLF.
+    pub fn with_headers(server: SocketAddr, form: &str, headers: &str) -> Self {
         let request = format!(
             "POST {LISTENER} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\
-             Long-Pulling-Timeout: {timeout_ms}\r\nContent-Length: {}\r\n\r\n{form}",
+             {headers}Content-Length: {}\r\n\r\n{form}",
             form.len()
         );
         Self(http::begin(server, request.as_bytes()))

@@ -75,6 +75,17 @@ impl NacosGrpcClient {
         client
     }
 
+    /// Connects and opens the stream of a client that declares this address and tag for gray releases.
+    /// Either may be empty.
+    pub fn connect_declaring(server: SocketAddr, address: &str, tag: &str) -> Self {
+        let client = Self::connect_without_stream(server);
+        client.open_stream();
+        let setup = json!({"clientVersion": "raw", "labels": {"app_Vipserver-Tag": tag}});
+        let metadata = [field(3, b"ConnectionSetupRequest"), field(8, address.as_bytes())];
+        client.writer.send(&frame(DATA, 0, PUSH_STREAM, &message(&metadata.concat(), &setup)));
+        client
+    }
+
     /// Opens the stream on which the server sends requests.
     pub fn open_stream(&self) {
         let head = head(PUSH_STREAM, "/BiRequestStream/requestBiStream");
@@ -373,8 +384,12 @@ pub fn encode(kind: &str, body: &Json, token: Option<&str>) -> Vec<u8> {
         let header = [field(1, b"accessToken"), field(2, token.as_bytes())];
         metadata.extend(field(7, &header.concat()));
     }
+    message(&metadata, body)
+}
+
+fn message(metadata: &[u8], body: &Json) -> Vec<u8> {
     let body = field(2, body.to_string().as_bytes());
-    let payload = [field(2, &metadata), field(3, &body)].concat();
+    let payload = [field(2, metadata), field(3, &body)].concat();
     [&[0][..], &length_of(&payload), &payload].concat()
 }
 

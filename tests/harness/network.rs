@@ -40,6 +40,15 @@ pub struct Host {
 }
 
 impl Host {
+    /// Calls `start` on this host. The processes and threads that it starts stay there.
+    pub fn run<T>(&self, start: impl FnOnce() -> T) -> T {
+        let previous = File::open("/proc/thread-self/ns/net").expect("a network namespace");
+        enter_namespace(&File::open(format!("/run/netns/{}", self.namespace)).expect("it exists"));
+        let started = start();
+        enter_namespace(&previous);
+        started
+    }
+
     /// The command that runs a program on this host.
     pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("ip");

@@ -10,7 +10,7 @@ use super::permissions::{TOKEN, add_key};
 use super::{AWKWARD, Operator};
 
 /// One field of each version that `rollcall config history` lists with these arguments.
-fn column(operator: Operator<'_>, arguments: &str, field: &str) -> String {
+pub(super) fn column(operator: Operator<'_>, arguments: &str, field: &str) -> String {
     let list = operator.json(format!("config history --json {arguments}").trim_end());
     let versions = list["versions"].as_array().expect("a list").iter();
     let cells: Vec<_> = versions.map(|it| it[field].to_string().replace('"', "")).collect();
@@ -138,4 +138,10 @@ fn any_node_rolls_back_and_lists_the_listeners_of_all() {
     eventually("the silent client is behind", || {
         listeners("a")["listeners"][0]["state"] == "pending"
     });
+
+    Operator::of(&nodes[2]).succeeds("config gray start a beta --ips 127.0.0.1", b"");
+    eventually("the client of another node is counted for the beta", || {
+        Operator::of(&nodes[0]).json("config gray status a --json")["versions"][0]["listeners"] == 1
+    });
+    assert_eq!(config_store::get(&nodes[1], "a").body, "beta");
 }

@@ -1,6 +1,7 @@
 //! Who may read and change configuration entries on the admin ports, and what reaches the log.
 
 use rollcall_tests::{Options, Rollcall, eventually, http};
+use serde_json::json;
 
 use super::{Operator, zipped};
 
@@ -18,7 +19,10 @@ pub(super) fn add_key(admin: Operator<'_>, name: &str, flags: &str) -> String {
 fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
     for path in [
         "/api/config?dataId=shop.yml",
+        "/api/config?dataId=shop.yml&gray=beta",
+        "/api/config/gray?dataId=shop.yml",
         "/api/configs",
+        "/api/configs/gray",
         "/api/operators",
         "/api/configs/export",
         "/api/config/history",
@@ -31,6 +35,12 @@ fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
         "/console/configs",
         "/console/config?dataId=shop.yml",
         "/console/config/edit?dataId=shop.yml",
+        "/console/config/edit?dataId=shop.yml&gray=beta",
+        "/console/config/edit?dataId=shop.yml&release=gray",
+        "/console/config/gray?dataId=shop.yml&gray=beta",
+        "/console/config/gray/promote?dataId=shop.yml&gray=beta",
+        "/console/config/gray/stop?dataId=shop.yml&gray=beta",
+        "/console/config/listeners?dataId=shop.yml",
         "/console/operators",
     ] {
         let body = http::request_with(node.addresses.meta, "GET", path, headers).body;
@@ -60,6 +70,7 @@ fn only_the_highest_role_or_a_config_permission_reveals_content() {
     for name in ["shop.yml --namespace prod", "pay.yml --namespace prod", "shop.yml"] {
         admin.succeeds(&format!("config set {name}"), PASSWORD.as_bytes());
     }
+    admin.succeeds("config gray start shop.yml --ips 10.0.0.1", PASSWORD.as_bytes());
     let md5 = admin.json("config get shop.yml --json")["md5"].take();
     let md5 = md5.as_str().expect("an MD5");
     let assert_hidden = |headers: &str| assert_hidden(&node, headers, md5);
@@ -110,6 +121,54 @@ fn only_the_highest_role_or_a_config_permission_reveals_content() {
     assert_eq!(nobody.succeeds("config get a.json", b""), "1");
     nobody.fails("config set a.json 2", b"", 1, &["authentication required"]);
     assert_hidden("");
+}
+
+#[test]
+fn a_gray_version_has_the_permissions_of_its_entry() {
+    let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    let admin = Operator::of(&node).with(TOKEN);
+    admin.succeeds("config gray start shop beta --ips 10.0.0.1", b"");
+    let reader = add_key(admin, "reader", "--may operate --read-config shop");
+    let writer = add_key(admin, "writer", "--write-config shop");
+    let other = add_key(admin, "other", "--read-config pay --write-config pay");
+    let changes = [
+        "start shop 1 --tag t",
+        "widen shop --ips 10.0.0.2",
+        "stop shop --tag t",
+        "promote shop --beta",
+    ]
+    .map(|it| format!("config gray {it}"));
+
+    for line in
+        ["gray get shop --beta", "gray diff shop --beta", "gray status shop", "listeners shop"]
+    {
+        let line = format!("config {line}");
+        admin.with(&reader).succeeds(&line, b"");
+        admin.with(&other).fails(&line, b"", 1, &["permission denied"]);
+    }
+    admin.with(&writer).fails("config gray get shop --beta", b"", 1, &["permission denied"]);
+    let listed = |key| admin.with(key).json("config gray list --json")["configs"].take();
+    assert_eq!(listed(&other), json!([]));
+    let before = listed(&reader);
+    assert_eq!(before[0]["betaIps"], "10.0.0.1");
+    for key in [&reader, &other] {
+        changes.iter().for_each(|it| admin.with(key).fails(it, b"", 1, &["--write-config"]));
+        let headers = format!(
+            "Authorization: Bearer {key}\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+        );
+        for action in ["widen", "promote", "stop"] {
+            let path = format!("/console/config/gray/{action}?dataId=shop&gray=beta");
+            let reply =
+                http::send(node.addresses.meta, "POST", &path, &headers, "betaIps=10.0.0.2");
+            assert_eq!(reply.status, 403, "{path}");
+        }
+    }
+    assert_eq!(listed(&reader), before);
+
+    for line in &changes {
+        admin.with(&writer).succeeds(line, b"");
+    }
+    assert_eq!(admin.succeeds("config get shop", b""), "beta");
 }
 
 #[test]

@@ -17,12 +17,16 @@ enum ConfigAction {
 }
 
 /// Each HTTP row: the action, the method and the path with the start of its query.
-const HTTP_ROWS: [(ConfigAction, &str, &str); 17] = [
+const HTTP_ROWS: [(ConfigAction, &str, &str); 26] = [
     (ConfigAction::Read, "GET", "v1/cs/configs?"),
     (ConfigAction::Read, "GET", "v1/cs/configs?show=all"),
     (ConfigAction::Read, "GET", "v2/cs/config?"),
     (ConfigAction::Read, "GET", "v3/client/cs/config?"),
     (ConfigAction::Read, "GET", "v3/admin/cs/config?"),
+    (ConfigAction::Read, "GET", "v1/cs/configs?tag=canary"),
+    (ConfigAction::Read, "GET", "v1/cs/configs?beta=true"),
+    (ConfigAction::Read, "GET", "v3/admin/cs/config/beta?"),
+    (ConfigAction::Read, "GET", "v3/console/cs/config/beta?"),
     (ConfigAction::Listen, "POST", "v1/cs/configs/listener?"),
     (ConfigAction::List, "GET", "v1/cs/configs?search=accurate"),
     (ConfigAction::List, "GET", "v1/cs/history/configs?"),
@@ -32,6 +36,11 @@ const HTTP_ROWS: [(ConfigAction, &str, &str); 17] = [
     (ConfigAction::Publish, "POST", "v1/cs/configs?"),
     (ConfigAction::Publish, "POST", "v2/cs/config?"),
     (ConfigAction::Publish, "POST", "v3/admin/cs/config?"),
+    (ConfigAction::Publish, "POST", "v1/cs/configs?tag=canary"),
+    (ConfigAction::Remove, "DELETE", "v1/cs/configs?tag=tag_canary"),
+    (ConfigAction::Remove, "DELETE", "v1/cs/configs?beta=true"),
+    (ConfigAction::Remove, "DELETE", "v3/admin/cs/config/beta?"),
+    (ConfigAction::Remove, "DELETE", "v3/console/cs/config/beta?"),
     (ConfigAction::Remove, "DELETE", "v1/cs/configs?"),
     (ConfigAction::Remove, "DELETE", "v2/cs/config?"),
     (ConfigAction::Remove, "DELETE", "v3/admin/cs/config?"),
@@ -45,7 +54,12 @@ const GRPC_ROWS: [(ConfigAction, &str); 4] = [
 
 impl Registry {
     fn publish_config(&self, data_id: &str, content: &str) {
-        let form = format!("dataId={data_id}&group={GROUP}&content={content}");
+        self.publish_version(data_id, content, "");
+    }
+
+    /// `rule` is the parameter that makes it a gray version, or empty.
+    fn publish_version(&self, data_id: &str, content: &str, rule: &str) {
+        let form = format!("dataId={data_id}&group={GROUP}&content={content}&{rule}");
         let headers = format!("Authorization: Bearer {TOKEN}\r\n");
         assert_eq!(http::send(self.ports.http, "POST", V1, &headers, &form).body, "true");
     }
@@ -100,7 +114,9 @@ fn every_config_action_needs_its_permission() {
         let is_free = matches!(action, ConfigAction::Read | ConfigAction::Listen);
         assert_eq!(is_denied, !is_free, "{row}");
     }
-    registry.publish_config("shop.yml", "hunter2");
+    for rule in ["", "betaIps=10.0.0.1", "tag=canary"] {
+        registry.publish_version("shop.yml", "hunter2", rule);
+    }
     let key = |name, permissions| Some(registry.add_key(name, permissions));
     let cases = [
         (None, [false, false]),

@@ -1,0 +1,126 @@
+//! `rollcall config gray` and `listeners`, and gray versions in the history and in backups.
+
+use rollcall_tests::{Options, Rollcall, config_store};
+
+use super::Operator;
+use super::history::column;
+
+const ENTRY: &str = "public/DEFAULT_GROUP/a";
+const NOBODY: &str = r#"the beta matches nobody: no listener declares the beta address "10.0.0.9""#;
+
+/// The first two cells of each row of a table.
+fn rows(table: &str) -> Vec<String> {
+    let cells = |line: &str| line.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
+    table.lines().skip(1).map(cells).collect()
+}
+
+#[test]
+fn a_gray_release_is_started_compared_widened_promoted_stopped_and_restored() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let operator = Operator::of(&node);
+    let run = |line: &str| operator.succeeds(&format!("config {line}"), b"");
+    operator.succeeds("config set a --description kept", b"old\n");
+    let mut clients = [("10.0.0.1", ""), ("10.0.0.2", "canary"), ("10.0.0.3", "")]
+        .map(|(address, tag)| config_store::gray_listener(&node, "a", address, tag));
+    let mut read = || {
+        let name = config_store::name("a");
+        clients.each_mut().map(|it| it.call("ConfigQueryRequest", &name)["content"].take())
+    };
+
+    start_and_widen(operator);
+    assert_eq!(read(), ["new\n", "tagged", "old\n"]);
+    assert_versions_are_shown(operator);
+
+    run("set a later");
+    let outdated = "the ordinary version has changed since the gray version beta was published";
+    operator.warns("config gray status a", b"", outdated);
+    operator.fails("config gray promote a --beta", b"", 1, &[outdated, "--force"]);
+    let other_md5 = format!("config gray promote a --beta --force --if-md5 {:032}", 0);
+    operator.fails(&other_md5, b"", 1, &["expected MD5"]);
+    assert_eq!(read(), ["new\n", "tagged", "later"]);
+    let promoted = run("gray promote a --beta --force");
+    assert_eq!(promoted, format!("Promoted the gray version beta of {ENTRY}\n"));
+    assert_eq!(read(), ["new\n", "tagged", "new\n"]);
+    assert_eq!(operator.json("config get a --json")["description"], "kept");
+
+    assert_eq!(run("gray stop a"), format!("Stopped the gray version tag_canary of {ENTRY}\n"));
+    assert_eq!(read(), ["new\n"; 3]);
+    assert_eq!(run("gray list"), "No gray release is in progress\n");
+    operator.fails("config gray stop a", b"", 1, &["has no gray version"]);
+    operator.fails("config gray widen a --ips 10.0.0.3", b"", 1, &["no gray version beta"]);
+
+    roll_back_to_before_the_promotion(operator);
+    assert_eq!(read(), ["new\n", "tagged", "later"]);
+    assert_backup_is_whole(operator);
+}
+
+fn start_and_widen(operator: Operator<'_>) {
+    let started = operator.warns("config gray start a --ips 10.0.0.9", b"new\n", NOBODY);
+    assert!(started.starts_with(&format!("Stored {ENTRY} (gray version beta) ")), "{started}");
+    assert!(started.ends_with("\nListeners that get it: 0 of 3\n"), "{started}");
+    assert_eq!(
+        rows(&operator.warns("config gray status a", b"", NOBODY)),
+        ["beta 0", "ordinary 3"]
+    );
+
+    let widened = operator.succeeds("config gray widen a --ips 10.0.0.1", b"");
+    let expected =
+        format!("The beta of {ENTRY} includes 10.0.0.1\nListeners that get it: 1 of 3\n");
+    assert_eq!(widened, expected);
+    let tagged = operator.run("config gray start a tagged --tag canary", b"");
+    assert!(tagged.status.success() && tagged.stderr.is_empty(), "{tagged:?}");
+}
+
+fn assert_versions_are_shown(operator: Operator<'_>) {
+    let run = |line: &str| operator.succeeds(&format!("config {line}"), b"");
+    assert_eq!(rows(&run("gray status a")), ["beta 1", "tag_canary 1", "ordinary 1"]);
+    let listeners = run("listeners a");
+    for (address, version) in
+        [("10.0.0.1", "beta"), ("10.0.0.2", "tag_canary"), ("10.0.0.3", "ordinary")]
+    {
+        let row = listeners.lines().find(|it| it.contains(address));
+        assert_eq!(row.and_then(|it| it.split_whitespace().nth(1)), Some(version), "{listeners}");
+    }
+    assert!(run("gray list").contains("10.0.0.9,10.0.0.1"));
+    assert_eq!(operator.names(""), ["DEFAULT_GROUP/a"]);
+
+    operator.fails("config gray diff a", b"", 64, &["select one with --beta or --tag"]);
+    let labels = format!("--- {ENTRY} (current)\n+++ {ENTRY} (gray version beta)\n");
+    let diff = run("gray diff a --beta");
+    assert!(diff.starts_with(&labels) && diff.ends_with("\n-old\n+new\n"), "{diff}");
+    assert_eq!([run("gray get a --tag canary"), run("get a")], ["tagged", "old\n"]);
+}
+
+/// The promotion is the versions 6 and 7.
+fn roll_back_to_before_the_promotion(operator: Operator<'_>) {
+    let run = |line: &str| operator.succeeds(&format!("config {line}"), b"");
+    assert_eq!(column(operator, "a", "gray"), "tag_canary,,beta,,tag_canary,beta,beta,");
+    let actions = "delete,update,delete,update,create,update,create,create";
+    assert_eq!(column(operator, "a", "action"), actions);
+    assert!(run("history a").contains(&format!("{ENTRY} (gray version beta)")));
+    let widening = run("diff a 3 --change");
+    assert_eq!(widening, "betaIps: \"10.0.0.9\" -> \"10.0.0.9,10.0.0.1\"\n");
+    operator.fails("config rollback a 2 --before", b"", 1, &["rollcall config gray stop"]);
+
+    assert!(
+        run("rollback a").contains("(gray version tag_canary) back to the state before version 8")
+    );
+    assert!(run("rollback a 7 --before").starts_with(&format!("Rolled {ENTRY} back")));
+    assert!(run("rollback a 6").contains("(gray version beta) back to the state before version 6"));
+}
+
+fn assert_backup_is_whole(source: Operator<'_>) {
+    let backup = source.succeeds("backup", b"");
+    let node = Rollcall::start(1);
+    let target = Operator::of(&node);
+
+    target.succeeds("restore INPUT", backup.as_bytes());
+
+    assert_eq!(target.succeeds("backup", b""), backup);
+    let restored = target.json("config gray list --json");
+    assert_eq!(restored, source.json("config gray list --json"));
+    let rules = [&restored["configs"][0]["betaIps"], &restored["configs"][1]["grayTag"]];
+    assert_eq!(rules, ["10.0.0.9,10.0.0.1", "canary"]);
+    assert_eq!(target.succeeds("config gray get a --beta", b""), "new\n");
+    assert_eq!(target.succeeds("config get a", b""), "later");
+}
