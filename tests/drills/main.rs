@@ -2,6 +2,8 @@
 #![forbid(unsafe_code)]
 
 mod fleet;
+mod gray_release;
+mod gray_upgrade;
 mod guides;
 mod overload;
 mod persistent;
