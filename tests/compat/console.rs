@@ -223,6 +223,7 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
     assert_eq!(browser.take_errors(), [""; 0]);
 
     edit_without_and_with_a_conflict(&mut browser, &node);
+    edit_a_description_with_a_conflict(&mut browser, &node);
 
     browser.open(&list);
     browser.click("New entry…");
@@ -239,7 +240,7 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
     browser.click("Delete entry");
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(stored(&node, "new.json")["success"], false);
-    // The browser also logs the two 409 responses as errors.
+    // The browser also logs the 409 responses as errors.
     assert!(browser.take_errors().iter().all(|it| it.contains("409")));
 }
 
@@ -265,6 +266,23 @@ fn edit_without_and_with_a_conflict(browser: &mut Browser, node: &Rollcall) {
     browser.click("Publish anyway");
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(stored(node, "shop.yml")["content"], "\r\nmine: <b>\r\n");
+}
+
+/// Starts on the page of `shop.yml`.
+fn edit_a_description_with_a_conflict(browser: &mut Browser, node: &Rollcall) {
+    browser.click("Edit…");
+    browser.fill("Description", "mine");
+    browser.click("Review changes");
+    browser.wait_for(".reviewed ins", "mine");
+    let theirs = json!({"content": stored(node, "shop.yml")["content"], "description": "theirs"});
+    call(node, "POST", "config/set?dataId=shop.yml", &theirs);
+    browser.click("Publish");
+    browser.wait_for("[role=alert]", "Since you began, someone else has changed the description");
+    assert_eq!(stored(node, "shop.yml")["description"], "theirs");
+    browser.screenshot("config-description-conflict");
+    browser.click("Publish anyway");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(stored(node, "shop.yml")["description"], "mine");
 }
 
 #[test]
@@ -338,6 +356,86 @@ fn restore_a_deleted_entry_and_see_its_listener(browser: &mut Browser, node: &Ro
     browser.click("Listeners");
     browser.wait_for("#listeners", "gRPC");
     browser.screenshot("config-listeners");
+}
+
+#[test]
+fn a_browser_starts_compares_widens_promotes_and_stops_gray_releases() {
+    let mut browser = Browser::start();
+    let node = Rollcall::with(Options::cores(1).with_nacos().set("admin.token", TOKEN));
+    set_shop(&node, "port: 80\n");
+    let mut clients = [("10.0.0.1", ""), ("10.0.0.2", "canary"), ("10.0.0.3", "")]
+        .map(|(address, tag)| config_store::gray_listener(&node, "shop.yml", address, tag));
+    let mut assert_ports = |ports: [u16; 3]| {
+        let name = config_store::name("shop.yml");
+        let read =
+            clients.each_mut().map(|it| it.call("ConfigQueryRequest", &name)["content"].take());
+        assert_eq!(read, ports.map(|port| format!("port: {port}\n")));
+    };
+    browser.open(&format!("http://{}/console/config?dataId=shop.yml", node.addresses.meta));
+    browser.click("Sign in");
+    browser.fill("Secret", TOKEN);
+    browser.click("Sign in");
+
+    start_gray_release(&mut browser, "beta", ("Addresses", "10.0.0.9"), "port: 81");
+    browser.wait_for("[role=alert]", "the beta matches nobody");
+    browser.screenshot("gray-unmatched");
+    assert_ports([80, 80, 80]);
+    browser.fill("Further addresses", "10.0.0.1");
+    browser.click("Widen");
+    browser.wait_for("dd", "1 of 3");
+    browser.wait_for("p.description", "10.0.0.9, 10.0.0.1");
+    browser.screenshot("gray-widened");
+    browser.click("shop.yml");
+    start_gray_release(&mut browser, "tag_canary", ("Tag", "canary"), "port: 82");
+    assert_ports([81, 82, 80]);
+
+    browser.click("Listeners");
+    for (address, version) in
+        [("10.0.0.1", "beta"), ("10.0.0.2", "tag_canary"), ("10.0.0.3", "ordinary")]
+    {
+        browser.wait_for(&format!("#listeners tr:has-text('{address}')"), version);
+    }
+    browser.screenshot("gray-listeners");
+    browser.click("shop.yml");
+    browser.wait_for("h2", "Ordinary content");
+    browser.screenshot("gray-entry");
+
+    end_gray_release(&mut browser, "beta", "Promote");
+    assert_ports([81, 82, 81]);
+    end_gray_release(&mut browser, "tag_canary", "Stop");
+    assert_ports([81, 81, 81]);
+    assert_eq!(browser.count("h2", "Gray releases"), 0);
+    assert_eq!(stored(&node, "shop.yml")["description"], "\ntwo\r\nlines");
+    browser.screenshot("gray-history");
+    assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+/// Starts on the page of `shop.yml`, and ends on that of the gray version. `rule` is a field and its value.
+fn start_gray_release(browser: &mut Browser, name: &str, rule: (&str, &str), line: &str) {
+    let compare = |browser: &mut Browser| {
+        browser.wait_for(".diff del", "port: 80");
+        browser.wait_for(".diff ins", line);
+    };
+    browser.click("Gray release…");
+    browser.wait_for("h1", "Start gray release");
+    browser.fill(rule.0, rule.1);
+    browser.fill("Content", &format!("{line}\n"));
+    browser.click("Review changes");
+    compare(browser);
+    browser.screenshot(&format!("gray-start-{name}"));
+    browser.click("Publish");
+    browser.wait_for("h1", &format!("Gray release {name}"));
+    compare(browser);
+}
+
+/// Starts and ends on the page of `shop.yml`.
+fn end_gray_release(browser: &mut Browser, name: &str, action: &str) {
+    browser.click(name);
+    browser.click(&format!("{action}…"));
+    browser.wait_for("h1", &format!("{action} {name}?"));
+    browser.screenshot(&format!("gray-{}", action.to_lowercase()));
+    browser.click(action);
+    browser.wait_for("[role=status]", "Done.");
 }
 
 fn call(node: &Rollcall, method: &str, path: &str, body: &Value) -> Value {

@@ -6,6 +6,7 @@ mod console;
 mod console_lists;
 mod data;
 mod discovery;
+mod editor;
 mod health;
 mod meta;
 mod nacos;
