@@ -97,7 +97,7 @@ pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
     let given = given.trim();
     let is_alias = given != DEFAULT_NAMESPACE
         && DEFAULT_ALIASES.iter().any(|it| it.eq_ignore_ascii_case(given));
-    if given.is_empty() || is_alias && store.count_in(given) == 0 {
+    if given.is_empty() || is_alias && !store.has_namespace(given) {
         DEFAULT_NAMESPACE
     } else {
         given

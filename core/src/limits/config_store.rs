@@ -96,7 +96,7 @@ pub const CONFIG_HISTORY_READS_MAX: usize = 64;
 pub const CONFIG_HISTORY_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// How many of an entry's latest versions are deleted only after the earlier versions of all entries.
 pub const CONFIG_LATEST_VERSIONS: usize = 10;
-/// Those versions may take this fraction of the history. The very last one may take half of it.
+/// Those versions may take one part in this many of the history. The very last one may take half of it.
 pub const CONFIG_LATEST_VERSIONS_SHARE: u64 = 16;
 /// Maximum number of gaps in its history for which a node asks one peer in vain, in one round.
 pub const CONFIG_HISTORY_MISSES_MAX: usize = 64;

@@ -74,7 +74,7 @@ pub struct ListenerList {
     pub count: usize,
     /// Up to [`limits::CONSOLE_REGISTRATIONS_MAX`] of them.
     pub listeners: Vec<ListenerRow>,
-    /// Covers all of them.
+    /// Counts all listeners, also those that are not in the list.
     #[serde(default)]
     pub gray: GrayListeners,
 }

@@ -82,7 +82,7 @@ pub(super) fn find(node: &dyn AdminNode, key: &ConfigKey) -> Result<Arc<ConfigEn
     entry.ok_or_else(|| no_such_entry(key))
 }
 
-/// The ordinary version of an entry, or else the gray version with this name. It checks no permission.
+/// The gray version with this name, or the ordinary version for an empty name. It checks no permission.
 pub(super) fn find_version(
     node: &dyn AdminNode,
     key: &ConfigKey,

@@ -280,11 +280,10 @@ impl grpc::GrpcService for Nacos {
                     connection: Some(self.gateway.table().name_of(connection.id()).into()),
                 };
                 connection.client_info.replace(client_info);
-                connection.gray.replace(GrayClient::new(
-                    connection.peer.ip(),
-                    &client_ip,
-                    &gray_tag,
-                ));
+                self.gateway.set_gray_client(
+                    connection,
+                    GrayClient::new(connection.peer.ip(), &client_ip, &gray_tag),
+                );
                 self.gateway.update_untimed(|table| table.set_app(connection.id(), &app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);

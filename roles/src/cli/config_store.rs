@@ -146,13 +146,18 @@ fn request(
     }
 }
 
-/// Stores the ordinary version of an entry, or else the gray version with this rule.
+/// Stores the gray version with this rule, or the ordinary version if there is no rule.
 fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Result<Output, Error> {
     let key = args.entry.key()?;
     let kind = args.kind.as_deref().map(record::known_kind).transpose().map_err(Error::input)?;
     let content = content(args).map_err(Error::input)?;
     if content.trim_ascii().is_empty() {
-        let why = "the content is empty; to remove an entry, use `rollcall config delete`";
+        let why = match rule {
+            Some(_) => {
+                "the content is empty; to end a gray release, use `rollcall config gray stop`"
+            }
+            None => "the content is empty; to remove an entry, use `rollcall config delete`",
+        };
         return Err(Error::input(why.to_owned()));
     }
     if content.starts_with(BYTE_ORDER_MARK) {

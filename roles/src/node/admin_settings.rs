@@ -185,10 +185,10 @@ impl AdminSettings {
         self.cores.broadcast(|| {
             ToCore::Replace(Box::new(state.clone().with_configs(ConfigStore::default())))
         });
-        let former = self.state.replace(state).configs().cursor();
+        self.state.replace(state);
         self.send_configs(None, |_, _| false);
         self.unsaved.replace(None);
-        self.history.on_replaced(former.map_or(0, |it| self.state().shared_history(it.history)));
+        self.history.on_replaced(&self.state());
         self.keys_version.update(|version| version + 1);
     }
 

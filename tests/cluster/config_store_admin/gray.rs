@@ -6,7 +6,7 @@ use super::Operator;
 use super::history::column;
 
 const ENTRY: &str = "public/DEFAULT_GROUP/a";
-const NOBODY: &str = r#"the beta matches nobody: no listener declares the beta address "10.0.0.9""#;
+const NOBODY: &str = r#"the beta matches nobody: no listener has the address "10.0.0.9""#;
 
 /// The first two cells of each row of a table.
 fn rows(table: &str) -> Vec<String> {
@@ -95,7 +95,7 @@ fn assert_versions_are_shown(operator: Operator<'_>) {
 fn roll_back_to_before_the_promotion(operator: Operator<'_>) {
     let run = |line: &str| operator.succeeds(&format!("config {line}"), b"");
     assert_eq!(column(operator, "a", "gray"), "tag_canary,,beta,,tag_canary,beta,beta,");
-    let actions = "delete,update,delete,update,create,update,create,create";
+    let actions = "stop,update,stop,update,create,update,create,create";
     assert_eq!(column(operator, "a", "action"), actions);
     assert!(run("history a").contains(&format!("{ENTRY} (gray version beta)")));
     let widening = run("diff a 3 --change");

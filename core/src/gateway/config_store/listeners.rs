@@ -272,8 +272,6 @@ impl ConfigListeners {
         }
         self.check_room(id, request)?;
         let listener = self.listeners.entry(id).or_insert_with(|| Listener::new(request));
-        // A request can precede the setup of its connection.
-        listener.client.clone_from(&request.client);
         for requested in &request.listens {
             let mut key = requested.key.clone();
             let entry = self.topics.entry(key.key);
@@ -413,6 +411,24 @@ impl ConfigListeners {
         }
         if listener.check_permissions(guard) {
             self.ready.insert(id);
+        }
+    }
+
+    /// Changes what the gray rules see of a client, because a request can overtake the setup of its connection.
+    pub fn set_client(&mut self, id: ListenerId, client: &GrayClient) {
+        let Some(listener) = self.listeners.get_mut(&id).filter(|it| it.client != *client) else {
+            return;
+        };
+        let former = std::mem::replace(&mut listener.client, client.clone());
+        let differs =
+            |topic: &Topic| md5_for(&former, &topic.versions) != md5_for(client, &topic.versions);
+        let keys =
+            listener.listens.keys().filter(|it| self.topics.get(&it.key).is_some_and(differs));
+        for key in keys.cloned().collect::<Vec<_>>() {
+            listener.settle(&key);
+            if listener.on_change(key) {
+                self.ready.insert(id);
+            }
         }
     }
 

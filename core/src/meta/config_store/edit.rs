@@ -6,7 +6,8 @@ use super::command::{ConfigCommand, ConfigCondition, GrayChange};
 use super::entry::{ConfigEntry, EntryLayout, KeptAttributes};
 use super::entry_set::EntrySet;
 use super::key::ConfigKey;
-use super::refusal::ConfigRefusal;
+use super::refusal::{ConfigPart, ConfigRefusal};
+use super::support::NodeSupport;
 use crate::limits;
 
 /// What a command is applied with.
@@ -81,6 +82,8 @@ impl EditRules {
                 let beta = gray.gray().filter(|it| it.beta_addresses().is_some());
                 let rule = beta.ok_or(ConfigRefusal::Conflict)?.widened(addresses)?;
                 let widened = Arc::unwrap_or_clone(gray).with_gray(Some(rule));
+                // A restore must be able to write it in one command.
+                ConfigPart::Command.check(widened.encoded_bytes_max())?;
                 self.put(set, &Arc::new(widened)).map(Vec::from_iter)
             }
             GrayChange::Promote { replaced, at_ms } => {
@@ -151,8 +154,7 @@ fn check_room_for_new(set: &EntrySet, entry: &ConfigEntry) -> Result<(), ConfigR
     }
     // A recovery can lose the command that has prepared the store.
     if set.layout != EntryLayout::Record {
-        let nodes = "the cluster has not confirmed that yet, retry".to_owned();
-        return Err(ConfigRefusal::GrayNotSupported { nodes });
+        return Err(NodeSupport::unconfirmed());
     }
     let limit = limits::CONFIG_GRAY_VERSIONS_MAX;
     if set.gray.all_of(entry.key()).count() >= limit {

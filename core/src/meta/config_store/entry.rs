@@ -260,6 +260,10 @@ impl ConfigEntry {
     pub(super) fn succeed(self: &mut Arc<Self>, previous: &Self, kept: KeptAttributes) {
         let (entry, previous) = (&mut Arc::make_mut(self).record, &previous.record);
         entry.created_ms = previous.created_ms;
+        // The time of a gray version is that of its content, which shows whether the ordinary one is newer.
+        if entry.gray.is_some() && entry.md5 == previous.md5 {
+            entry.modified_ms = previous.modified_ms;
+        }
         let (own, former) = (&mut entry.attributes, &previous.attributes);
         for (is_kept, attribute, value) in [
             (kept.kind, &mut own.kind, &former.kind),

@@ -1,4 +1,4 @@
-//! All entries and their gray versions.
+//! All entries and their gray versions, and a client's choice among them.
 //!
 //! Gray versions have their own map, so lists and searches never see them, and a read pays almost
 //! nothing for them.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::entry::{ConfigEntry, EntryLayout};
 use super::entry_map::{EntryMap, Position, Totals};
+use super::gray::GrayClient;
 use super::key::ConfigKey;
 
 #[derive(Clone, Default)]
@@ -68,5 +69,18 @@ impl EntrySet {
 
     fn map_of(&mut self, entry: &ConfigEntry) -> &mut EntryMap {
         if entry.gray().is_some() { &mut self.gray } else { &mut self.ordinary }
+    }
+}
+
+impl GrayClient {
+    /// Chooses this client's version of an entry: the beta, else that of its tag, else the ordinary
+    /// one. `versions` has them in that order.
+    ///
+    /// Reads and listeners must all use this choice, or an SDK loops between a notification and a read.
+    pub fn choose<'a>(
+        &self,
+        versions: impl IntoIterator<Item = &'a Arc<ConfigEntry>>,
+    ) -> Option<&'a Arc<ConfigEntry>> {
+        versions.into_iter().find(|it| it.gray().is_none_or(|rule| rule.matches(self)))
     }
 }

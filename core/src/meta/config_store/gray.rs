@@ -4,11 +4,9 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::ConfigEntry;
 use super::refusal::{ConfigPart, ConfigRefusal};
 use crate::limits;
 use crate::model::names::Name;
@@ -19,6 +17,9 @@ pub const BETA: &str = "beta";
 const TAG_PREFIX: &str = "tag_";
 /// What a tag may have besides letters and digits.
 const TAG_SYMBOLS: &str = "_-.:";
+
+/// The memory of a parsed address. It decides whether a write fits, so all builds must agree on it.
+const ADDRESS_BYTES: usize = 48;
 
 /// Selects the clients of a gray version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +78,7 @@ impl GrayRule {
         is_valid.then(|| EncodedRule::Tag(tag.into()).into()).ok_or(InvalidTag)
     }
 
-    /// The name that a text means: `beta` and `tag_T` mean themselves, and any other text is a tag.
+    /// Parses the name of a gray version, which is `beta` or `tag_T`. Any other text is taken as the tag T.
     pub fn name_of(text: &str) -> Result<Name, InvalidTag> {
         match text {
             BETA => Ok(BETA.into()),
@@ -115,14 +116,14 @@ impl GrayRule {
 
     /// The memory that the rule takes, which exceeds its encoded size.
     pub(super) fn bytes(&self) -> usize {
-        self.name.len() + 2 * self.expression.len() + 2 * size_of_val(&*self.addresses)
+        self.name.len() + 2 * self.expression.len() + ADDRESS_BYTES * self.addresses.len()
     }
 
     fn lists(&self, address: &ClientAddress) -> bool {
         self.addresses.binary_search(address).is_ok()
     }
 
-    fn matches(&self, client: &GrayClient) -> bool {
+    pub(super) fn matches(&self, client: &GrayClient) -> bool {
         self.selected_tag().map_or_else(|| self.lists(&client.address), |tag| client.tag == tag)
     }
 }
@@ -183,16 +184,5 @@ impl GrayClient {
             address: if is_declared { ClientAddress::parse(address) } else { peer.into() },
             tag: if is_tag { tag.into() } else { Name::new() },
         }
-    }
-
-    /// Chooses this client's version of an entry: the beta, else that of its tag, else the ordinary
-    /// one. `versions` has them in that order.
-    ///
-    /// Reads and listeners must all use this choice, or an SDK loops between a notification and a read.
-    pub fn choose<'a>(
-        &self,
-        versions: impl IntoIterator<Item = &'a Arc<ConfigEntry>>,
-    ) -> Option<&'a Arc<ConfigEntry>> {
-        versions.into_iter().find(|it| it.gray().is_none_or(|rule| rule.matches(self)))
     }
 }

@@ -83,7 +83,7 @@ impl ConfigStore {
         self.entries.layout
     }
 
-    /// Sets that, after the entries were decoded.
+    /// Sets how written entries are encoded, after the entries were decoded.
     #[must_use]
     pub fn with_layout(mut self, layout: EntryLayout) -> Self {
         self.entries.layout = layout;
@@ -122,6 +122,14 @@ impl ConfigStore {
     pub fn count_in(&self, namespace: &str) -> usize {
         let (start, end) = self.range_of(namespace);
         self.entries.ordinary.count_between(start, end)
+    }
+
+    /// Whether a namespace has an entry or a gray version.
+    pub fn has_namespace(&self, namespace: &str) -> bool {
+        [&self.entries.ordinary, &self.entries.gray].into_iter().any(|map| {
+            let first = map.at(map.seek(|key| key.namespace() < namespace));
+            first.is_some_and(|it| it.key().namespace() == namespace)
+        })
     }
 
     /// Iterates over the namespaces that have entries, in order, with the number of those.

@@ -35,6 +35,12 @@ impl NodeSupport {
         Err(ConfigRefusal::GrayNotSupported { nodes: lacking.join("; ") })
     }
 
+    /// The refusal of a write that arrives before the cluster has been prepared for it.
+    pub fn unconfirmed() -> ConfigRefusal {
+        let nodes = "the releases of the nodes have not been checked yet; retry".to_owned();
+        ConfigRefusal::GrayNotSupported { nodes }
+    }
+
     fn obstacle(self) -> Option<String> {
         let label = self.label;
         match self.protocol {

@@ -159,11 +159,11 @@ fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 /// Whether `whole` has all the settings of `part`, with the same values.
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
     let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
-    let mut entries = part.configs().iter();
+    let mut entries = part.configs().iter_with_gray();
     values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
         && entries.all(|entry| {
-            let other = whole.configs().get(entry.key());
-            other.is_some_and(|it| it.md5() == entry.md5())
+            let other = whole.configs().find(entry.id());
+            other.is_some_and(|it| it.md5() == entry.md5() && it.gray() == entry.gray())
         })
         && lacking(part, whole)
             .iter()

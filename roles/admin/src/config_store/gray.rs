@@ -108,7 +108,7 @@ fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners)
     };
     let scope = if listeners == 0 { "the beta matches nobody: " } else { "" };
     (listeners == 0 || !idle.is_empty())
-        .then(|| format!("{scope}no listener declares the beta address {}{more}", named.join(", ")))
+        .then(|| format!("{scope}no listener has the address {}{more}", named.join(", ")))
 }
 
 /// A warning if a promotion would undo a later change of the ordinary version.

@@ -100,7 +100,9 @@ impl Rollback {
             data_key: false,
         };
         let entry = ConfigEntry::clone(&target.entry);
-        let entry = Arc::new(entry.with_times(target.entry.created_ms(), node.wall_ms()));
+        // The time of a gray version tells a promotion whether the ordinary content is newer.
+        let modified_ms = if gray_name.is_empty() { node.wall_ms() } else { entry.modified_ms() };
+        let entry = Arc::new(entry.with_times(target.entry.created_ms(), modified_ms));
         let changed = editor.commit(ConfigCommand::Put { entry, expected }, kept, &why).await?;
         Ok((target, changed > 0))
     }

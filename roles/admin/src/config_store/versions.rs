@@ -5,7 +5,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
-    ConfigKey, ConfigVersion, VersionPage, VersionQuery, VersionSummary,
+    ConfigKey, ConfigVersion, EntrySummary, VersionPage, VersionQuery, VersionSummary,
 };
 
 use super::search::ConfigSearch;
@@ -99,7 +99,8 @@ impl<'a> VersionSearch<'a> {
 /// What a version did to its entry.
 pub(crate) fn action(version: &VersionSummary) -> &'static str {
     match (&version.before, &version.after) {
-        (_, None) => "delete",
+        (_, None) if version.gray_name.is_empty() => "delete",
+        (_, None) => "stop",
         (None, _) => "create",
         _ => "update",
     }
@@ -131,8 +132,9 @@ pub(crate) async fn load(
         );
         ApiError::NoSuchItem { why }
     };
+    let end = last_id(node);
     let summary = match id {
-        Some(id) => newest(node, key, id, false).await?.versions.pop().filter(|it| it.id == id),
+        Some(id) => newest(node, key, id, false).await?.versions.into_iter().find(|it| it.id == id),
         None => last_change(node, key).await?,
     };
     let summary = summary.ok_or_else(missing)?;
@@ -145,6 +147,14 @@ pub(crate) async fn load(
     }
     let version = node.config_version(summary.id).await?;
     let version = version.filter(|it| it.key == *key).ok_or_else(missing)?;
+    // Among the versions that it has deleted, a node does not notice those that it has missed.
+    let current = node.meta().configs().find((key, version.gray_name())).map(|it| it.modified_ms());
+    if id.is_none()
+        && last_id(node) == end
+        && current != version.after.as_ref().map(|it| it.modified_ms())
+    {
+        return Err(may_lack_last(key));
+    }
     Ok(LoadedVersion { version, permit })
 }
 
@@ -154,21 +164,36 @@ async fn last_change(
     key: &ConfigKey,
 ) -> Result<Option<VersionSummary>, ApiError> {
     let (end, store) = (last_id(node), node.meta().configs().clone());
-    let mut page = newest(node, key, end, true).await?;
-    let Some(last) = page.versions.pop() else {
-        return Ok(None);
+    let page = newest(node, key, end, true).await?;
+    let last = match page.versions.as_slice() {
+        [] => return Ok(None),
+        [stop, publish] if is_promotion(publish, stop) => publish,
+        [last, ..] => last,
     };
     let current = store.find((key, &last.gray_name));
-    if !page.may_lack_later
-        && last.after.as_ref().map(|it| it.md5.as_str()) == current.map(|it| it.md5())
-    {
-        return Ok(Some(last));
+    if !page.may_lack_later && md5_of(&last.after) == current.map(|it| it.md5()) {
+        return Ok(Some(last.clone()));
     }
-    let why = format!("this node's history may lack the last change of {key}; name a version");
-    Err(ApiError::Unavailable { why })
+    Err(may_lack_last(key))
 }
 
-/// The page with the newest version of an entry up to the id `end`.
+fn may_lack_last(key: &ConfigKey) -> ApiError {
+    let why = format!("this node's history may lack the last change of {key}; name a version");
+    ApiError::Unavailable { why }
+}
+
+/// Whether two changes are how Nacos promotes a gray version: it publishes the content, and then stops the version.
+fn is_promotion(publish: &VersionSummary, stop: &VersionSummary) -> bool {
+    action(stop) == "stop"
+        && publish.gray_name.is_empty()
+        && md5_of(&publish.after) == md5_of(&stop.before)
+}
+
+fn md5_of(side: &Option<EntrySummary>) -> Option<&str> {
+    side.as_ref().map(|it| it.md5.as_str())
+}
+
+/// The page with the two newest versions of an entry up to the id `end`.
 async fn newest(
     node: &dyn AdminNode,
     key: &ConfigKey,
@@ -176,5 +201,5 @@ async fn newest(
     checks_gaps: bool,
 ) -> Result<VersionPage, ApiError> {
     let (key, below) = (Some(key.clone()), end.checked_add(1));
-    Ok(node.config_versions(VersionQuery { key, below, skip: 0, limit: 1, checks_gaps }).await?)
+    Ok(node.config_versions(VersionQuery { key, below, skip: 0, limit: 2, checks_gaps }).await?)
 }

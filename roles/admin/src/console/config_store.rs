@@ -173,7 +173,7 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
         p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
-        @if gray_count > 0 { p.notice role="alert" { "This also stops the entry's gray releases: " (gray_count) "." } }
+        @if gray_count > 0 { p.notice role="alert" { "This also stops " (gray_count) @if gray_count == 1 { " gray release." } @else { " gray releases." } } }
         p { "Listeners are notified at once. " @if has_history {
             "You can restore the entry as long as the history keeps it."
         } @else { "The history is not being recorded yet, so you may be unable to undo this." } }

@@ -124,7 +124,7 @@ impl Gateway {
         Ok(key)
     }
 
-    /// Returns the ordinary version of an entry, or else the gray version with this name.
+    /// Returns the gray version with this name. An empty name means the ordinary version.
     pub(crate) fn find_config(
         &self,
         grant: &ConfigGrant,

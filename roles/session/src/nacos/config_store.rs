@@ -166,7 +166,7 @@ fn select(routed: Op, request: &RoutedRequest<'_>) -> Op {
     match variant.map_or(routed, |(.., operation)| operation) {
         // Ignoring the name would act on the ordinary content.
         Op::Publish | Op::Remove if !parameters::text(request, "grayName").is_empty() => {
-            Op::Unsupported("the parameter grayName in place of betaIps or tag")
+            Op::Unsupported("the parameter grayName")
         }
         operation => operation,
     }

@@ -245,7 +245,7 @@ pub(super) fn diff_gray(
     Ok(differences(&fetch_current(client, key, "")?, &gray))
 }
 
-/// The ordinary version, or else the gray version with this name.
+/// The gray version with this name. An empty name means the ordinary version.
 fn fetch_current(
     client: &CommandClient,
     key: &ConfigKey,

@@ -34,7 +34,7 @@ pub(super) fn audit(
         }
         ConfigCommand::Gray { key, name, change, .. } => {
             let action = match change {
-                GrayChange::Stop => "delete",
+                GrayChange::Stop => "stop",
                 GrayChange::Widen { .. } => "widen",
                 GrayChange::Promote { .. } => "promote",
             };

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_channel::oneshot;
 use rollcall_base::config::Config;
 use rollcall_core::limits;
+use rollcall_core::meta::MetaState;
 use rollcall_core::meta::config_store::{ConfigVersion, HistoryCursor};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
@@ -24,6 +25,8 @@ pub(crate) struct ConfigHistory {
     bytes_max: u64,
     unsaved: RefCell<VecDeque<ConfigVersion>>,
     unsaved_bytes: Cell<usize>,
+    /// The number of the history that the unsaved versions belong to.
+    unsaved_history: Cell<u64>,
     /// The end of the saved history, while the node applies its Raft log again after a restart.
     replayed_until: Cell<Option<HistoryCursor>>,
     may_have_gaps: Cell<bool>,
@@ -45,6 +48,7 @@ impl ConfigHistory {
             bytes_max: config.nacos.config_history_bytes_max,
             unsaved: RefCell::default(),
             unsaved_bytes: Cell::default(),
+            unsaved_history: Cell::default(),
             replayed_until: Cell::new(saved),
             may_have_gaps: Cell::default(),
             jobs: Rc::default(),
@@ -64,6 +68,9 @@ impl ConfigHistory {
         let saved = self.replayed_until.get();
         if saved.is_some_and(|it| it.history == cursor.history && it.last_id >= cursor.last_id) {
             return;
+        }
+        if self.unsaved_history.replace(cursor.history) != cursor.history {
+            self.take_unsaved();
         }
         let size = |it: &ConfigVersion| {
             size_of::<ConfigVersion>() + it.before.as_ref().map_or(0, |it| it.memory_bytes())
@@ -91,10 +98,12 @@ impl ConfigHistory {
         self.unsaved.take().into()
     }
 
-    /// The settings were replaced as a whole, which skips commands. A recovery may have undone the
-    /// versions above `shared_id`.
-    pub(super) fn on_replaced(&self, shared_id: u64) {
+    /// The settings were replaced as a whole, which skips commands. A recovery may have undone
+    /// versions that are not saved yet.
+    pub(super) fn on_replaced(&self, settings: &MetaState) {
+        let shared_id = settings.shared_history(self.unsaved_history.get());
         self.unsaved.borrow_mut().retain(|it| it.id <= shared_id);
+        self.unsaved_history.set(settings.configs().cursor().map_or(0, |it| it.history));
         self.replayed_until.set(None);
         self.suspect_gaps();
     }

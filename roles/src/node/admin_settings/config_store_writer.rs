@@ -119,8 +119,8 @@ impl AdminSettings {
         })
     }
 
-    /// Prepares the store for its first gray version, which ends the support of release 0.5.0. Returns
-    /// the result of a write that has no effect, and so must not do that.
+    /// Prepares the store for its first gray version, which ends the support of release 0.5.0. If the
+    /// write would change nothing, the store stays as it is, and the write's result is returned.
     async fn prepare_gray(
         &self,
         write: &ConfigWrite,

@@ -2,6 +2,7 @@
 //!
 //! Such a node blocks the first gray version. After that, such a node gets no link.
 
+use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::config_store::{ConfigRefusal, NodeSupport};
 
@@ -15,10 +16,15 @@ impl ClusterMember {
         command: &ClusterCommand,
     ) -> Result<(), ConfigRefusal> {
         match command {
-            ClusterCommand::Admin(it) if self.state().settings().excludes_releases_with(it) => {
+            ClusterCommand::Admin(it) if !self.state().settings().excludes_releases_with(it) => {
+                Ok(())
+            }
+            ClusterCommand::Admin(MetaCommand::UseRecords(_)) => {
                 let links = self.local.link_table().links();
                 NodeSupport::check_gray(links.iter().map(|it| NodeSupport::of(&it.hello.identity)))
             }
+            // The leader could not check a command that it gets in pieces.
+            ClusterCommand::Admin(_) => Err(NodeSupport::unconfirmed()),
             _ => Ok(()),
         }
     }

@@ -1,6 +1,7 @@
 //! What nodes exchange about configuration entries outside the log: the versions that a node has
 //! missed, and how much memory each has for the entries.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
@@ -65,28 +66,37 @@ impl ClusterMember {
     /// Fetches missing versions after this node has skipped commands, or has gained a peer.
     pub(super) async fn fill_history_gaps(self: Rc<Self>) {
         let mut peers = Vec::new();
+        // For each peer, the id below which the last round has not asked.
+        let mut unasked = BTreeMap::new();
         while let Some(settings) = self.node.settings.upgrade() {
             if std::mem::replace(&mut peers, self.links.nodes()) != peers {
                 settings.history.suspect_gaps();
             }
             let is_upgraded = settings.state().is_upgraded();
             if is_upgraded && settings.history.take_suspicion() {
+                unasked.retain(|peer, _| peers.contains(peer));
                 for &peer in &peers {
                     // The next sweep repeats what fails.
-                    let _ = self.fetch_missing(&settings, peer).await;
+                    let mut stopped_at = self.fetch_missing(&settings, peer, u64::MAX).await;
+                    if let Some((newer, older)) = stopped_at.zip(unasked.remove(&peer)) {
+                        stopped_at = self.fetch_missing(&settings, peer, newer.min(older)).await;
+                    }
+                    unasked.extend(stopped_at.map(|id| (peer, id)));
                 }
             }
             rt::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Fetches the missing versions that `peer` has, newest first.
+    /// Fetches the missing versions below an id that `peer` has, newest first. Returns the id at which it
+    /// has stopped, if the peer lacks too many.
     async fn fetch_missing(
         self: &Rc<Self>,
         settings: &Rc<AdminSettings>,
         peer: NodeId,
-    ) -> Option<()> {
-        let (mut below, mut misses) = (u64::MAX, 0);
+        mut below: u64,
+    ) -> Option<u64> {
+        let mut misses = 0;
         // A peer has deleted many versions between those that it keeps.
         while misses < limits::CONFIG_HISTORY_MISSES_MAX {
             let gap = move |it: &HistoryReader| Ok(it.gap(below)?.map(|ids| (it.history(), ids)));
@@ -106,7 +116,7 @@ impl ClusterMember {
                 settings.history.amend(history, stored).await.ok()?;
             }
         }
-        Some(())
+        Some(below)
     }
 
     /// The bytes of the next few versions. Empty if the peer has none of those that are requested.

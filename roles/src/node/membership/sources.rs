@@ -221,13 +221,15 @@ impl ClusterMember {
         };
         // Bounded by the sources' limits of pending proposals.
         self.sources.pending.borrow_mut().insert(proposal, pending);
+        let support = self.check_config_support(&command);
         if let ClusterCommand::Admin(command) = &command
+            && support.is_ok()
             && self.state().settings().is_upgraded()
             && command.is_large()
         {
             return rt::spawn(Rc::clone(self).upload(source, proposal, command.clone()));
         }
-        let outcome = match self.check_config_support(&command) {
+        let outcome = match support {
             Ok(()) if self.sources.submit(source, proposal, command) => return,
             Ok(()) => Err(NotCommitted::Busy),
             Err(refusal) => Ok(Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))),

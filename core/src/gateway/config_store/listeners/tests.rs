@@ -415,3 +415,25 @@ fn only_the_listeners_whose_version_differs_are_notified_of_a_gray_release() {
         );
     }
 }
+
+#[test]
+fn a_client_that_declares_its_address_after_it_listens_is_notified_of_its_beta() {
+    let mut world = World::default();
+    world
+        .state
+        .apply(MetaCommand::UseRecords(HistoryCursor { history: 1, last_id: 0 }))
+        .expect("records");
+    let key = key_of(&name("a", "")).expect("a valid name");
+    let entry = ConfigEntry::new(key, "new".into(), Default::default(), 1).expect("an entry");
+    let entry = Arc::new(entry.with_gray(GrayRule::beta("10.0.0.1").ok()));
+    world
+        .state
+        .apply(MetaCommand::Config(ConfigCommand::Put { entry, expected: ConfigCondition::Any }))
+        .expect("room");
+    assert_eq!(world.listen(CLIENT, &[absent("a", "")]), Ok(Vec::new()));
+
+    for (address, notified) in [("10.0.0.2", 0), ("10.0.0.1", 1)] {
+        world.table.set_client(CLIENT, &client(address));
+        assert_eq!(world.deliver().len(), notified);
+    }
+}

@@ -84,6 +84,21 @@ fn a_promotion_is_one_write_that_keeps_the_attributes_and_ends_with_the_ordinary
 }
 
 #[test]
+fn the_time_of_a_gray_version_changes_only_with_its_content() {
+    let mut store = store_with(&[beta("10.0.0.1", "b")]);
+
+    for (content, expected) in [("b", 1), ("c", 5)] {
+        let entry = Arc::unwrap_or_clone(entry_at(key("a"), content.into(), 5));
+        let entry = Arc::new(entry.with_gray(GrayRule::beta("10.0.0.2").ok()));
+        assert_eq!(
+            store.apply(&ConfigCommand::Put { entry, expected: ConfigCondition::Any }),
+            Ok(1)
+        );
+        assert_eq!(store.find((&key("a"), BETA)).map(|it| it.modified_ms()), Some(expected));
+    }
+}
+
+#[test]
 fn gray_versions_are_limited_like_entries_and_in_number() {
     let tags: Vec<_> = (0..10).map(|it| tagged(&it.to_string(), "t")).collect();
     let mut store = store_with(&tags);

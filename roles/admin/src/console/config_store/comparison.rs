@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 use maud::{Markup, html};
-use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
 use rollcall_io::executor::rt;
 
 use self::differences::differences;
@@ -52,6 +53,8 @@ fn render(old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Comparison {
         record::is_encrypted_name(it.key().data_id()) && it.data_key().is_empty()
     };
     let mut warnings = Vec::from_iter(new.and_then(syntax::warning));
+    warnings
+        .extend(new.and_then(|it| size_warning(it.content())).map(|it| format!("Warning: {it}.")));
     if new.is_some_and(is_plain) {
         warnings.push(
             "Rollcall does not encrypt: this content is stored as shown, without a data key."
@@ -65,6 +68,7 @@ fn render(old: Option<&ConfigEntry>, new: Option<&ConfigEntry>) -> Comparison {
         ("Description", both(ConfigEntry::description)),
         ("Tags", both(ConfigEntry::tags)),
         ("Data key", both(ConfigEntry::data_key)),
+        ("Addresses", both(|it| it.gray().and_then(GrayRule::beta_addresses).unwrap_or_default())),
     ];
     let [old, new] = both(|it| it.content());
     let markup = html! {

@@ -104,6 +104,7 @@ impl HistoryWriter<'_> {
     /// Marks the versions of an entry that are not among its latest, after one was added.
     fn mark_surplus(&mut self, key: &[u8], added: u64) -> Result<(), redb::Error> {
         let (bytes_max, mut bytes) = (self.retention.bytes_max, 0);
+        let mut has_ordinary = false;
         for (later, indexed) in self.index.range((key, 0)..=(key, u64::MAX))?.rev().enumerate() {
             let id = indexed?.0.value().1;
             if self.surplus.get(id)?.is_some() {
@@ -113,9 +114,18 @@ impl HistoryWriter<'_> {
                 }
                 break;
             }
-            bytes += row_of(self.summaries.get(id)?.ok_or_else(damaged)?.value())?.bytes;
-            let share = if later == 0 { 2 } else { limits::CONFIG_LATEST_VERSIONS_SHARE };
-            if later >= limits::CONFIG_LATEST_VERSIONS || bytes > bytes_max / share {
+            let row = row_of(self.summaries.get(id)?.ok_or_else(damaged)?.value())?;
+            bytes += row.bytes;
+            // Changes of gray versions must not displace the last change of the ordinary content.
+            let is_last_ordinary =
+                row.summary.gray_name.is_empty() && !std::mem::replace(&mut has_ordinary, true);
+            let is_kept = if later == 0 || is_last_ordinary {
+                row.bytes <= bytes_max / 2
+            } else {
+                later < limits::CONFIG_LATEST_VERSIONS
+                    && bytes <= bytes_max / limits::CONFIG_LATEST_VERSIONS_SHARE
+            };
+            if !is_kept {
                 self.surplus.insert(id, ())?;
             }
         }

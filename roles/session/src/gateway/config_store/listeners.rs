@@ -198,7 +198,19 @@ impl Gateway {
         if answers::notifies_before_move(connection.sdk.get()) {
             self.table().refuse_if_sent_away(connection.id())?;
         }
-        self.listen(ListenerId::Stream(connection.id()), request)
+        let id = ListenerId::Stream(connection.id());
+        self.listen(id, request)?;
+        // The setup may have arrived while the request waited.
+        self.update_listeners(|table| table.set_client(id, &connection.gray.borrow()));
+        Ok(())
+    }
+
+    /// Records the address and the tag that a connection has declared.
+    pub(crate) fn set_gray_client(&self, connection: &GrpcClient, client: GrayClient) {
+        self.update_listeners(|table| {
+            table.set_client(ListenerId::Stream(connection.id()), &client)
+        });
+        connection.gray.replace(client);
     }
 
     /// Notifies a client of every entry that it listens to, so that it listens again. Returns false if
