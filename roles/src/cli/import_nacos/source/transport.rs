@@ -16,6 +16,7 @@ use super::NacosLogin;
 use crate::cli::import_nacos::lock::locked;
 use crate::cli::import_nacos::routes::is_unknown_path;
 use crate::cli::import_nacos::{Fallible, ImportNacosArgs, StatusError};
+use crate::cli::password_text::likely_mistakes;
 
 const LISTENER_PATH: &str = "v1/cs/configs/listener";
 /// The minimum time between two logins, each of which costs Nacos a bcrypt hash.
@@ -195,11 +196,11 @@ fn password_in(text: &str) -> &str {
 }
 
 /// Names a mistake that is hard to see in a password file.
-fn password_hint(password: &str) -> &'static str {
-    match password.trim() {
-        "" => ", which is empty",
-        trimmed if trimmed != password => ", which starts or ends with whitespace",
-        _ => "",
+fn password_hint(password: &str) -> String {
+    match likely_mistakes(password) {
+        _ if password.trim().is_empty() => ", which is empty".to_owned(),
+        mistakes if mistakes.is_empty() => String::new(),
+        mistakes => format!(", which {}", mistakes.join(" and ")),
     }
 }
 
@@ -282,6 +283,7 @@ mod tests {
             ("a b", "a b", ""),
             ("密码\r\n  \r\n", "密码", ""),
             ("a \n", "a ", ", which starts or ends with whitespace"),
+            ("'a'\n", "'a'", ", which has quotes around it"),
             ("\n", "", ", which is empty"),
         ] {
             assert_eq!(password_in(text), password);
