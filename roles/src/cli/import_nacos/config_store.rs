@@ -1,6 +1,8 @@
 //! Finds the config entries that have changed in Nacos, and has them copied.
 
+mod copier;
 mod entry;
+mod gray;
 mod listener;
 mod listing;
 mod schedule;
@@ -13,12 +15,15 @@ use rollcall_core::limits;
 
 use super::fields::{rows, text};
 use super::job::{ImportJob, in_parallel};
-use super::tally::{CopyOutcome, ItemKind::Config};
+use super::tally::CopyOutcome;
+use super::tally::ItemKind::{Config, Gray};
 use super::{Fallible, StatusError};
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::warn;
 
-use entry::{ContentHashes, EntryCopier, EntryName};
+use copier::{VersionCopier, VersionName};
+use entry::{ContentHashes, EntryName};
+use gray::{HeldGrays, VersionReader};
 use listener::EntryListener;
 use listing::EntryLister;
 use schedule::{EntryAbsence, EntryListing, EntrySchedule};
@@ -28,7 +33,8 @@ pub(super) struct ConfigCopier {
     schedule: EntrySchedule,
     lister: EntryLister,
     listener: EntryListener,
-    entries: EntryCopier,
+    reader: VersionReader,
+    copier: VersionCopier,
     has_started: bool,
     has_listed: bool,
 }
@@ -69,9 +75,12 @@ impl ConfigCopier {
     }
 
     fn copy_all(&mut self, job: &ImportJob<'_>, names: &[EntryName]) -> Fallible {
-        let mut done = 0;
+        if names.is_empty() {
+            return job.save_ledger();
+        }
+        let (mut held, mut done) = (HeldGrays::read(job)?, 0);
         let result = names.chunks(limits::IMPORT_BATCH_ITEMS).try_for_each(|batch| {
-            self.copy(job, batch)?;
+            self.copy(job, batch, &mut held)?;
             done += batch.len();
             job.tally.progress("config entries", done, names.len());
             job.check_running()
@@ -79,14 +88,16 @@ impl ConfigCopier {
         result.and(job.save_ledger())
     }
 
-    fn copy(&mut self, job: &ImportJob<'_>, batch: &[EntryName]) -> Fallible {
-        let results = in_parallel(batch, |name| name.read(job, self.schedule.tenant(name)));
+    fn copy(&mut self, job: &ImportJob<'_>, batch: &[EntryName], held: &mut HeldGrays) -> Fallible {
+        let results = in_parallel(batch, |name| {
+            self.reader.read(job, name, self.schedule.tenant(name), held.of(name))
+        });
         job.source.check()?;
         let (mut read, mut failed) = (Vec::new(), Vec::new());
         for (name, result) in results {
             match result {
-                Ok(None) => match self.schedule.on_absent(name) {
-                    EntryAbsence::Confirmed => read.push((name, None)),
+                Ok(source) if source.ordinary.is_none() => match self.schedule.on_absent(name) {
+                    EntryAbsence::Confirmed => read.push((name, source)),
                     EntryAbsence::Unconfirmed if job.args.follow => {
                         self.lister.expire(self.schedule.tenant(name).unwrap_or_default());
                         self.schedule.on_compared(Instant::now(), name, None, true);
@@ -96,16 +107,21 @@ impl ConfigCopier {
                         failed.push((name, StatusError::Refused(why.to_owned())));
                     }
                 },
-                Ok(entry) => read.push((name, entry)),
+                Ok(source) => read.push((name, source)),
                 Err(error) => failed.push((name, error)),
             }
         }
-        let copied = in_parallel(&read, |(name, entry)| {
-            self.entries.copy(job, name, entry.as_ref().map(|it| &it.record))
-        });
-        for ((name, entry), result) in copied {
-            let hashes = entry.as_ref().map(|it| it.hashes.clone());
-            self.record(job, name, hashes, CopyOutcome::of(result)?);
+        // A deletion also takes the gray versions that Rollcall has gained since the list was read.
+        if read.iter().any(|(_, source)| source.ordinary.is_none()) {
+            *held = HeldGrays::read(job)?;
+        }
+        let copied =
+            in_parallel(&read, |(name, source)| gray::copy(job, &self.copier, name, source, held));
+        for ((name, source), result) in copied {
+            let copied = result?;
+            let hashes = source.ordinary.as_ref().map(|it| it.hashes.clone());
+            self.record(job, name, hashes, copied.outcome);
+            self.schedule.on_gray_versions(name, copied.gray_count);
         }
         for (name, error) in failed {
             self.record(job, name, None, CopyOutcome::of(Err(error))?);
@@ -127,15 +143,17 @@ impl ConfigCopier {
 
     /// Schedules the entries that an earlier run has copied, because Nacos may have deleted them since.
     fn find_earlier_copies(&mut self, job: &ImportJob<'_>) -> Fallible {
+        for (entry, row) in HeldGrays::read(job)?.iter() {
+            if (VersionName { entry, gray: text(&row["gray"]) }).is_unchanged_copy(job, row) {
+                self.schedule.on_reported(Instant::now(), entry.clone());
+            }
+        }
         let mut path = "/api/configs".to_owned();
         loop {
             let page = job.target.get(&path)?;
             for row in rows(&page["configs"])? {
                 let name = EntryName::new(text(&row["namespace"]), row);
-                if job
-                    .mark(Config, &name.to_string())
-                    .is_some_and(|it| it.rollcall == entry::version(job, row))
-                {
+                if (VersionName { entry: &name, gray: "" }).is_unchanged_copy(job, row) {
                     self.schedule.on_reported(Instant::now(), name);
                 }
             }
@@ -145,6 +163,14 @@ impl ConfigCopier {
             path = format!("/api/configs?after={}", escaped(next));
         }
     }
+}
+
+/// The labels of the gray versions in Rollcall for which the import has no outcome.
+pub(super) fn gray_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
+    let held = HeldGrays::read(job)?;
+    let labels =
+        held.iter().map(|(entry, row)| VersionName { entry, gray: text(&row["gray"]) }.label());
+    Ok(labels.filter(|it| !job.tally.has_outcome(Gray, it)).collect())
 }
 
 fn warn_of_empty(namespaces: &[String], listing: &EntryListing) {

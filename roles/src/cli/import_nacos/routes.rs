@@ -37,6 +37,9 @@ pub(super) enum NacosRoute {
     EntrySearch,
     Entry,
     Beta,
+    /// A page of the history of an entry.
+    History,
+    HistoryRecord,
     Users,
     Roles,
     Permissions,
@@ -61,6 +64,8 @@ impl NacosRoute {
             Self::EntrySearch => ("v1/cs/configs", Some("v3/admin/cs/config/list")),
             Self::Entry => ("v1/cs/configs", Some("v3/admin/cs/config")),
             Self::Beta => ("v1/cs/configs", Some("v3/admin/cs/config/beta")),
+            Self::History => ("v1/cs/history", Some("v3/admin/cs/history/list")),
+            Self::HistoryRecord => ("v1/cs/history", Some("v3/admin/cs/history")),
             Self::Users => ("v1/auth/users", Some("v3/auth/user/list")),
             Self::Roles => ("v1/auth/roles", Some("v3/auth/role/list")),
             Self::Permissions => ("v1/auth/permissions", Some("v3/auth/permission/list")),
@@ -79,6 +84,7 @@ impl NacosRoute {
             (Self::Users | Self::Roles | Self::Permissions, _) => &[("search", "accurate")],
             (Self::Entry, SourceApi::V1) => &[("show", "all")],
             (Self::Beta, SourceApi::V1) => &[("beta", "true")],
+            (Self::History, SourceApi::V1) => &[("search", "accurate")],
             _ => &[],
         };
         let mut all = BTreeMap::new();
@@ -152,6 +158,10 @@ impl NacosRoute {
             Self::Settings => return translate_settings(result),
             Self::EntryNames => translate_entries(&mut result)?,
             Self::EntrySearch => translate_entries(result.get_mut("pageItems")?)?,
+            Self::Beta if result.is_object() => {
+                let rule: Value = serde_json::from_str(result["grayRule"].as_str()?).ok()?;
+                result["betaIps"] = rule["expr"].clone();
+            }
             Self::Published => {
                 for row in result.as_array_mut()? {
                     rename(row.get_mut("publisherInfo")?, "clusterName", "cluster");
@@ -181,7 +191,11 @@ impl NacosRoute {
             Self::EntryNames => has_columns(result, &["dataId", "group"]),
             Self::EntrySearch => has_columns(page, &["dataId", "group"]),
             Self::Entry => result["content"].is_string(),
-            Self::Beta => result.is_null() || result.is_object(),
+            Self::Beta => {
+                result.is_null() || (result["content"].is_string() && result["betaIps"].is_string())
+            }
+            Self::History => page.is_array(),
+            Self::HistoryRecord => result.is_object(),
         }
     }
 }

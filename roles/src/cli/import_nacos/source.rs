@@ -1,5 +1,6 @@
 //! Reads a Nacos of any version through the API that it serves. No request changes anything in Nacos.
 
+mod tagged;
 mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use serde_json::Value;
 use super::fields::{rows, text};
 use super::lock::locked;
 use super::routes::{NacosRoute, SourceApi, is_partial};
+use super::target::query;
 use super::{Fallible, ImportNacosArgs, StatusError};
 
 use transport::SourceTransport;
@@ -30,6 +32,7 @@ pub(super) struct NacosSource {
 #[derive(Default)]
 struct SourceFacts {
     major_version: Option<u32>,
+    has_gray_history: bool,
     leads_to_rollcall: bool,
     /// The API that last served each route.
     apis: BTreeMap<NacosRoute, SourceApi>,
@@ -79,6 +82,7 @@ impl NacosSource {
             "is not a Nacos server"
         } else {
             facts.major_version = Some(major_version(&state, facts.apis.get(&NacosRoute::State)));
+            facts.has_gray_history = has_gray_history(text(&state["version"]));
             return Ok(state);
         };
         facts.namespaces = None;
@@ -92,6 +96,12 @@ impl NacosSource {
             self.check()?;
         }
         Ok(known().unwrap_or_default())
+    }
+
+    /// Whether the history of an entry records its gray versions. Nothing else reveals their tags.
+    pub(super) fn has_gray_history(&self) -> Fallible<bool> {
+        self.major_version()?;
+        Ok(locked(&self.facts).has_gray_history)
     }
 
     /// Whether the last response to a check came from Rollcall.
@@ -220,6 +230,16 @@ impl NacosSource {
         Ok(None)
     }
 
+    /// The version by tag of the entry that `pairs` names. It is null if Nacos confirms that the version is absent.
+    pub(super) fn get_tagged(&self, pairs: &[(&str, &str)], tag: &str) -> Fallible<Value> {
+        let (path, parameters) = (tagged::PATH, query(&[pairs, &[("tag", tag)]].concat()));
+        let response = self.transport.get_outside_beta(&format!("{path}?{parameters}"))?;
+        tagged::interpret(&response).map_err(|why| {
+            let status = response.status().as_u16();
+            StatusError::Refused(format!("{}/{path} returned HTTP {status}: {why}", self.url()))
+        })
+    }
+
     /// The decoded response of the config listener, or `None` if Nacos refuses the request.
     pub(super) fn listen(&self, probes: &str) -> Fallible<Option<String>> {
         let (200, body) = self.transport.listen(probes)? else {
@@ -242,8 +262,26 @@ impl NacosSource {
     }
 }
 
+/// Nacos records gray versions since 2.5. A custom build without a number may do so too.
+fn has_gray_history(version: &str) -> bool {
+    let mut numbers = version.split('.').map(|it| it.parse::<u32>().ok());
+    let release = numbers.next().flatten().zip(numbers.next().flatten());
+    release.is_none_or(|it| it >= (2, 5))
+}
+
 /// A custom build may report no number. The API that has served its state then decides.
 fn major_version(state: &Value, api: Option<&SourceApi>) -> u32 {
     let reported = text(&state["version"]).split('.').next().and_then(|it| it.parse().ok());
     reported.unwrap_or(if api == Some(&SourceApi::V3) { 3 } else { 2 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_is_read_unless_the_release_is_too_old_to_record_gray_versions() {
+        assert_eq!(["1.4.8", "2.4.3"].map(has_gray_history), [false; 2]);
+        assert_eq!(["2.5.0", "2.10.1", "3.0.3", "custom"].map(has_gray_history), [true; 4]);
+    }
 }

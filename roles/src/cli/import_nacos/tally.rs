@@ -23,10 +23,11 @@ pub(super) enum ItemKind {
     Persistent = 4,
     Offline = 5,
     Live = 6,
+    Gray = 7,
 }
 
 /// The singular and the plural of each kind.
-const NOUNS: [(&str, &str); 7] = [
+const NOUNS: [(&str, &str); 8] = [
     ("namespace", "Namespaces"),
     ("user", "Users"),
     ("config entry", "Config entries"),
@@ -34,11 +35,19 @@ const NOUNS: [(&str, &str); 7] = [
     ("persistent instance", "Persistent instances"),
     ("offline state of", "Offline states"),
     ("instances of", "Live instances"),
+    ("gray version", "Gray versions"),
 ];
 
-/// The name of each kind of stored data in JSON.
-const JSON_NAMES: [&str; 6] =
-    ["namespaces", "users", "configs", "serviceSettings", "persistentInstances", "offlineStates"];
+/// The kinds of stored data in the order of the summary, each with its name in JSON.
+const STORED_KINDS: [(ItemKind, &str); 7] = [
+    (ItemKind::Namespace, "namespaces"),
+    (ItemKind::User, "users"),
+    (ItemKind::Config, "configs"),
+    (ItemKind::Gray, "grayVersions"),
+    (ItemKind::Settings, "serviceSettings"),
+    (ItemKind::Persistent, "persistentInstances"),
+    (ItemKind::Offline, "offlineStates"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CopyOutcome {
@@ -129,6 +138,14 @@ impl ImportTally {
         locked(&self.outcomes).remove(&(kind, name.to_owned()));
     }
 
+    /// Forgets the problem of an item that Nacos has dropped, but no other outcome.
+    pub(super) fn forget_problem(&self, kind: ItemKind, name: &str) {
+        let (mut outcomes, key) = (locked(&self.outcomes), (kind, name.to_owned()));
+        if matches!(outcomes.get(&key), Some(CopyOutcome::Failed(_))) {
+            outcomes.remove(&key);
+        }
+    }
+
     /// Forgets the problems of the items that Nacos has dropped.
     pub(super) fn forget_problems(&self, kind: ItemKind, is_gone: impl Fn(&str) -> bool) {
         locked(&self.outcomes).retain(|(its_kind, name), outcome| {
@@ -215,9 +232,9 @@ impl ImportTally {
     /// The numbers of the summary, as JSON.
     pub(super) fn counts(&self) -> Value {
         let outcomes = locked(&self.outcomes);
-        Value::from_iter(JSON_NAMES.into_iter().enumerate().map(|(number, name)| {
+        Value::from_iter(STORED_KINDS.into_iter().map(|(kind, name)| {
             let count = |is_counted: fn(&CopyOutcome) -> bool| {
-                let own = outcomes.iter().filter(|((kind, _), _)| *kind as usize == number);
+                let own = outcomes.iter().filter(|((its_kind, _), _)| *its_kind == kind);
                 own.filter(|(_, outcome)| is_counted(outcome)).count()
             };
             let counts = json!({
@@ -236,8 +253,8 @@ impl ImportTally {
         for ((kind, _), outcome) in locked(&self.outcomes).iter() {
             *counts[*kind as usize].entry(outcome.label(self.is_dry_run)).or_default() += 1;
         }
-        let stored = NOUNS.iter().zip(counts).take(ItemKind::Live as usize);
-        let lines = stored.map(|((_, plural), counts)| {
+        let lines = STORED_KINDS.into_iter().map(|(kind, _)| {
+            let (plural, counts) = (NOUNS[kind as usize].1, &counts[kind as usize]);
             let parts =
                 Vec::from_iter(counts.iter().map(|(label, count)| format!("{count} {label}")));
             match parts.is_empty() {
@@ -284,14 +301,14 @@ mod tests {
         tally.record(ItemKind::User, "ann", CopyOutcome::Copied);
         tally.set_problem(ItemKind::User, "bob", Some("LDAP"));
         tally.set_problem(ItemKind::User, "eve", Some("LDAP"));
-        tally.set_problem(ItemKind::Config, "bob", Some("beta"));
+        tally.set_problem(ItemKind::Config, "bob", Some("empty"));
 
         tally.forget_problems(ItemKind::User, |name| name != "eve");
 
         assert!(tally.has_outcome(ItemKind::User, "ann"));
         assert_eq!(
             tally.problems(),
-            ["not copied: user eve (LDAP)", "not copied: config entry bob (beta)"]
+            ["not copied: user eve (LDAP)", "not copied: config entry bob (empty)"]
         );
     }
 

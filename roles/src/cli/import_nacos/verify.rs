@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::catalog::CatalogReader;
 use super::comparison::{BOTH_SIDES_WAIT, ListComparison};
+use super::config_store::gray_only_in_rollcall;
 use super::fields::{rows, text};
 use super::job::ImportJob;
 use super::offline::OfflineCopier;
@@ -28,7 +29,8 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) fn run(job: &ImportJob<'_>) -> Result<(), Error> {
     let (mut reader, mut comparison) = (CatalogReader::default(), ListComparison::default());
     let mut catalog = copy_once(job, &mut reader, &mut OfflineCopier::default())?;
-    let mut notes = [users_only_in_rollcall(job)?, entries_only_in_rollcall(job)?].concat();
+    let mut notes =
+        [users_only_in_rollcall(job)?, entries_only_in_rollcall(job)?, gray_notes(job)?].concat();
     // Reading all entries can take minutes.
     if catalog.read_at.elapsed() > COMPARISON_INTERVAL {
         catalog = reader.read(job)?;
@@ -79,6 +81,18 @@ fn users_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
         .filter(|name| ![placeholder::KEY, auth::ANONYMOUS].contains(name))
         .filter(|name| !is_known(name) && !is_known("*"));
     Ok(extra.map(|name| format!("user {name} exists only in Rollcall")).collect())
+}
+
+/// The gray versions that only Rollcall has, and those that Nacos may have unnoticed.
+fn gray_notes(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
+    let own = gray_only_in_rollcall(job)?.into_iter();
+    let mut notes =
+        Vec::from_iter(own.map(|it| format!("gray version {it} exists only in Rollcall")));
+    if !job.source.has_gray_history()? {
+        let note = "Nacos before 2.5 does not reveal versions by tag; if you use any, create them in Rollcall";
+        notes.push(note.to_owned());
+    }
+    Ok(notes)
 }
 
 /// An entry that was deleted in Nacos after a switch back would return with the next switch.

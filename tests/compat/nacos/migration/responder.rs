@@ -69,7 +69,7 @@ impl NacosResponder {
         let mut words = request.split(' ');
         let (method, target) = (words.next()?, words.next()?);
         let path = target.strip_prefix("/nacos/")?.split('?').next()?;
-        if let Some(status) = self.status_of_missing(path) {
+        if let Some(status) = self.status_of_missing(path, target) {
             return Some(error_page(status));
         }
         if let Some((_, body)) = self.garbled.filter(|(part, _)| target.contains(part)) {
@@ -92,8 +92,9 @@ impl NacosResponder {
     }
 
     /// The status of a path that this release does not serve by default.
-    fn status_of_missing(&self, path: &str) -> Option<u16> {
-        let is_for_clients = path.ends_with("/login") || path == LISTENER;
+    fn status_of_missing(&self, path: &str, target: &str) -> Option<u16> {
+        let is_for_clients =
+            path.ends_with("/login") || path == LISTENER || target.contains("&tag=");
         match self.release {
             NacosRelease::V1 if !path.starts_with("v1/") || path == "v1/cs/history/configs" => {
                 Some(404)
@@ -128,12 +129,10 @@ impl NacosResponder {
                 page(&[json!({"role": "apps", "resource": "public:*:*", "action": "rw"})])
             }
             "v1/ns/operator/switches" | "v3/admin/ns/ops/switches" => self.switches(),
-            "v1/cs/configs" if target.contains("beta=true") => {
-                json!({"code": 200, "message": "query beta ok", "data": null})
-            }
-            "v3/admin/cs/config/beta" => {
-                let body = json!({"code": 20_004, "message": "resource not found", "data": "Config is not in beta."});
-                return Some((404, body.to_string()));
+            "v1/cs/history" if self.release == NacosRelease::V1 => page(&[]),
+            "v1/cs/history" => return Some(self.without(target, &[])),
+            "v3/admin/cs/history/list" => {
+                return Some(self.without(target, &["grayName", "extInfo"]));
             }
             // Before Nacos 3, this tenant is not the default one.
             "v1/cs/configs" if is_search && target.contains("tenant=public") => page(&[]),

@@ -1,7 +1,7 @@
 //! Decides which config entries are read, and which may be deleted. It does no I/O and reads no clock.
 //!
 //! The lists of Nacos show new and deleted entries, and its listener shows changed content. A slow review of all entries finds
-//! the rest: descriptions, tags and beta releases.
+//! the rest: descriptions, tags and new gray versions. The entries with gray versions also have a turn of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -10,15 +10,20 @@ use rollcall_core::limits;
 
 use super::entry::{ContentHashes, EntryName};
 
-/// One entry is reviewed per interval, which takes two requests.
+/// One entry is reviewed per interval, which takes up to `REVIEW_REQUESTS`.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
+/// The requests for an entry, its beta and its history. Each version by tag takes another.
+const REVIEW_REQUESTS: u32 = 3;
+/// The average time between two requests for the entries with gray versions.
+const GRAY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of reviews in a round, however late it is.
 const REVIEWS_PER_ROUND_MAX: u128 = 20;
 /// An entry that was read more recently is not reviewed.
 const REVIEW_AGE_MIN: Duration = Duration::from_secs(5);
 /// How often the delay before another attempt doubles, starting from one round.
 const RETRY_DOUBLINGS_MAX: u32 = 9;
-/// After this many reports without a change, an entry is rarely probed. A beta release for this host has that effect.
+/// After this many reports without a change, an entry is rarely probed. A beta for this host has that effect if a
+/// proxy replaces `X-Forwarded-For`.
 const FALSE_REPORTS_MAX: u32 = 3;
 
 /// An entry in a list of Nacos.
@@ -67,6 +72,7 @@ struct EntryReview {
     /// How often it was reported since its content last changed.
     reports: u32,
     was_absent: bool,
+    gray_count: u32,
 }
 
 impl EntryReview {
@@ -80,6 +86,7 @@ pub(super) struct EntrySchedule {
     listing: EntryListing,
     reviews: BTreeMap<EntryName, EntryReview>,
     reviewed_at: Option<Instant>,
+    gray_due_at: Option<Instant>,
 }
 
 impl EntrySchedule {
@@ -134,12 +141,21 @@ impl EntrySchedule {
             again_at: has_failed.then(|| now + delay),
             failures: if has_failed { RETRY_DOUBLINGS_MAX.min(failures + 1) } else { 0 },
             reports,
+            gray_count: before.gray_count,
         };
         self.reviews.insert(name.clone(), review);
     }
 
+    /// Records how many gray versions of a compared entry have to be followed.
+    pub(super) fn on_gray_versions(&mut self, name: &EntryName, count: u32) {
+        if let Some(review) = self.reviews.get_mut(name) {
+            review.gray_count = count;
+        }
+    }
+
     /// Makes the entries due that have gone unread the longest, as many as the time since the last review allows.
     pub(super) fn start_reviews(&mut self, now: Instant) {
+        self.start_gray_review(now);
         let elapsed = now - *self.reviewed_at.get_or_insert(now);
         let count = REVIEWS_PER_ROUND_MAX.min(elapsed.as_millis() / REVIEW_INTERVAL.as_millis());
         if count == 0 {
@@ -156,6 +172,22 @@ impl EntrySchedule {
         old.sort_by_key(|it| it.read_at);
         for review in old.into_iter().take(count as usize) {
             review.again_at = Some(now);
+        }
+    }
+
+    /// Makes the entry with gray versions due that has gone unread the longest. Neither a list nor the listener shows their changes.
+    fn start_gray_review(&mut self, now: Instant) {
+        if self.gray_due_at.is_some_and(|at| now < at) {
+            return;
+        }
+        let with_gray = self
+            .reviews
+            .iter_mut()
+            .filter(|(name, it)| it.gray_count > 0 && self.listing.covers(name));
+        if let Some((_, review)) = with_gray.min_by_key(|(_, it)| it.read_at) {
+            review.again_at = Some(now);
+            let requests = REVIEW_REQUESTS + review.gray_count;
+            self.gray_due_at = Some(now + GRAY_REQUEST_INTERVAL * requests);
         }
     }
 

@@ -55,6 +55,17 @@ fn results_of_nacos_3_get_the_shapes_of_nacos_2() {
 }
 
 #[test]
+fn a_beta_needs_its_addresses_which_nacos_3_has_in_a_rule() {
+    let rule = json!({"type": "beta", "expr": "10.0.0.1,10.0.0.2"}).to_string();
+    let beta = read_v3(Beta, json!({"content": "a", "grayRule": rule}));
+
+    assert_eq!(beta.expect("a result").expect("a path")["betaIps"], "10.0.0.1,10.0.0.2");
+    assert!(read_v3(Beta, json!({"content": "a", "grayRule": "7"})).is_err());
+    assert!(Beta.interpret(V1, 200, br#"{"code":200,"data":{"content":"a"}}"#).is_err());
+    assert!(Beta.interpret(V1, 200, br#"{"code":500,"data":null}"#).is_err());
+}
+
+#[test]
 fn an_absent_item_differs_from_an_absent_path() {
     for (route, api, status, body, has_path) in [
         (Entry, V1, 200, "", true),

@@ -19,6 +19,8 @@ use crate::cli::import_nacos::{Fallible, ImportNacosArgs, StatusError};
 use crate::cli::password_text::likely_mistakes;
 
 const LISTENER_PATH: &str = "v1/cs/configs/listener";
+/// Nacos takes a client's address from this header. No beta lists this one, whereas one may list the address of this host.
+const OUTSIDE_BETA: (&str, &str) = ("X-Forwarded-For", "0.0.0.0");
 /// The minimum time between two logins, each of which costs Nacos a bcrypt hash.
 const LOGIN_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The lifetime of a token with the default settings of Nacos.
@@ -73,24 +75,32 @@ impl SourceTransport {
     pub(super) fn get(&self, target: &str) -> Fallible<(u16, Vec<u8>)> {
         let url = format!("{}/{target}", self.url);
         self.send_with_login(|token| with_token(self.agent.get(&url), token).call())
+            .map(status_and_body)
+    }
+
+    /// Like [`Self::get`], for a path of the client API, on which a beta would take precedence.
+    pub(super) fn get_outside_beta(&self, target: &str) -> Fallible<Response<Vec<u8>>> {
+        let url = format!("{}/{target}", self.url);
+        self.send_with_login(|token| outside_beta(with_token(self.agent.get(&url), token)).call())
     }
 
     /// The status that a client without a token gets.
     pub(super) fn anonymous_status(&self, target: &str) -> Fallible<u16> {
         let url = format!("{}/{target}", self.url);
-        Ok(self.send(|| self.agent.get(&url).call())?.0)
+        Ok(self.send(|| self.agent.get(&url).call())?.status().as_u16())
     }
 
-    /// Polls the config listener, which responds at once.
+    /// Polls the config listener, which responds at once and compares the ordinary content.
     pub(super) fn listen(&self, probes: &str) -> Fallible<(u16, Vec<u8>)> {
         let url = format!("{}/{LISTENER_PATH}", self.url);
         self.send_with_login(|token| {
-            with_token(self.agent.post(&url), token)
+            outside_beta(with_token(self.agent.post(&url), token))
                 // Without a timeout, Nacos leaves the body empty.
                 .header("Long-Pulling-Timeout", "10000")
                 .header("Long-Pulling-Timeout-No-Hangup", "true")
                 .send_form([("Listening-Configs", probes)])
         })
+        .map(status_and_body)
     }
 
     pub(super) fn log_in(&self) -> Fallible<NacosLogin> {
@@ -127,6 +137,7 @@ impl SourceTransport {
         let form = [("username", &self.username), ("password", password)];
         let post = |path: &str| {
             self.send(|| self.agent.post(format!("{}/{path}", self.url)).send_form(form))
+                .map(status_and_body)
         };
         match post("v1/auth/login")? {
             (status, _) if is_unknown_path(status) => post("v3/auth/user/login"),
@@ -137,13 +148,13 @@ impl SourceTransport {
     fn send_with_login(
         &self,
         attempt: impl Fn(Option<&str>) -> Result<Response<Body>, ureq::Error>,
-    ) -> Fallible<(u16, Vec<u8>)> {
+    ) -> Fallible<Response<Vec<u8>>> {
         let token = match &*locked(&self.login) {
             Some((Ok(login), _)) => Some(login.token.clone()),
             _ => None,
         };
         match self.send(|| attempt(token.as_deref()))? {
-            (401 | 403, _) => {
+            response if matches!(response.status().as_u16(), 401 | 403) => {
                 let login = self.log_in()?;
                 self.send(|| attempt(Some(&login.token)))
             }
@@ -154,29 +165,33 @@ impl SourceTransport {
     fn send(
         &self,
         attempt: impl Fn() -> Result<Response<Body>, ureq::Error>,
-    ) -> Fallible<(u16, Vec<u8>)> {
-        let (status, body) = self.receive(match attempt() {
+    ) -> Fallible<Response<Vec<u8>>> {
+        let response = self.receive(match attempt() {
             // The server may have closed an idle connection.
             Err(ureq::Error::Io(_)) => attempt(),
             result => result,
         })?;
+        let status = response.status().as_u16();
         if matches!(status, 429 | 502..=504) {
             return Err(StatusError::Unavailable(format!(
                 "{} returned HTTP {status}: Nacos is unavailable",
                 self.url
             )));
         }
-        Ok((status, body))
+        Ok(response)
     }
 
-    fn receive(&self, response: Result<Response<Body>, ureq::Error>) -> Fallible<(u16, Vec<u8>)> {
+    fn receive(
+        &self,
+        response: Result<Response<Body>, ureq::Error>,
+    ) -> Fallible<Response<Vec<u8>>> {
         let read = response.and_then(|mut it| {
             let body = it
                 .body_mut()
                 .with_config()
                 .limit(limits::IMPORT_RESPONSE_BYTES_MAX)
                 .read_to_vec()?;
-            Ok((it.status().as_u16(), body))
+            Ok(it.map(|_| body))
         });
         read.map_err(|error| {
             StatusError::Unavailable(format!(
@@ -186,6 +201,10 @@ impl SourceTransport {
             ))
         })
     }
+}
+
+fn status_and_body(response: Response<Vec<u8>>) -> (u16, Vec<u8>) {
+    (response.status().as_u16(), response.into_body())
 }
 
 /// The text without the blank lines at its end. Spaces in the last line can be part of the password.
@@ -225,6 +244,11 @@ fn with_token<B>(request: RequestBuilder<B>, token: Option<&str>) -> RequestBuil
         }
         None => request,
     }
+}
+
+fn outside_beta<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
+    let (name, address) = OUTSIDE_BETA;
+    request.header(name, address)
 }
 
 /// Completes a URL. Without a scheme the port defaults to 8848, and without a path the context path to `/nacos`.

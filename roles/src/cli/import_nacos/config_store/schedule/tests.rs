@@ -196,6 +196,22 @@ fn idle_entries_cost_two_reads_a_second_and_a_change_takes_one_round() {
 }
 
 #[test]
+fn entries_with_gray_versions_take_turns_at_a_limited_rate() {
+    for (gray_count, reads) in [(1, 12), (9, 4)] {
+        let mut model = CopyModel::new(0, 500);
+        model.run(4);
+        let names = [name(498), name(499)];
+        names.iter().for_each(|it| model.schedule.on_gray_versions(it, gray_count));
+        for name in &names {
+            model.nacos.entry(name.clone()).or_default().description = 1;
+        }
+
+        assert_eq!(model.run(12), 24 + reads);
+        assert_eq!(model.copies, model.nacos);
+    }
+}
+
+#[test]
 fn a_lost_database_deletes_nothing_even_if_the_listener_shows_it_first() {
     let mut model = CopyModel::new(0, 3);
     model.nacos.clear();
