@@ -128,7 +128,7 @@ impl NameKind {
             ("instance", _, "address") => Some(Self::Instances),
             (_, "who", "address") => Some(Self::Clients),
             (_, _, "node" | "old" | "new") => Some(Self::Nodes),
-            ("config", _, "data_id") => Some(Self::Configs),
+            ("config" | "gray", _, "data_id") => Some(Self::Configs),
             ("access", _, "name") => Some(Self::Keys),
             ("center", "remove", "name") => Some(Self::Centers),
             _ => None,

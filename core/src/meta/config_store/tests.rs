@@ -233,14 +233,17 @@ fn the_size_of_an_entry_and_of_all_content_is_limited() {
 
 #[test]
 fn a_command_takes_no_more_room_than_the_limits_assume() {
-    let command = ConfigCommand::Put {
+    let mut command = ConfigCommand::Put {
         entry: largest_entry(),
         expected: ConfigCondition::from_cas_md5(&md5("")),
     };
 
-    let encoded = bincode::serialize(&command).expect("a command");
+    for layout in [EntryLayout::Legacy, EntryLayout::Record] {
+        command.set_layout(layout);
+        let encoded = bincode::serialize(&command).expect("a command");
+        assert!(encoded.len() <= command.encoded_bytes_max());
+    }
 
-    assert!(encoded.len() <= command.encoded_bytes_max());
     assert_eq!(command.encoded_bytes_max(), limits::CONFIG_COMMAND_BYTES_MAX);
 }
 

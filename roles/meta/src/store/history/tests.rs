@@ -66,7 +66,8 @@ fn versions_are_listed_after_a_restart_and_expire_by_age_and_size() {
     store.amend_history(1, [], HistoryRetention { since_ms: 5, ..ALL }).expect("room");
     assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6, 5]);
     let bytes_max = reader(&mut store).extent.bytes - 1;
-    store.amend_history(1, [version(2)], HistoryRetention { bytes_max, ..ALL }).expect("room");
+    store.amend_history(1, [], HistoryRetention { bytes_max, ..ALL }).expect("room");
+    store.amend_history(1, [version(2)], HistoryRetention { since_ms: 5, ..ALL }).expect("room");
     assert_eq!(ids(&mut store, VersionQuery::default()), [8, 7, 6]);
     assert_eq!(reader(&mut store).version(5).ok(), Some(None));
     assert_eq!(reader(&mut store).gap(u64::MAX).ok(), Some(None));
