@@ -64,6 +64,7 @@ pub(crate) fn run_overload(
 ) -> Result<String, String> {
     let scenario = Scenario {
         has_fleet: true,
+        has_gray_releases: false,
         // Enough for every core to own some.
         slots: SlotCount::new(32),
         ..Scenario::three_nodes()

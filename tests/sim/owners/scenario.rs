@@ -110,6 +110,8 @@ pub(crate) struct Scenario {
     pub(crate) is_churning: bool,
     /// Whether the fleet needs access keys, and has guests whose key comes and goes.
     pub(crate) has_keys: bool,
+    /// Whether the changes of the fleet's config entry include gray releases.
+    pub(crate) has_gray_releases: bool,
     /// Whether the nodes move clients to even out their load.
     pub(crate) has_balancing: bool,
     /// Whether a peer's message takes the hop from the core with its link to the core with its slot.
@@ -220,6 +222,7 @@ impl Scenario {
             durability: INTERVAL,
             is_churning: false,
             has_keys: false,
+            has_gray_releases: true,
             has_balancing: false,
             forwards_arrivals: false,
         }

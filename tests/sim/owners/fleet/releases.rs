@@ -82,7 +82,12 @@ impl Releases {
     }
 
     /// The commands of the next change, which may publish `content`.
-    pub(super) fn next_commands(&mut self, content: u64, now_ms: u64) -> Vec<MetaCommand> {
+    pub(super) fn next_commands(
+        &mut self,
+        content: u64,
+        has_gray: bool,
+        now_ms: u64,
+    ) -> Vec<MetaCommand> {
         let publish = |beta_addresses, tag: &str| {
             let (content, gray_tag) = (content.to_string(), tag.to_owned());
             let publish = ConfigPublish { content, beta_addresses, gray_tag, ..Default::default() };
@@ -94,6 +99,10 @@ impl Releases {
             vec![MetaCommand::Config(ConfigCommand::Gray { key, name, expected, change })]
         };
         match self.next {
+            _ if !has_gray => {
+                self.ordinary = content;
+                vec![publish(String::new(), "")]
+            }
             Step::Publish => {
                 self.audiences.remove(&content);
                 (self.next, self.ordinary) = (Step::StartBeta, content);
