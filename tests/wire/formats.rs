@@ -276,6 +276,10 @@ fn a_command_that_the_oldest_supported_release_cannot_read_is_held_back() {
     let held_back = [
         MetaCommand::UseRecords(HistoryCursor { history: 5, last_id: 6 }),
         MetaCommand::Config(stop),
+        MetaCommand::Config(ConfigCommand::RemoveWithGray {
+            key: ConfigKey::new("", "group", "a").unwrap(),
+            expected: ConfigCondition::Any,
+        }),
     ];
 
     let variants = |layouts: &Json| -> usize {

@@ -155,6 +155,21 @@ pub fn put_command(
     })
 }
 
+/// The write that sets the description and the search labels of an entry, unless its content changes first.
+pub fn annotate_command(
+    stored: &ConfigEntry,
+    description: Option<&str>,
+    tags: Option<&str>,
+    now_ms: u64,
+) -> Result<(ConfigCommand, KeptAttributes), Refusal> {
+    let entry = stored.clone().with_times(now_ms, now_ms);
+    let entry = entry.with_description(description.unwrap_or(stored.description()))?;
+    let entry = Arc::new(entry.with_tags(tags.unwrap_or(stored.tags()))?);
+    let (description, tags) = (description.is_none(), tags.is_none());
+    let kept = KeptAttributes { kind: true, app: true, description, tags, data_key: true };
+    Ok((ConfigCommand::Put { entry, expected: ConfigCondition::Md5(stored.md5().into()) }, kept))
+}
+
 /// The command for a client's request to remove an entry, or only the gray version that it names.
 pub fn remove_command(key: ConfigKey, gray: &str) -> Result<ConfigCommand, Refusal> {
     if gray.is_empty() {

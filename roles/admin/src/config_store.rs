@@ -194,7 +194,11 @@ impl ConfigEditor<'_> {
     /// Deletes an entry with its gray versions. It must exist, and must have the MD5 if one is given.
     pub(super) async fn remove(&self, key: &ConfigKey, md5: Option<&str>) -> Result<(), ApiError> {
         self.rights.check_write(key)?;
+        let has_gray = self.node.meta().configs().gray_versions(key).next().is_some();
         let command = match md5.map(|it| it.to_ascii_lowercase().into()) {
+            _ if has_gray => {
+                ConfigCommand::RemoveWithGray { key: key.clone(), expected: condition(md5, false)? }
+            }
             Some(md5) => ConfigCommand::RemoveIf { key: key.clone(), md5 },
             None => ConfigCommand::Remove { key: key.clone() },
         };

@@ -111,6 +111,24 @@ fn reads_listens_and_long_polls_choose_the_same_version_also_after_a_restart() {
 }
 
 #[test]
+fn a_change_of_the_attributes_and_a_removal_leave_the_beta_alone() {
+    const METADATA: &str = "/nacos/v3/admin/cs/config/metadata";
+    let api = Api::start(Options::cores(1));
+    api.send("POST", V1, "a", "", "content=ordinary&type=yaml&config_tags=x");
+    api.send("POST", V1, "a", "betaIps: 10.0.0.1\r\n", "content=beta");
+
+    assert_eq!(api.send("PUT", METADATA, "a", "", "desc=prices").json()["data"], true);
+    let entry = api.send("GET", V1, "a", "", "show=all").json();
+    let fields = ["content", "type", "desc", "configTags"].map(|name| &entry[name]);
+    assert_eq!(fields, ["ordinary", "yaml", "prices", "x"]);
+
+    assert_eq!(api.send("DELETE", V1, "a", "", "beta=false").body, "true");
+    assert_eq!(api.send("GET", V1, "a", "", "").status, 404);
+    assert_eq!(api.send("PUT", METADATA, "a", "", "desc=prices").status, 404);
+    assert_eq!(api.send("GET", V1, "a", "", "beta=true").json()["data"]["content"], "beta");
+}
+
+#[test]
 fn gray_versions_have_the_fields_and_codes_of_nacos() {
     let mut api = Api::start(Options::cores(1));
     api.send("POST", V1, "a", "", "content=ordinary&type=yaml");

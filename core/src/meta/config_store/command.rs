@@ -33,7 +33,7 @@ pub enum ConfigCommand {
         /// The condition.
         expected: ConfigCondition,
     },
-    /// Removes an entry, if there is one, with its gray versions.
+    /// Removes an entry, if there is one. As in Nacos, its gray versions stay.
     Remove {
         /// Its key.
         key: ConfigKey,
@@ -62,6 +62,13 @@ pub enum ConfigCommand {
         expected: ConfigCondition,
         /// The change.
         change: GrayChange,
+    },
+    /// Removes an entry and its gray versions. Since link protocol 9.
+    RemoveWithGray {
+        /// Its key.
+        key: ConfigKey,
+        /// The condition for the ordinary version.
+        expected: ConfigCondition,
     },
 }
 
@@ -154,7 +161,10 @@ impl ConfigCommand {
     /// The keys of the entries that the command may change.
     pub fn keys(&self) -> impl Iterator<Item = &ConfigKey> {
         let removed = match self {
-            Self::Remove { key } | Self::RemoveIf { key, .. } | Self::Gray { key, .. } => Some(key),
+            Self::Remove { key }
+            | Self::RemoveIf { key, .. }
+            | Self::Gray { key, .. }
+            | Self::RemoveWithGray { key, .. } => Some(key),
             Self::Put { .. } | Self::PutAll { .. } => None,
         };
         self.entries().iter().map(|it| it.key()).chain(removed)
@@ -165,7 +175,10 @@ impl ConfigCommand {
         match self {
             Self::Put { entry, .. } => std::slice::from_ref(entry),
             Self::PutAll { entries, .. } => entries,
-            Self::Remove { .. } | Self::RemoveIf { .. } | Self::Gray { .. } => &[],
+            Self::Remove { .. }
+            | Self::RemoveIf { .. }
+            | Self::Gray { .. }
+            | Self::RemoveWithGray { .. } => &[],
         }
     }
 
@@ -173,7 +186,10 @@ impl ConfigCommand {
         match self {
             Self::Put { entry, .. } => std::slice::from_mut(entry),
             Self::PutAll { entries, .. } => entries,
-            Self::Remove { .. } | Self::RemoveIf { .. } | Self::Gray { .. } => &mut [],
+            Self::Remove { .. }
+            | Self::RemoveIf { .. }
+            | Self::Gray { .. }
+            | Self::RemoveWithGray { .. } => &mut [],
         }
     }
 
@@ -184,7 +200,7 @@ impl ConfigCommand {
 
     /// Whether only a store of [records](crate::meta::MetaCommand::UseRecords) can take the command.
     pub fn needs_records(&self) -> bool {
-        matches!(self, Self::Gray { .. })
+        matches!(self, Self::Gray { .. } | Self::RemoveWithGray { .. })
             || self.entries().iter().any(|it| it.layout() == EntryLayout::Record)
     }
 
@@ -196,9 +212,9 @@ impl ConfigCommand {
     /// An upper bound of the encoded size.
     pub fn encoded_bytes_max(&self) -> usize {
         match self {
-            Self::Remove { key } | Self::RemoveIf { key, .. } => {
-                key.bytes() + limits::CONFIG_OVERHEAD_BYTES
-            }
+            Self::Remove { key }
+            | Self::RemoveIf { key, .. }
+            | Self::RemoveWithGray { key, .. } => key.bytes() + limits::CONFIG_OVERHEAD_BYTES,
             Self::Gray { key, name, change, .. } => {
                 let addresses = match change {
                     GrayChange::Widen { addresses } => addresses.len(),
@@ -217,7 +233,9 @@ impl ConfigCommand {
     pub fn check_sizes(&self) -> Result<(), ConfigRefusal> {
         match self {
             Self::RemoveIf { md5, .. } => ConfigPart::Md5.check(md5.len())?,
-            Self::Put { expected, .. } => expected.check_size()?,
+            Self::Put { expected, .. } | Self::RemoveWithGray { expected, .. } => {
+                expected.check_size()?
+            }
             Self::Gray { expected, change, .. } => {
                 expected.check_size()?;
                 match change {

@@ -49,6 +49,10 @@ impl EditRules {
                 Err(ConfigRefusal::Conflict)
             }
             ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
+                Ok(Vec::from_iter(set.ordinary.get(key).cloned().map(|it| remove(set, it))))
+            }
+            ConfigCommand::RemoveWithGray { key, expected } => {
+                check(expected, set.ordinary.get(key))?;
                 let versions: Vec<_> = set.versions(key).cloned().collect();
                 Ok(versions.into_iter().map(|it| remove(set, it)).collect())
             }

@@ -82,6 +82,13 @@ impl ConfigEntry {
         self
     }
 
+    /// Sets the description.
+    pub fn with_description(mut self, description: &str) -> Result<Self, ConfigRefusal> {
+        ConfigPart::Description.check(description.len())?;
+        self.record.attributes.description = description.into();
+        Ok(self)
+    }
+
     /// Sets the search labels, separated by commas.
     pub fn with_tags(mut self, tags: &str) -> Result<Self, ConfigRefusal> {
         ConfigPart::Tags.check(tags.len())?;

@@ -220,6 +220,27 @@ impl Gateway {
         self.write_config(caller, command, kept, memory).await
     }
 
+    /// Sets the description and the search labels of an entry; `None` keeps one. Returns `None` if the entry is missing.
+    pub(crate) async fn annotate_config(
+        &self,
+        caller: &Caller,
+        name: &ConfigName,
+        description: Option<&str>,
+        tags: Option<&str>,
+    ) -> Result<Option<ConfigOutcome>, Refusal> {
+        let key =
+            self.authorize_config(&self.config_grant(caller), Permission::WriteConfig, name)?;
+        let Some(stored) = self.configs().get(&key).cloned() else {
+            return Ok(None);
+        };
+        let bytes = stored.content().len();
+        let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
+        let memory = self.reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes).await?;
+        let (command, kept) =
+            config_store::annotate_command(&stored, description, tags, Clock::now().wall_ms)?;
+        self.write_config(caller, command, kept, memory).await.map(Some)
+    }
+
     /// Removes an entry, or only the gray version that `gray` names, if it exists.
     pub(crate) async fn remove_config(
         &self,

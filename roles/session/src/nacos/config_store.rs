@@ -48,6 +48,8 @@ pub(super) enum ConfigOperation {
     Catalog,
     Publish,
     Remove,
+    /// Sets the description and the search labels of an entry.
+    Annotate,
     /// Reads the beta of an entry, with its addresses.
     Beta,
     StopBeta,
@@ -102,6 +104,8 @@ pub(super) static ROUTES: &[Route<ConfigOperation>] = &[
     Route::new("GET", "/nacos/v3/admin/cs/config", Op::Describe),
     Route::new("POST", "/nacos/v3/admin/cs/config", Op::Publish),
     Route::new("DELETE", "/nacos/v3/admin/cs/config", Op::Remove),
+    Route::new("POST", "/nacos/v3/admin/cs/config/metadata", Op::Annotate),
+    Route::new("PUT", "/nacos/v3/admin/cs/config/metadata", Op::Annotate),
     Route::new("GET", "/nacos/v3/admin/cs/config/list", Op::Search),
     Route::new("DELETE", "/nacos/v3/admin/cs/config/batch", BY_IDS),
     Route::new("GET", "/nacos/v3/admin/cs/config/beta", Op::Beta),
@@ -213,7 +217,7 @@ impl ConfigStoreHandler {
             }
             Op::Export(format) => Box::pin(self.export_configs(format, request)).await,
             Op::Import => Box::pin(self.import_configs(request)).await,
-            Op::Publish | Op::Remove => self.write_config(operation, request).await,
+            Op::Publish | Op::Remove | Op::Annotate => self.write_config(operation, request).await,
             Op::Beta => self.describe_beta(request).await,
             Op::StopBeta => self.stop_beta(request).await,
             Op::Search => self.search_configs(request).await,

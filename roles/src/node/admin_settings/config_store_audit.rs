@@ -29,9 +29,9 @@ pub(super) fn audit(
     let entries = write.command.entries().iter().map(|it| it.id());
     let (action, changed): (_, Vec<_>) = match &write.command {
         ConfigCommand::Put { .. } | ConfigCommand::PutAll { .. } => ("publish", entries.collect()),
-        ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
-            ("delete", vec![(key, "")])
-        }
+        ConfigCommand::Remove { key }
+        | ConfigCommand::RemoveIf { key, .. }
+        | ConfigCommand::RemoveWithGray { key, .. } => ("delete", vec![(key, "")]),
         ConfigCommand::Gray { key, name, change, .. } => {
             let action = match change {
                 GrayChange::Stop => "stop",

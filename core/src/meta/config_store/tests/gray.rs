@@ -55,7 +55,9 @@ fn a_client_gets_the_beta_else_its_tag_else_the_ordinary_version() {
         (change(BETA, widen), ["b", "t", "b", "b"]),
         (beta("10.0.0.2", "c"), ["1", "c", "t", "1"]),
         (change("tag_canary", GrayChange::Stop), ["1", "c", "1", "1"]),
-        (ConfigCommand::Remove { key: key("a") }, ["-"; 4]),
+        (ConfigCommand::Remove { key: key("a") }, ["-", "c", "-", "-"]),
+        (put("a", "2"), ["2", "c", "2", "2"]),
+        (ConfigCommand::RemoveWithGray { key: key("a"), expected: ConfigCondition::Any }, ["-"; 4]),
     ] {
         assert!(matches!(store.apply(&command), Ok(1..)), "{command:?}");
         assert_eq!(reads(&store), expected, "{command:?}");

@@ -125,7 +125,7 @@ impl ConfigStoreHandler {
         Ok(uncached(reply::json(&json!({"code": 200, "message": null, "data": data}))))
     }
 
-    /// Publishes or removes an entry.
+    /// Publishes, annotates or removes an entry.
     pub(super) async fn write_config(
         &self,
         operation: ConfigOperation,
@@ -136,6 +136,21 @@ impl ConfigStoreHandler {
             gateway
                 .publish_config(caller, parameters::publish(request), self.checks_names.get())
                 .await?
+        } else if operation == ConfigOperation::Annotate {
+            let (name, description) = (parameters::name(request), request.form.raw("desc"));
+            match gateway
+                .annotate_config(caller, &name, description, parameters::tags(request))
+                .await?
+            {
+                Some(outcome) => outcome,
+                None => {
+                    return Ok(coded_response(
+                        StatusCode::NOT_FOUND,
+                        RESOURCE_NOT_FOUND,
+                        Some(NOT_FOUND),
+                    ));
+                }
+            }
         } else {
             let gray = parameters::text(request, "tag");
             gateway.remove_config(caller, &parameters::name(request), gray).await?

@@ -127,9 +127,8 @@ impl ConfigStoreHandler {
         use ConfigOperation::*;
         let group = group_parameter(request);
         let required: &[&str] = match operation {
-            Get | Describe | Catalog | Remove | Beta | StopBeta | Versions | Previous => {
-                &["dataId", group]
-            }
+            Get | Describe | Catalog | Remove | Annotate | Beta | StopBeta | Versions
+            | Previous => &["dataId", group],
             Version | VersionSides => &["dataId", group, "nid"],
             Publish => &["dataId", group, "content"],
             _ => return None,
