@@ -455,7 +455,7 @@ fn a_full_disk_leaves_the_history_readable_and_a_further_refusal_leaves_the_file
         MetaCommand::Upgrade(HistoryCursor { history: 1, last_id: 0 }),
     );
     disk.fill();
-    let (large, mut after) = (config("a", Some(&"x".repeat(2 << 20))), state.clone());
+    let (large, mut after) = (config("a", Some(&"x".repeat(300 << 10))), state.clone());
     after.apply(large.clone()).expect("a good command");
 
     store.record(&large, &after).expect_err("no room");
