@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::cli::args::{OnConflict, RestoreArgs};
 use crate::cli::client::CommandClient;
-use crate::cli::config_store::upload;
+use crate::cli::config_store::{gray, upload};
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::output_file::{self, Readers};
@@ -89,12 +89,14 @@ pub fn run_restore(client: &CommandClient, args: &RestoreArgs) -> Result<Output,
     let selected = selection::keys(args).map_err(Error::input)?;
     let file = read(&args.file, !args.without_configs)?;
     if selected.is_empty() {
+        gray::check_room(client, &file.configs)?;
         return Ok(match args.dry_run {
             true => preview::dry_run(client, Some(&file.settings), &file.configs)?,
             false => restore_file(client, &file)?,
         });
     }
     let configs = selection::records(file.configs, &selected).map_err(StatusError::Explained)?;
+    gray::check_room(client, &configs)?;
     if args.dry_run {
         return Ok(preview::dry_run(client, None, &configs)?);
     }

@@ -1,7 +1,7 @@
 //! `rollcall config`: reads, changes and lists configuration entries through the admin API.
 
 mod export;
-mod gray;
+pub(super) mod gray;
 mod history;
 mod import;
 mod listeners;

@@ -124,3 +124,27 @@ fn assert_backup_is_whole(source: Operator<'_>) {
     assert_eq!(target.succeeds("config gray get a --beta", b""), "new\n");
     assert_eq!(target.succeeds("config get a", b""), "later");
 }
+
+#[test]
+fn a_restore_that_would_exceed_the_limit_of_gray_versions_changes_nothing() {
+    let node = Rollcall::start(1);
+    let operator = Operator::of(&node);
+    let backup = |tags: std::ops::Range<u8>, content: &str| {
+        let gray = tags.map(|it| format!(r#",{{"dataId":"a","grayTag":"{it}","content":"x"}}"#));
+        let gray: String = gray.collect();
+        format!(r#"{{"values":[],"configs":[{{"dataId":"a","content":"{content}"}}{gray}]}}"#)
+    };
+    operator.succeeds("restore INPUT", backup(0..10, "kept").as_bytes());
+
+    let why = format!("{ENTRY} would have 11 gray versions");
+    for options in ["", " --dry-run", " --entry a"] {
+        operator.fails(
+            &format!("restore INPUT{options}"),
+            backup(1..11, "other").as_bytes(),
+            1,
+            &[&why],
+        );
+    }
+
+    assert_eq!(operator.succeeds("config get a", b""), "kept");
+}

@@ -1,6 +1,7 @@
 //! Gray releases for operators: which listeners get which version, and the changes of a gray version.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
@@ -19,6 +20,9 @@ use crate::survey::listeners::cluster_listeners;
 
 /// How the error for a gray version that does not exist begins.
 pub const NO_SUCH_GRAY: &str = "no gray version";
+/// How long to wait after a change before counting listeners. The change ends the long polls that it
+/// affects, and their clients are not listeners until they have read it and poll again.
+pub const REPOLL_WAIT: Duration = Duration::from_millis(500);
 /// The number of addresses that a warning names.
 const NAMED_ADDRESSES_MAX: usize = 5;
 

@@ -1,8 +1,11 @@
 //! `rollcall config gray`.
 
-use rollcall_admin::config_store::gray::GrayStatus;
-use rollcall_admin::config_store::record;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rollcall_admin::config_store::gray::{GrayStatus, REPOLL_WAIT};
+use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_admin::console::figures;
+use rollcall_core::limits;
 use rollcall_core::meta::config_store::{BETA, ConfigKey, GrayRule};
 use rollcall_io::clock::Clock;
 use serde::Deserialize;
@@ -18,6 +21,7 @@ use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 const STATUS: &str = "/api/config/gray";
+const LIST: &str = "/api/configs/gray";
 
 #[derive(Deserialize)]
 struct ParsedList {
@@ -142,6 +146,7 @@ fn start(client: &CommandClient, args: &GrayStartArgs) -> Result<Output, Error> 
 
 /// How many listeners get a gray version. The change is stored, so a failure here is only a warning.
 fn reach(client: &CommandClient, key: &ConfigKey, name: &str) -> Output {
+    std::thread::sleep(REPOLL_WAIT);
     let status = fetch_status(client, key)
         .inspect_err(|error| warn(&format!("cannot count the listeners: {error}")));
     let line = status.ok().and_then(|status| {
@@ -173,7 +178,7 @@ fn status(client: &CommandClient, key: &ConfigKey, json: bool) -> Result<Output,
 }
 
 fn list(client: &CommandClient, json: bool) -> Result<Output, Error> {
-    let body = client.request("GET", "/api/configs/gray", "")?;
+    let body = client.request("GET", LIST, "")?;
     let ParsedList { configs } = client.parse(&body)?;
     if json {
         return Ok(Output::json(&body));
@@ -187,4 +192,36 @@ fn list(client: &CommandClient, json: bool) -> Result<Output, Error> {
         [it.namespace, it.group, it.data_id, it.gray, figures::ago(now_ms, it.modified_ms), rule]
     });
     Ok(table(["NAMESPACE", "GROUP", "DATA_ID", "VERSION", "PUBLISHED", "FOR"], rows))
+}
+
+/// Fails if storing these records would give an entry too many gray versions, which would stop a restore midway.
+pub(in crate::cli) fn check_room(
+    client: &CommandClient,
+    records: &[ConfigRecord],
+) -> Result<(), StatusError> {
+    let mut names = BTreeMap::<ConfigKey, BTreeSet<String>>::new();
+    for it in records {
+        if let Ok(Some(rule)) = record::gray_rule(it.beta_ips.as_deref(), it.gray_tag.as_deref())
+            && let Ok(key) = record::key(&it.namespace, &it.group, &it.data_id)
+        {
+            names.entry(key).or_default().insert(rule.name().to_owned());
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    for it in client.request_json::<ParsedList>("GET", LIST, "")?.configs {
+        let key = record::key(&it.namespace, &it.group, &it.data_id);
+        if let Some(all) = key.ok().and_then(|key| names.get_mut(&key)) {
+            all.insert(it.gray);
+        }
+    }
+    let limit = limits::CONFIG_GRAY_VERSIONS_MAX;
+    match names.iter().find(|(_, all)| all.len() > limit) {
+        None => Ok(()),
+        Some((key, all)) => Err(StatusError::Refused(format!(
+            "{key} would have {} gray versions: limit is {limit}; nothing was changed; end some with `rollcall config gray stop`",
+            all.len()
+        ))),
+    }
 }

@@ -7,6 +7,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey};
+use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 
 use super::comparison::compare;
@@ -15,7 +16,7 @@ use super::{PROTOCOL, content, entry_heading, entry_link, fact_list, permission_
 use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::gray::{
-    GrayStatus, Replaces, expression, outdated_warning, required_name_in,
+    GrayStatus, REPOLL_WAIT, Replaces, expression, outdated_warning, required_name_in,
 };
 use crate::console::namespaces::Namespace;
 use crate::console::{PageContext, figures, link, parts, paths, redirect};
@@ -104,6 +105,9 @@ async fn differences(ordinary: Option<Arc<ConfigEntry>>, gray: &ConfigEntry) -> 
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let gray = requested(context)?;
     let (key, name) = gray.id();
+    if context.value("done").is_some() {
+        rt::sleep(REPOLL_WAIT).await;
+    }
     let status = GrayStatus::of(context.node, key).await;
     let listeners = status.versions.iter().find(|it| it.name == name).map_or(0, |it| it.listeners);
     let total =
