@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::thread;
 
 use rollcall_tests::addresses::free_port;
+use rollcall_tests::cluster::leader;
 use rollcall_tests::cluster_checks::{assert_all_receive, publisher, services};
 use rollcall_tests::dns::{DnsPort, RecordType};
 use rollcall_tests::grpc::NacosGrpcClient;
@@ -132,6 +133,40 @@ fn the_last_node_serves_its_saved_lists_and_entries_after_a_restart() {
             && nodes[0].metric(DEGRADED) == 0
             && shows(&nodes[1], "leased", "10.0.0.7:80")
     });
+}
+
+#[test]
+fn a_node_that_returns_alone_reports_no_entry_of_its_log_absent() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all_with_nacos();
+    let mut last = nodes.remove(leader(&nodes));
+    let committed = ["a", "b", "c", "d"];
+    for data_id in committed {
+        config_store::publish(&last, data_id, data_id);
+    }
+    config_store::publish(&last, "large", &"x".repeat(100_000));
+    last.kill_now();
+    nodes.iter_mut().for_each(Rollcall::kill_now);
+
+    last.restart();
+
+    for data_id in committed {
+        assert_eq!(config_store::get(&last, data_id).body, data_id);
+    }
+    let answers = |data_id| {
+        let path = format!("/api/config?dataId={data_id}&group={}", config_store::GROUP);
+        let mut grpc = NacosGrpcClient::connect(last.nacos_grpc());
+        let queried = grpc.call("ConfigQueryRequest", &config_store::name(data_id));
+        let admin = http::get(last.addresses.meta, &path);
+        (config_store::get(&last, data_id).status, admin.status, queried["errorCode"].as_u64())
+    };
+    // The commit of the last write is known only if the node has saved something after it.
+    let large = answers("large");
+    assert!(matches!(large, (503, 503, Some(500)) | (200, 200, _)), "{large:?}");
+    assert_eq!(answers("absent"), (404, 404, Some(300)));
+
+    nodes[0].restart();
+    eventually("the last write is served", || config_store::get(&last, "large").status == 200);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::limits;
 use crate::meta::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigStore, DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, InvalidConfigKey, InvalidTag,
-    KeptAttributes,
+    KeptAttributes, UnconfirmedEntry,
 };
 use crate::model::names::Name;
 use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
@@ -188,6 +188,12 @@ impl From<InvalidTag> for Refusal {
 impl From<InvalidConfigKey> for Refusal {
     fn from(error: InvalidConfigKey) -> Self {
         Self::new(RefusalKind::Malformed, error.to_string())
+    }
+}
+
+impl From<UnconfirmedEntry> for Refusal {
+    fn from(error: UnconfirmedEntry) -> Self {
+        Self::new(RefusalKind::Unavailable, error.to_string())
     }
 }
 

@@ -25,7 +25,9 @@ pub use entry_map::ConfigChange;
 pub use gray::{BETA, ClientAddress, GrayClient, GrayRule, InvalidTag};
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
 pub use queue::ConfigWriteQueue;
-pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, RECORD_PROTOCOL};
+pub use refusal::{
+    CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, RECORD_PROTOCOL, UnconfirmedEntry,
+};
 pub(super) use sharing::shared;
 pub use store::ConfigStore;
 pub use support::NodeSupport;

@@ -5,9 +5,12 @@
 //! leader changes and the results of its proposals. Nodes that received the same commits have the
 //! same state.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterCommand, ClusterState, CommandResult};
+use super::config_store::{ConfigChange, ConfigStore};
 use crate::model::names::NodeId;
 
 /// An index in the command log. Some indexes hold entries that the state machine never sees.
@@ -41,6 +44,35 @@ pub enum ConsensusEvent {
     Leadership(Leadership),
     /// The result of a proposal. If it was committed, its command has already been delivered.
     ProposalResult(ProposalId, Result<CommandResult, NotCommitted>),
+}
+
+/// The log of one meta node.
+#[derive(Clone, Debug, Default)]
+pub struct LocalLog {
+    /// The state after the commands that the node knows to be committed.
+    pub committed: ClusterState,
+    /// The later commands. Each may have been acknowledged, or may never be committed.
+    pub unconfirmed: Vec<ClusterCommand>,
+}
+
+impl LocalLog {
+    /// The config entries and gray versions that the unconfirmed commands write, apart from the commands
+    /// that `served` is ahead of. A later removal does not count, because any prefix may be committed.
+    pub fn unconfirmed_configs(self, served: &ConfigStore) -> ConfigStore {
+        let (mut state, mut written) = (self.committed, Vec::new());
+        for command in self.unconfirmed {
+            let before = state.settings().configs().clone();
+            if state.apply(command).is_err() || served.is_ahead_of(state.settings().configs()) {
+                continue;
+            }
+            for change in before.changes_to(state.settings().configs()) {
+                if let ConfigChange::Stored(entry) = change {
+                    written.push(Arc::new(entry.clone()));
+                }
+            }
+        }
+        written.into_iter().collect()
+    }
 }
 
 /// The leader, as far as this node knows.

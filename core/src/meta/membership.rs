@@ -221,6 +221,11 @@ impl Membership {
         self.lifecycle.is_in_sync()
     }
 
+    /// Whether other nodes may have newer settings than the cores.
+    pub fn may_be_behind(&self) -> bool {
+        !self.is_in_sync() || self.log.may_be_behind()
+    }
+
     /// Whether the cores have a slot table.
     pub fn has_slot_table(&self) -> bool {
         self.slots.is_installed()

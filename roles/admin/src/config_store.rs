@@ -21,7 +21,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
-    ConfigWrite, GrayRule, KeptAttributes,
+    ConfigStore, ConfigWrite, GrayRule, KeptAttributes,
 };
 use rollcall_io::executor::rt;
 
@@ -76,10 +76,18 @@ pub(super) fn key_in(params: &Params) -> Result<ConfigKey, ApiError> {
     record::key(part("namespace"), part("group"), part("dataId")).map_err(invalid)
 }
 
+/// See [`ConfigStore::read`]. It checks no permission.
+pub(super) fn read<T>(
+    node: &dyn AdminNode,
+    lookup: impl Fn(&ConfigStore) -> Option<T>,
+) -> Result<Option<T>, ApiError> {
+    let found = node.meta().configs().read(lookup);
+    found.map_err(|error| ApiError::Unavailable { why: error.to_string() })
+}
+
 /// The entry with this key. It checks no permission.
 pub(super) fn find(node: &dyn AdminNode, key: &ConfigKey) -> Result<Arc<ConfigEntry>, ApiError> {
-    let entry = node.meta().configs().get(key).cloned();
-    entry.ok_or_else(|| no_such_entry(key))
+    find_version(node, key, "")
 }
 
 /// The gray version with this name, or the ordinary version for an empty name. It checks no permission.
@@ -88,7 +96,7 @@ pub(super) fn find_version(
     key: &ConfigKey,
     gray_name: &str,
 ) -> Result<Arc<ConfigEntry>, ApiError> {
-    let version = node.meta().configs().find((key, gray_name)).cloned();
+    let version = read(node, |it| it.find((key, gray_name)).cloned())?;
     version.ok_or_else(|| match gray_name {
         "" => no_such_entry(key),
         _ => gray::no_such_gray(key, gray_name),

@@ -180,6 +180,12 @@ impl AdminSettings {
 
     /// Replaces the whole state, here and on the cores.
     pub(crate) fn replace(&self, state: MetaState) {
+        self.advance_to(state);
+        self.history.on_replaced(&self.state());
+    }
+
+    /// Like [`Self::replace`], for a state whose versions the history gets from the Raft log.
+    pub(crate) fn advance_to(&self, state: MetaState) {
         // This also builds the index of the values, so no core has to.
         self.charge_values(&state);
         self.cores.broadcast(|| {
@@ -188,8 +194,16 @@ impl AdminSettings {
         self.state.replace(state);
         self.send_configs(None, |_, _| false);
         self.unsaved.replace(None);
-        self.history.on_replaced(&self.state());
         self.keys_version.update(|version| version + 1);
+    }
+
+    /// Sets the [unconfirmed](ConfigStore::unconfirmed) config entries, here and on the cores.
+    pub(crate) fn set_unconfirmed(&self, unconfirmed: ConfigStore) {
+        let configs = self.state().configs().clone().with_unconfirmed(unconfirmed);
+        if configs.unconfirmed() != self.state().configs().unconfirmed() {
+            self.state.replace(self.state.take().with_configs(configs));
+            self.send_configs(Some(&Arc::default()), |_, _| false);
+        }
     }
 
     /// Saves the cluster's settings for the next start, in the background. Changes that arrive

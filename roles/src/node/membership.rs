@@ -8,6 +8,7 @@ mod config_store_sync;
 mod downtime;
 mod exits;
 mod follower;
+mod local_log;
 mod local_node;
 mod member;
 mod messages;

@@ -154,3 +154,10 @@ impl fmt::Display for ConfigPart {
         })
     }
 }
+
+/// Why a node can neither serve an entry nor report it absent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this node does not know yet whether the write of this config entry was committed; retry, or use another node"
+)]
+pub struct UnconfirmedEntry;

@@ -11,7 +11,7 @@ use super::entry::{ConfigEntry, EntryLayout};
 use super::entry_map::{ConfigChange, Position};
 use super::entry_set::EntrySet;
 use super::key::{ConfigKey, namespace_or_default};
-use super::refusal::{ConfigRefusal, ConfigResult};
+use super::refusal::{ConfigRefusal, ConfigResult, UnconfirmedEntry};
 use super::version::{ConfigVersion, HistoryCursor};
 use super::write::{BatchContext, ConfigWrite};
 use crate::limits;
@@ -26,6 +26,8 @@ pub struct ConfigStore {
     batches: Vec<AppliedBatch>,
     /// `None` until the settings are upgraded. It is stored beside the encoding of the other fields.
     cursor: Option<HistoryCursor>,
+    /// Only the replica that a node serves has these. They are neither encoded nor compared.
+    unconfirmed: Option<Arc<Self>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +187,37 @@ impl ConfigStore {
     #[must_use]
     pub fn with_cursor(self, cursor: Option<HistoryCursor>) -> Self {
         Self { cursor, ..self }
+    }
+
+    /// Whether this store has recorded changes that follow the last one of `other`.
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
+        self.cursor.is_some_and(|own| match other.cursor {
+            Some(other) => own.history == other.history && own.last_id > other.last_id,
+            None => own.last_id > 0,
+        })
+    }
+
+    /// The versions in this node's Raft log that are not known to be committed, if there are any.
+    pub fn unconfirmed(&self) -> Option<&Self> {
+        self.unconfirmed.as_deref()
+    }
+
+    /// Sets those versions.
+    #[must_use]
+    pub fn with_unconfirmed(self, unconfirmed: Self) -> Self {
+        Self { unconfirmed: (!unconfirmed.is_empty()).then(|| Arc::new(unconfirmed)), ..self }
+    }
+
+    /// Runs the lookup of a client or an operator. It fails if only an unconfirmed version matches: that
+    /// must not be served, and an SDK would erase its local copy of an entry that is reported absent.
+    pub fn read<T>(
+        &self,
+        lookup: impl Fn(&Self) -> Option<T>,
+    ) -> Result<Option<T>, UnconfirmedEntry> {
+        match lookup(self) {
+            None if self.unconfirmed().and_then(lookup).is_some() => Err(UnconfirmedEntry),
+            found => Ok(found),
+        }
     }
 
     /// Begins the history, unless it has begun.

@@ -2,6 +2,7 @@
 
 mod gray;
 mod history;
+mod unconfirmed;
 
 use std::sync::Arc;
 

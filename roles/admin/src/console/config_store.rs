@@ -101,7 +101,7 @@ pub(crate) async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let versions = versions::latest(context, &key).await;
     let gray = gray::section(context, &key).await;
     let entry = match config_store::find(context.node, &key) {
-        Err(_) if versions.is_some() || gray.is_some() => {
+        Err(ApiError::NoSuchItem { .. }) if versions.is_some() || gray.is_some() => {
             let notice = match gray {
                 Some(_) => "This entry exists only for the clients of its gray releases.",
                 None => "This entry does not exist.",

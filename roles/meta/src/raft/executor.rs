@@ -18,7 +18,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::config_store::NodeSupport;
-use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
+use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, LocalLog, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
@@ -76,6 +76,7 @@ enum RaftCommand {
     RemoveVoter(NodeId, oneshot::Sender<Result<(), String>>),
     /// Recover the cluster from this node's state alone.
     Recover(oneshot::Sender<Result<RecoveryPoint, String>>),
+    ReadLog(oneshot::Sender<Result<LocalLog, String>>),
     /// Hand over leadership and exit.
     Stop,
 }
@@ -135,6 +136,11 @@ impl RaftHandle {
     /// permanently lost.
     pub async fn recover(&self) -> Result<RecoveryPoint, String> {
         self.request(RaftCommand::Recover).await
+    }
+
+    /// Reads this node's log, which needs no leader.
+    pub async fn read_log(&self) -> Result<LocalLog, String> {
+        self.request(RaftCommand::ReadLog).await
     }
 
     async fn request<T>(
@@ -259,6 +265,12 @@ impl RaftThread {
                             let _ = answer.send(thread.recover().await);
                         });
                     }
+                    RaftCommand::ReadLog(answer) => {
+                        let thread = Rc::clone(&self);
+                        rt::spawn(async move {
+                            let _ = answer.send(thread.read_log().await);
+                        });
+                    }
                     RaftCommand::Stop => return self.member.stop().await,
                 }
             }
@@ -271,6 +283,11 @@ impl RaftThread {
         // Reconnecting refuses the peers of earlier generations.
         self.links.reset_all();
         recovered
+    }
+
+    async fn read_log(&self) -> Result<LocalLog, String> {
+        let node = self.member.running_node()?;
+        node.replica.local_log(&node.disk).await.map_err(|error| error.to_string())
     }
 
     fn delete_state(&self) {

@@ -9,6 +9,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::{ClusterState, CommandResult, EncodedState};
+use rollcall_core::meta::consensus::LocalLog;
 
 use super::compaction::LogGrowth;
 use super::disk::RaftDisk;
@@ -78,6 +79,21 @@ impl Replica {
     /// The index of the last applied command, unless the state comes from a snapshot.
     pub(super) fn last_command(&self) -> Option<u64> {
         self.last_command.get()
+    }
+
+    /// The applied state, and the commands that follow it in the file.
+    pub(super) async fn local_log(&self, disk: &RaftDisk) -> Result<LocalLog, RaftFileError> {
+        let applied = self.applied.borrow().clone();
+        let next = applied.last.map_or(0, |last| last.index.saturating_add(1));
+        let entries = disk.run(move |file| file.entries(next.., usize::MAX)).await?;
+        // A leader's snapshot may have replaced the first entries meanwhile.
+        let is_contiguous = entries.first().is_some_and(|first| first.log_id.index == next);
+        let entries = if is_contiguous { entries } else { Vec::new() };
+        let commands = entries.into_iter().filter_map(|entry| match entry.payload {
+            EntryPayload::Normal(command) => Some(command),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        });
+        Ok(LocalLog { committed: applied.state, unconfirmed: commands.collect() })
     }
 
     pub(super) fn expire_served_snapshot(&self) {

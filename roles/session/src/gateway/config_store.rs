@@ -132,7 +132,8 @@ impl Gateway {
         gray_name: &str,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
         let store = self.configs.current();
-        Ok(store.find((&self.readable_key(&store, grant, name)?, gray_name)).cloned())
+        let key = self.readable_key(&store, grant, name)?;
+        Ok(store.read(|it| it.find((&key, gray_name)).cloned())?)
     }
 
     /// Returns a client's version of an entry, for a read with this tag.
@@ -144,7 +145,8 @@ impl Gateway {
         tag: &str,
     ) -> Result<Option<ChosenVersion>, Refusal> {
         let store = self.configs.current();
-        Ok(ChosenVersion::of(&store, &self.readable_key(&store, grant, name)?, client, tag))
+        let key = self.readable_key(&store, grant, name)?;
+        Ok(store.read(|it| ChosenVersion::of(it, &key, client, tag))?)
     }
 
     /// Until the first entry is stored, a read needs no permission: Dubbo and Spring ask for entries
@@ -230,7 +232,7 @@ impl Gateway {
     ) -> Result<Option<ConfigOutcome>, Refusal> {
         let key =
             self.authorize_config(&self.config_grant(caller), Permission::WriteConfig, name)?;
-        let Some(stored) = self.configs().get(&key).cloned() else {
+        let Some(stored) = self.configs().read(|it| it.get(&key).cloned())? else {
             return Ok(None);
         };
         let bytes = stored.content().len();

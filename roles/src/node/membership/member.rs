@@ -86,6 +86,7 @@ impl ClusterMember {
         rt::spawn(Rc::clone(self).mark_uptime());
         rt::spawn(Rc::clone(self).fill_history_gaps());
         rt::spawn(Rc::clone(self).learn_config_shares());
+        rt::spawn(Rc::clone(self).watch_local_log());
     }
 
     /// Passes an event to the machine. What follows from it is done after the current task yields,

@@ -3,14 +3,15 @@
 use super::*;
 use crate::meta::cluster::EncodedState;
 
-const USE_RECORDS: MetaCommand = MetaCommand::UseRecords(HistoryCursor { history: 7, last_id: 0 });
+pub(super) const USE_RECORDS: MetaCommand =
+    MetaCommand::UseRecords(HistoryCursor { history: 7, last_id: 0 });
 
 fn gray(rule: GrayRule, content: &str) -> ConfigCommand {
     let entry = Arc::unwrap_or_clone(entry("a", content)).with_gray(Some(rule));
     ConfigCommand::Put { entry: Arc::new(entry), expected: ConfigCondition::Any }
 }
 
-fn beta(addresses: &str, content: &str) -> ConfigCommand {
+pub(super) fn beta(addresses: &str, content: &str) -> ConfigCommand {
     gray(GrayRule::beta(addresses).unwrap(), content)
 }
 

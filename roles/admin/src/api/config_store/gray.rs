@@ -30,7 +30,7 @@ pub(crate) async fn status(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     if !call.configs.may_list(&key) {
         call.configs.check_read(&key)?;
     }
-    if node.meta().configs().gray_versions(&key).next().is_none() {
+    if config_store::read(node, |it| it.versions(&key).next().cloned())?.is_none() {
         config_store::find(node, &key)?;
     }
     Ok(reply::json(&GrayStatus::of(node, &key).await))
