@@ -1,5 +1,6 @@
 //! The protocol between nodes: the slot table, links, and the messages that cross them.
 
+pub mod clock_skew;
 pub mod deadlines;
 pub mod digest;
 pub mod exchange;

@@ -10,12 +10,28 @@ use rollcall_tests::cluster_checks::{
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
+use rollcall_tests::preload::build_library;
 use rollcall_tests::stall::StalledCore;
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cli, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
 };
 
 const READINESS: &str = "/nacos/v1/console/health/readiness";
+/// Puts the wall clock 30 s ahead while a file exists.
+const CLOCK_LIBRARY: &str = r#"
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+int clock_gettime(clockid_t id, struct timespec *now) {
+    int result = syscall(SYS_clock_gettime, id, now);
+    if (id == CLOCK_REALTIME && access(getenv("CLOCK_AHEAD_FLAG"), F_OK) == 0) {
+        now->tv_sec += 30;
+    }
+    return result;
+}
+"#;
 
 fn assert_no_alarm(nodes: &[Rollcall], when: &str) {
     for node in nodes {
@@ -66,6 +82,38 @@ fn a_node_with_a_stalled_core_leaves_the_cluster_until_the_core_resumes() {
     first.publish_all(&services(), "first", 3, "afterwards");
     assert_all_receive(&mut watching, &["afterwards", "second"]);
     assert_all_receive(&mut subscribers(&nodes[2..]), &["afterwards", "second"]);
+}
+
+#[test]
+fn every_node_names_the_one_whose_clock_has_jumped_until_it_is_corrected() {
+    let (cluster, folder) = (Cluster::new(), tempfile::tempdir().expect("a temporary folder"));
+    let (library, flag) =
+        (build_library(folder.path(), CLOCK_LIBRARY), folder.path().join("ahead"));
+    let nodes = cluster.start_all_with(|index, options| match index {
+        2 => options
+            .variable("LD_PRELOAD", library.display())
+            .variable("CLOCK_AHEAD_FLAG", flag.display()),
+        _ => options,
+    });
+    let skew_s = |node: &Rollcall| {
+        let metrics = http::get(node.addresses.session, "/metrics").body;
+        let value =
+            metrics.lines().find_map(|it| it.strip_prefix("rollcall_cluster_clock_skew_seconds "));
+        format!("{:.0}", value.expect("the metric").parse::<f64>().expect("a number"))
+    };
+
+    std::fs::write(&flag, "").expect("a flag file");
+
+    for node in &nodes {
+        wait_for_fault(node, &["node n2 (", "is degraded: its clock is", "s ahead of"]);
+    }
+    eventually("only that node has a skew", || nodes.iter().map(skew_s).eq(["0", "0", "30"]));
+    assert!(nodes.iter().all(is_ready));
+
+    std::fs::remove_file(&flag).expect("a flag file");
+
+    wait_until_healthy(&nodes);
+    assert_eq!(skew_s(&nodes[2]), "0");
 }
 
 #[test]

@@ -52,6 +52,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "Messages from {{ $labels.instance }} to a peer have waited {{ $value }} s: the peer or the network to it is too slow" }
+      - alert: RollcallClockSkew
+        expr: rollcall_cluster_clock_skew_seconds > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "The clock of {{ $labels.instance }} differs from other nodes by {{ $value }} s: changes may be ordered wrongly in a failover" }
       - alert: RollcallCertificateEnds
         expr: rollcall_tls_certificate_ends_seconds - time() < 14 * 86400
         labels: { severity: warning }

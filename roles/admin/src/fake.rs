@@ -223,6 +223,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         slots: None,
         health: None,
         commits: LatencyTotals::default(),
+        clock_skew_ms: 0,
         unhealthy: Vec::new(),
         unready: Vec::new(),
         stopping: Vec::new(),

@@ -314,6 +314,8 @@ pub struct ClusterFacts {
     pub health: Option<RaftStatus>,
     /// The time from proposing a command on this node until it is applied here.
     pub commits: LatencyTotals,
+    /// How far this node's clock is from those of the others, or 0 within the tolerance.
+    pub clock_skew_ms: u64,
     /// The nodes that the leader knows to be unready, degraded or down.
     pub unhealthy: Vec<UnhealthyNode>,
     /// The members that are not ready, including those that are only joining.

@@ -304,6 +304,7 @@ impl Control {
     fn local_warnings(&self) -> Vec<String> {
         let mut warnings = self.core_health.borrow().degraded_reasons();
         warnings.extend(self.tls.expiry_warning());
+        warnings.extend(self.member.get().and_then(|member| member.clock_warning()));
         warnings
     }
 

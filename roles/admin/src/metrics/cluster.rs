@@ -45,6 +45,10 @@ pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterF
         "Time from proposing a Raft command on this node until it is committed and applied here.",
         cluster.commits,
     );
+    let name = "cluster_clock_skew_seconds";
+    let help = "How far this node's clock is ahead of or behind the other nodes' clocks, as measured by the Raft leader. 0 up to the tolerated 2 s.";
+    text.family(name, help, "gauge");
+    text.sample(name, "", seconds(cluster.clock_skew_ms.saturating_mul(1_000_000)));
     if let Some(health) = &cluster.health {
         write_raft(text, health);
     }

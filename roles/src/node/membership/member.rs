@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rollcall_admin::SlotFacts;
 use rollcall_base::process::systemd;
+use rollcall_core::cluster::clock_skew::ClockSkew;
 use rollcall_core::cluster::slots::TableVersion;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
@@ -54,6 +55,8 @@ pub(crate) struct ClusterMember {
     pub(super) clients: ClientCounts,
     /// The cached slot statistics, with the version of their table.
     pub(super) slot_stats: RefCell<(TableVersion, SlotFacts)>,
+    /// The skew that the leader has found in this node's clock, and when that result arrived.
+    pub(super) clock_skew: Cell<Option<(ClockSkew, Instant)>>,
     /// Wakes the task that runs the machine's timeouts.
     timer: Cell<Option<Waker>>,
     /// The tasks that wait for a change of the machine.
@@ -74,6 +77,7 @@ impl ClusterMember {
             is_changing_roles: Cell::default(),
             state_server: StateServer::new(share / 2),
             slot_stats: RefCell::default(),
+            clock_skew: Cell::default(),
             timer: Cell::default(),
             waiters: RefCell::default(),
         }
@@ -87,6 +91,7 @@ impl ClusterMember {
         rt::spawn(Rc::clone(self).fill_history_gaps());
         rt::spawn(Rc::clone(self).learn_config_shares());
         rt::spawn(Rc::clone(self).watch_local_log());
+        rt::spawn(Rc::clone(self).compare_clocks());
     }
 
     /// Passes an event to the machine. What follows from it is done after the current task yields,

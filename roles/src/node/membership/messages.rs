@@ -19,6 +19,8 @@ pub(super) const NODE_REQUEST: LinkTopic = LinkTopic(3);
 pub(super) const RENEW: LinkTopic = LinkTopic(4);
 /// A [`TransferRequest`], answered by [`TransferResponse`].
 pub(super) const TRANSFER: LinkTopic = LinkTopic(7);
+/// An `Option<ClockSkew>` from the leader, answered by the Unix time in milliseconds. A node may leave it unserved.
+pub(super) const READ_CLOCK: LinkTopic = LinkTopic(11);
 
 /// A node's heartbeat to the leader.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

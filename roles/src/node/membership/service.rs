@@ -13,7 +13,7 @@ use super::actions::{
     HEALTH_SUMMARY_WITH_LOADS,
 };
 use super::member::ClusterMember;
-use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW, TRANSFER};
+use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, TRANSFER};
 
 /// Serves peer requests once the member exists.
 pub(super) struct MembershipService {
@@ -35,6 +35,9 @@ impl LinkService for MembershipService {
                 Some(encode(&placed))
             }),
             NODE_REQUEST => Box::pin(async move { member?.on_node_request(decode(&body)?).await }),
+            READ_CLOCK => {
+                Box::pin(async move { Some(encode(&member?.on_read_clock(decode(&body)?))) })
+            }
             _ => Box::pin(std::future::ready(None)),
         }
     }

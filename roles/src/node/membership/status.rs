@@ -35,6 +35,7 @@ impl ClusterMember {
             has_been_replicated: self.machine().has_been_replicated(),
             health: self.raft_status(),
             commits: self.sources.commit_latency.get(),
+            clock_skew_ms: self.clock_skew().map_or(0, |it| it.difference_ms),
             unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
         }
     }

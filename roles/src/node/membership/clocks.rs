@@ -1,0 +1,79 @@
+//! The leader compares the wall clocks of all members, because not all of them are linked to each other.
+//!
+//! Its next request tells each member the result. A member with a skew reports itself as degraded.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rollcall_core::cluster::clock_skew::{ClockReading, ClockSkew, skewed_nodes};
+use rollcall_core::model::names::NodeId;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_meta::database::{decode, encode};
+
+use super::member::ClusterMember;
+use super::messages::READ_CLOCK;
+
+/// How often the leader reads the clocks.
+const READ_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a member reports a result that no leader repeats.
+const RESULT_TTL: Duration = READ_INTERVAL.saturating_mul(3);
+
+impl ClusterMember {
+    pub(super) async fn compare_clocks(self: Rc<Self>) {
+        let mut skews = BTreeMap::new();
+        loop {
+            if !self.is_leader() {
+                skews.clear();
+                self.wait_until(|| self.is_leader()).await;
+            }
+            let readings = Rc::new(RefCell::new(Vec::new()));
+            for node in self.state().nodes().map(|it| it.id) {
+                let (member, readings) = (Rc::clone(&self), Rc::clone(&readings));
+                let skew = skews.remove(&node);
+                rt::spawn(async move {
+                    let reading = member.read_clock(node, skew).await;
+                    readings.borrow_mut().extend(reading);
+                });
+            }
+            rt::sleep(READ_INTERVAL).await;
+            skews = skewed_nodes(&readings.take()).collect();
+        }
+    }
+
+    async fn read_clock(&self, node: NodeId, skew: Option<ClockSkew>) -> Option<ClockReading> {
+        let sent_at = Clock::monotonic();
+        let wall_ms = if node == self.me().id {
+            self.on_read_clock(skew)
+        } else {
+            decode(
+                &self.links.request(node, READ_CLOCK, &encode(&skew), READ_INTERVAL).await.ok()?,
+            )?
+        };
+        Some(ClockReading { node, wall_ms, sent_at, received_at: Clock::monotonic() })
+    }
+
+    /// Records the result of the previous reading, and returns the Unix time in milliseconds.
+    pub(super) fn on_read_clock(&self, skew: Option<ClockSkew>) -> u64 {
+        let now = Clock::now();
+        self.clock_skew.set(skew.map(|it| (it, now.monotonic)));
+        now.wall_ms
+    }
+
+    /// The skew of this node's clock, if it is above the tolerance.
+    pub(super) fn clock_skew(&self) -> Option<ClockSkew> {
+        let (skew, received_at) = self.clock_skew.get()?;
+        (Clock::monotonic().since(received_at) < RESULT_TTL).then_some(skew)
+    }
+
+    /// That skew, as a reason why the node is degraded.
+    pub(crate) fn clock_warning(&self) -> Option<String> {
+        let (skew, state) = (self.clock_skew()?, self.state());
+        let seconds = Duration::from_millis(skew.difference_ms).as_secs_f64();
+        let side = if skew.is_ahead { "ahead of" } else { "behind" };
+        let peer = state.node(skew.peer).map_or("another node", |it| &*it.name);
+        Some(format!("its clock is {seconds:.0} s {side} that of {peer}; synchronize the clocks"))
+    }
+}
