@@ -210,7 +210,7 @@ impl<R> WorkerMachine<R> {
             }
             ToCore::Drain(duration) => self.departures.drain(host, duration),
             ToCore::MoveClients(request) => self.departures.move_clients(host, &request),
-            ToCore::Evacuate(duration) => self.departures.evacuate(host, duration),
+            ToCore::Evacuate(round) => self.departures.evacuate(host, round),
             ToCore::Unreachable(nodes) => self.peers.set_unreachable(host, nodes),
             ToCore::CutOff(is_cut_off) => gateway::update(host, |it| it.set_cut_off(is_cut_off)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),

@@ -551,7 +551,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
         rt::spawn(release_check::mark_when_joined(Rc::clone(member), config.node.data_dir.clone()));
-        member.read_local_log().await;
+        member.read_local_log_at_start().await;
     }
     // The admin API is available before clients are served.
     let servers = serve_http(&config, access, &control, http, client_handoff)?;

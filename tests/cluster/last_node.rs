@@ -237,7 +237,7 @@ fn the_survivor_of_two_nodes_lists_every_registration_that_it_accepts() {
 }
 
 #[test]
-fn a_registration_without_a_reachable_owner_fails_and_is_delivered_later() {
+fn a_registration_without_a_reachable_owner_is_shown_at_once_and_delivered_later() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(3, 1);
     let session = nodes.pop().expect("a session node");
@@ -249,8 +249,9 @@ fn a_registration_without_a_reachable_owner_fails_and_is_delivered_later() {
     });
     let mut watcher = subscriber(&session, &services());
     watcher.lists_until(&services(), &[]);
-    // No leader replaces the data node, but most owners are reachable.
+    // No leader replaces the data node. Most owners are reachable.
     nodes[1..4].iter_mut().for_each(Rollcall::kill_now);
+    eventually("the node is isolated", || session.metric(DEGRADED) > 0);
 
     let mut client = session.client();
     let requests = send_all(&mut client, "bolt");
@@ -265,16 +266,14 @@ fn a_registration_without_a_reachable_owner_fails_and_is_delivered_later() {
     });
 
     let responses: Vec<_> = requests.iter().map(|&id| client.registered(id)).collect();
-    assert!(responses.iter().any(|it| !it.success) && responses.iter().all(|it| !it.refused));
-    for (service, response) in services().iter().zip(&responses) {
-        assert!(!response.success || shows(&session, service, "bolt"));
-    }
-    assert!(statuses.contains(&503), "{statuses:?}");
-    for (service, status) in some.iter().zip(statuses) {
-        assert!(status == 503 || shows(&session, &format!("v1-{service}"), "plain"));
-    }
+    assert!(responses.iter().all(|it| it.success && !it.refused));
+    assert!(services().iter().all(|service| shows(&session, service, "bolt")));
+    assert_eq!(statuses, [200; 12]);
+    assert!(some.iter().all(|service| shows(&session, &format!("v1-{service}"), "plain")));
+    assert_eq!(http::get(session.addresses.session, "/readyz").status, 503);
 
     nodes[1].restart();
+    eventually("the owners serve again", || session.metric(DEGRADED) == 0);
     watcher.lists_until(&services(), &["bolt"]);
     for service in some {
         eventually("a retry succeeds", || put(service) == 200);

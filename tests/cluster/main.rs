@@ -39,6 +39,7 @@ mod last_node;
 mod leases;
 mod limits;
 mod links;
+mod lost_majority;
 mod maintenance;
 mod members;
 mod meta_identity;

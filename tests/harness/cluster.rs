@@ -1,4 +1,4 @@
-//! A cluster of three real processes. Each has its own address in 127.0.0.0/8 for peer links, or
+//! A cluster of real processes. Each has its own address in 127.0.0.0/8 for peer links, or
 //! its own network namespace.
 //!
 //! A cluster is returned once it has formed: the leader is elected, the links are up and the slots are settled.
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::addresses::{free_port, own_ip};
 use crate::cluster_checks::wait_until_settled;
 use crate::network::{Host, Network};
-use crate::program::{Options, Rollcall};
+use crate::program::{Options, Rollcall, freeze};
 use crate::{eventually, http, wait_for};
 
 /// The peer port of a node that has its own host.
@@ -24,7 +24,7 @@ const LONG_TIMERS: [&str; 1] = ["session.idle_close_ms"];
 /// The secret that the nodes share.
 pub const SECRET: &str = "correct-horse-battery-staple";
 
-/// The peer addresses, shared secret and settings of a three-node cluster.
+/// The peer addresses, shared secret and settings of a cluster.
 #[derive(Debug)]
 pub struct Cluster {
     /// The peer addresses of the meta nodes.
@@ -44,9 +44,14 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// Prepares a cluster on loopback addresses without starting any node.
+    /// Prepares a cluster of three nodes on loopback addresses without starting any.
     pub fn new() -> Self {
-        let links = (2..5).map(|last| free_port(own_ip(last)));
+        Self::of(3)
+    }
+
+    /// Like [`Self::new`], with this many meta nodes.
+    pub fn of(meta_nodes: u8) -> Self {
+        let links = (2..2 + meta_nodes).map(|last| free_port(own_ip(last)));
         Self {
             settings: LONG_TIMERS.map(|key| (key, "600000".to_owned())).into(),
             ..Self::at(links.collect(), Vec::new())
@@ -147,6 +152,12 @@ impl Cluster {
             .set("cluster.listen", free_port(own_ip(5)))
     }
 
+    /// Like [`Self::non_meta_options`], for a node that has its own host.
+    pub fn non_meta_options_on(&self, name: &str, host: &Host) -> Options {
+        let peer_address = SocketAddr::from((host.ip, PEER_PORT));
+        self.non_meta_options(name).on_host(host).set("cluster.listen", peer_address)
+    }
+
     /// The data directory of node `index`.
     pub fn data_dir(&self, index: usize) -> PathBuf {
         self.folder.path().join(format!("data-{index}"))
@@ -203,6 +214,13 @@ pub fn form<T: Send>(
     let nodes = concurrently(items, start);
     wait_until_formed(&nodes);
     nodes
+}
+
+/// Kills nodes without waiting for their journals. They are frozen first, so that none reacts to the death of another.
+pub fn kill_together<'a>(nodes: impl IntoIterator<Item = &'a mut Rollcall>) {
+    let nodes = Vec::from_iter(nodes);
+    nodes.iter().for_each(|node| freeze(node.pid()));
+    nodes.into_iter().for_each(Rollcall::kill_now);
 }
 
 /// Restarts stopped nodes concurrently, because none becomes ready without a majority. Does not wait for the slots.

@@ -41,6 +41,12 @@ pub fn is_ready(node: &Rollcall) -> bool {
     http::get(node.addresses.session, "/readyz").status == 200
 }
 
+/// Whether the node reports a Raft leader, in its status or in its metrics.
+pub fn has_leader(node: &Rollcall) -> bool {
+    let status = http::get(node.addresses.session, "/api/cluster").json();
+    !status["leader"].is_null() || node.metric("rollcall_raft_has_leader") == 1
+}
+
 /// Asserts that the node is alive, and that all ports report it as unready for this reason.
 pub fn assert_unready(node: &Rollcall, reason: &str) {
     let at = node.addresses;

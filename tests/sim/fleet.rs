@@ -145,7 +145,7 @@ fn a_node_that_is_behind_takes_a_listener_back() {
 
 fn soak_seeds_hold(seeds: &[u64]) {
     for &seed in seeds {
-        assert_eq!(owners::run(seed, None).map(drop), Ok(()));
+        crate::world_holds(Scenario::unshaped(seed), seed);
     }
 }
 

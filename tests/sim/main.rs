@@ -9,6 +9,7 @@ mod model_log;
 mod overload;
 mod owners;
 mod random;
+mod shapes;
 mod soak;
 
 use std::num::NonZero;
@@ -543,6 +544,9 @@ outages! {
     after_the_loss_of_the_majority: LostMajority,
     after_the_meta_nodes_are_wiped: WipedMeta,
     during_a_long_drain: SlowStop,
+    in_any_partition: Partition,
+    while_a_zone_is_cut_off: ZoneCutOff,
+    while_a_zone_is_down: ZoneDown,
 }
 
 /// Whether a world can depend on a rule.

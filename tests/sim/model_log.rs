@@ -48,6 +48,8 @@ struct ModelFollower {
     leadership: Leadership,
     /// The leadership that another node has passed on, if this one does not take part in Raft.
     relayed: Option<Leadership>,
+    /// A former leader whose heartbeats still reach this node.
+    stale_leader: Option<NodeId>,
     answers: VecDeque<ProposalAnswer>,
 }
 
@@ -101,6 +103,11 @@ impl ModelLog {
     /// Sets whether this node is partitioned from all others.
     pub(crate) fn cut(&self, node: NodeId, is_cut: bool) {
         self.0.borrow_mut().node(node).is_cut = is_cut;
+    }
+
+    /// Sets the former leader that this node names while it reaches no other.
+    pub(crate) fn set_stale_leader(&self, node: NodeId, leader: Option<NodeId>) {
+        self.0.borrow_mut().node(node).stale_leader = leader;
     }
 
     /// Commits the oldest proposal, and returns whether there was one. A partitioned leader commits
@@ -225,11 +232,10 @@ impl SharedLog {
         if let Some(relayed) = follower.relayed {
             return relayed;
         }
-        match self.leader {
-            _ if follower.is_cut => Leadership::NoLeader,
+        match self.leader.filter(|_| !follower.is_cut) {
             Some(leader) if leader == node => Leadership::Leader { term: self.term },
             Some(leader) => Leadership::Follower(leader),
-            None => Leadership::NoLeader,
+            None => follower.stale_leader.map_or(Leadership::NoLeader, Leadership::Follower),
         }
     }
 

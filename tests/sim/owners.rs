@@ -1,4 +1,4 @@
-//! The simulated world: a standalone node, or a cluster of up to seven. Every core runs the production
+//! The simulated world: a standalone node, or a cluster of up to twelve. Every core runs the production
 //! worker machine, and every cluster node the production membership. A model log stands in for Raft,
 //! and the clients know what they have published.
 //!
@@ -17,12 +17,14 @@ mod clients;
 mod control;
 mod cores;
 mod deposed;
+mod exemption_tally;
 mod exemptions;
 mod faults;
 mod fleet;
 mod followers;
 mod founding;
 mod graces;
+mod group_outages;
 mod host;
 mod invariants;
 mod journals;
@@ -47,11 +49,13 @@ mod rust_client;
 mod scenario;
 mod second_faults;
 mod serving;
+mod shape;
 mod slow_cores;
 mod slow_links;
 mod sockets;
 mod zones;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
@@ -59,8 +63,10 @@ use rollcall_core::support::tables::Seed;
 
 use nodes::SimWorld;
 
-pub(crate) use fleet::run_drills;
+pub(crate) use exemption_tally::Exemption;
+pub(crate) use fleet::{run_drills, run_skewed_move};
 pub(crate) use graces::{run_moves_in_grace, run_silent_loss};
+pub(crate) use group_outages::run_group_outage;
 pub(crate) use lost_removals::run_lost_removal;
 pub(crate) use omissions::OmittedRule;
 pub(crate) use overload::{OverloadFault, OverloadPlan, run_overload};
@@ -77,7 +83,7 @@ const BUSY_TICKS: u32 = 2_000;
 const CALM: Duration = Duration::from_secs(60);
 /// The part of the calm phase that keeps short ticks even if all nodes are ready.
 const SETTLING: Duration = Duration::from_secs(3);
-const NODES_MAX: usize = 7;
+const NODES_MAX: usize = 12;
 const NEVER: Instant = Instant(u64::MAX);
 
 /// What a run has exercised. A check proves nothing in worlds that never reach it.
@@ -103,6 +109,7 @@ pub(crate) struct RunSummary {
     /// A digest of what was pushed.
     digest: u64,
     pub(crate) coverage: Coverage,
+    pub(crate) exemptions: BTreeSet<Exemption>,
 }
 
 /// Runs the world of a seed. Returns the first violated invariant.
@@ -134,9 +141,14 @@ pub(crate) fn run_with(
         world.lose_a_zone();
         world.tick(if world.outage.is_active() { TICK * 2 } else { TICK })?;
     }
+    converge(world)
+}
+
+/// Ends all faults, and checks that the world recovers.
+fn converge(mut world: SimWorld) -> Result<RunSummary, String> {
     world.calm_down();
     world.free_budgets();
-    let longest_step = TICK * if scenario.has_fleet { 10 } else { 20 };
+    let longest_step = TICK * if world.scenario.has_fleet { 10 } else { 20 };
     let calm_since = world.now.monotonic;
     while world.now.monotonic < calm_since + CALM {
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
@@ -149,5 +161,6 @@ pub(crate) fn run_with(
         world.kill(node);
     }
     world.verdict()?;
-    Ok(RunSummary { digest: world.trace, coverage: world.coverage })
+    let exemptions = world.exemptions.applied.take();
+    Ok(RunSummary { digest: world.trace, coverage: world.coverage, exemptions })
 }

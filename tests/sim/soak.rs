@@ -1,12 +1,13 @@
-//! The soak test: runs worlds with consecutive seeds, and reports the rate and every failing
-//! seed.
+//! The soak test: runs worlds with consecutive seeds, and reports the rate, every failing
+//! seed, and in how many worlds each exemption has applied.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::owners::{self, Scenario};
+use crate::owners::{self, Exemption, Scenario};
 
 /// The number of seeds between two progress reports.
 const REPORT_EVERY: u64 = 1_000;
@@ -34,43 +35,53 @@ impl Soak {
             );
         };
         let work = || {
+            let mut applied = Vec::new();
             while started.elapsed() < self.time {
                 let index = taken.fetch_add(1, Ordering::Relaxed);
                 if index >= self.seeds {
                     break;
                 }
-                let has_failed = !is_sound(self.first.wrapping_add(index));
-                failures.fetch_add(u64::from(has_failed), Ordering::Relaxed);
+                match exemptions_if_sound(self.first.wrapping_add(index)) {
+                    Some(exemptions) => applied.extend(exemptions),
+                    None => _ = failures.fetch_add(1, Ordering::Relaxed),
+                }
                 if (done.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(REPORT_EVERY) {
                     report();
                 }
             }
+            applied
         };
+        let mut worlds = BTreeMap::<Exemption, u64>::new();
         thread::scope(|scope| {
-            for _ in 0..self.threads {
-                scope.spawn(work);
+            let threads = Vec::from_iter((0..self.threads).map(|_| scope.spawn(work)));
+            for exemption in
+                threads.into_iter().flat_map(|it| it.join().expect("panics are caught"))
+            {
+                *worlds.entry(exemption).or_default() += 1;
             }
         });
+        println!("worlds in which each exemption has applied: {worlds:#?}");
         report();
         failures.into_inner()
     }
 }
 
 /// Some seeds also run one of the longer schedules.
-fn run(seed: u64) -> Result<(), String> {
-    owners::run(seed, None)?;
+fn run(seed: u64) -> Result<BTreeSet<Exemption>, String> {
+    let summary = owners::run(seed, None)?;
     match seed % 101 {
         0 => owners::run_drills(seed, None).map_err(|it| format!("drills of {it}")),
         1..4 if owners::is_fit_for_power_losses(Scenario::basic(seed)) => {
             owners::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
         }
         _ => Ok(()),
-    }
+    }?;
+    Ok(summary.exemptions)
 }
 
-fn is_sound(seed: u64) -> bool {
+fn exemptions_if_sound(seed: u64) -> Option<BTreeSet<Exemption>> {
     let ran = panic::catch_unwind(|| run(seed));
     let ran = ran.unwrap_or_else(|_| Err(format!("seed={seed} panicked")));
     let report = |what: &String| println!("{what}\n    in {:?}", Scenario::of(seed));
-    ran.inspect_err(report).is_ok()
+    ran.inspect_err(report).ok()
 }

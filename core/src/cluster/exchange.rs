@@ -181,7 +181,8 @@ pub enum ToSession {
         /// The registration.
         register_id: RegisterId,
         /// That of the session's claim at the owner. A later claim stays. It is `UNCLAIMED` if no session has one,
-        /// and the claim's departure if a higher version was removed.
+        /// and the claim's departure if a higher version was removed. Its version is 0 if the client has only changed
+        /// the registration through another node.
         precedence: Precedence,
     },
     /// The response to `Version`. The list with that version may follow later.

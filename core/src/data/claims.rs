@@ -26,6 +26,13 @@ pub(super) enum ListChange {
     Removed { old: Arc<Publisher> },
 }
 
+impl ListChange {
+    /// Whether it makes this claim the listed one.
+    pub(super) fn lists(&self, claim: &Arc<Publisher>) -> bool {
+        matches!(self, Self::HolderMoved { new, .. } | Self::Put { new, .. } if Arc::ptr_eq(new, claim))
+    }
+}
+
 /// One session's registration under an id.
 #[derive(Debug)]
 pub(super) struct Claim {
@@ -58,17 +65,16 @@ impl Claim {
         !self.is_forbidden && !self.is_held
     }
 
-    fn is_overdue_lease(&self) -> bool {
-        let texts = self.publisher.boxes.texts().flatten();
-        let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
-        has_unavailable(&self.publisher)
-            && is_lease(&self.publisher)
-            && instances.any(|it| !it.healthy)
-    }
-
     fn awaits_client(&self) -> bool {
         self.publisher.awaits_client()
     }
+}
+
+/// Whether a publisher is a lease whose heartbeats have stopped.
+pub(super) fn is_overdue_lease(publisher: &Publisher) -> bool {
+    let texts = publisher.boxes.texts().flatten();
+    let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
+    has_unavailable(publisher) && is_lease(publisher) && instances.any(|it| !it.healthy)
 }
 
 /// All claims to one registration id.
@@ -241,7 +247,7 @@ impl Claims {
             claims.filter(|(_, claim)| !claim.is_forbidden).max_by_key(|(_, claim)| {
                 (
                     !claim.is_held,
-                    !(is_contested && claim.is_overdue_lease()),
+                    !(is_contested && is_overdue_lease(&claim.publisher)),
                     claim.publisher.precedence,
                     claim.publisher.holder,
                 )

@@ -93,7 +93,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 (token, None)
             }
             ToData::Put { data_info_id, publisher, token } => {
-                (token, self.put(now, data_info_id, publisher, true))
+                (token, self.put(now, data_info_id, publisher, Some(out)))
             }
             ToData::Remove { data_info_id, register_id, mut removal, token } => {
                 (token, self.on_remove(now, session, data_info_id, register_id, &mut removal, out))
@@ -139,15 +139,16 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         forbidden.map(Denial::Removed).or(no_room)
     }
 
-    /// Registers a publisher, and returns the reason if it is refused. A resync passes
-    /// `check_capacity` as false: an owner has accepted its publishers before.
+    /// Registers a publisher, and returns the reason if it is refused. A resync passes no `out`: it
+    /// replaces no other claim, and needs no room, because an owner has accepted its publishers before.
     pub(super) fn put(
         &mut self,
         now: Now,
         data_info_id: DataInfoId,
         publisher: Arc<Publisher>,
-        check_capacity: bool,
+        out: Option<&mut Vec<Effect>>,
     ) -> Option<Denial> {
+        let check_capacity = out.is_some();
         if T::IS_CLUSTER
             && check_capacity
             && let Err(bound) =
@@ -187,13 +188,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             _ => ListChange::Unchanged,
         };
-        if matches!(change, ListChange::Unchanged) {
-            self.state.stats.registrations_stale += 1;
-            let is_new_request = check_capacity && refused.is_none();
-            if T::IS_CLUSTER && is_new_request && publisher.holder.connect_id.is_grpc() {
-                end_outdated_claims(self, now, &data_info_id, &publisher);
-            }
-        }
+        self.state.stats.registrations_stale += u64::from(matches!(change, ListChange::Unchanged));
+        let may_be_hidden = T::IS_CLUSTER && refused.is_none() && !change.lists(&publisher);
         let cause = match change {
             ListChange::Put { old: Some(_), .. } => cause.unwrap_or(Cause::Registered),
             // A hidden claim has replaced the listed one of an earlier incarnation.
@@ -203,6 +199,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.commit(now, &data_info_id, change, cause);
         if !matches!(predecessor, ListChange::Unchanged) {
             self.commit(now, &data_info_id, predecessor, Cause::ClientRestarted);
+        }
+        if may_be_hidden && let Some(out) = out {
+            end_outdated_claims(self, now, &data_info_id, &publisher, out);
         }
         refused.map(Denial::Removed)
     }

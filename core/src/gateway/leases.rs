@@ -212,7 +212,10 @@ impl Leases {
         self.send(now, node, call, LeaseContent::Write(write), out);
     }
 
-    fn on_write(&mut self, now: Instant, call: CallId, write: LeaseWrite, out: &mut Effects) {
+    fn on_write(&mut self, now: Instant, call: CallId, mut write: LeaseWrite, out: &mut Effects) {
+        // A deregistration from a removed node has waited for the end of a partition, so it must spare a later registration.
+        write.is_resent |=
+            write.request.action == LeaseAction::End && self.absent.contains_key(&call.from.node);
         // The sender does not know the home yet, and this node may have handed the lease to it.
         if write.is_for_home
             && let Some(home) = self.homes().place(&write.request.subject).remote_home()
@@ -472,10 +475,10 @@ impl Leases {
     }
 
     fn send_offer(&mut self, now: Instant, outgoing: OutgoingOffer, out: &mut Effects) {
-        let OutgoingOffer { partner, offer, response } = outgoing;
+        let OutgoingOffer { partner, stamp, offer, response } = outgoing;
         let call = Call::Offer {
             key: offer.key.clone(),
-            state: SharedState::new(partner, offer.stamp),
+            state: SharedState::new(partner, stamp),
             response,
         };
         if self.calls.len() >= limits::LEASE_CALLS_MAX {

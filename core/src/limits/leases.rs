@@ -71,8 +71,8 @@ pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
 /// A deregistration also ends the grace period of a lost node's registration that seems this much newer, because the clocks of
 /// nodes differ.
 pub const DEREGISTRATION_SKEW_MS: i64 = 2_000;
-/// A gRPC registration replaces one of a lost node that seems newer only if it is at most this old. Covers a failover and the
-/// difference of the clocks.
+/// A registration replaces one that seems newer, and whose node is lost only afterwards, if it is at most this old. Covers a
+/// failover and the difference of the clocks.
 pub const REPLACEMENT_AGE_MS_MAX: u64 = 4_000;
 /// A deregistration also applies to a node that is declared down within this time. Covers an election and a failover.
 pub const DEREGISTERED_CLAIM_TIME: Duration = Duration::from_secs(10);

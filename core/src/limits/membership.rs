@@ -57,12 +57,14 @@ pub const REJOIN_BACKOFF_MAX: Duration = Duration::from_secs(60);
 pub const RAFT_LAG_MAX: Duration = Duration::from_secs(1);
 /// A node that lags behind the leader for this long cannot serve.
 pub const TABLE_LAG_MAX: Duration = Duration::from_secs(5);
-/// A node without a leader and without links to the owners of most slots for this long is isolated.
+/// A node is isolated if it has lacked a data node for this long, and no leader can replace that.
 pub const ISOLATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Meta nodes that reach each other and have had no leader for this long cannot elect one, as with full disks.
+pub const SLOW_ELECTION_MAX: Duration = Duration::from_secs(15);
 /// Interval at which an isolated node asks its clients to move. Those that come back reach no other
 /// node.
 pub const ISOLATED_MOVE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which an isolated node checks whether the other session nodes are down.
+/// Interval at which a node without a leader checks whether its silent peers are down.
 pub const PORT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an isolated node keeps its clients after a node that was down has opened its ports.
 pub const RESTART_WAIT: Duration = Duration::from_secs(15);
@@ -72,6 +74,9 @@ pub const UNREADY_MOVE_DELAY: Duration = Duration::from_secs(3);
 pub const UNREADY_MOVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time over which a node that cannot serve disconnects its clients.
 pub const EVACUATION_WINDOW: Duration = Duration::from_secs(2);
+/// The time within which every SDK has dialed its next node after a close. Python first waits up to 10 s for a
+/// health check, and the nodes on one side of a partition act up to a second apart.
+pub const SLOWEST_RECONNECT: Duration = Duration::from_secs(11);
 /// A health report is current for this long, which covers three lost ones.
 pub const HEALTH_REPORT_TTL: Duration = Duration::from_secs(2);
 /// The leader's summary is used for this long, which covers an election.

@@ -71,9 +71,6 @@ pub const DEGRADED_MERGE_INTERVAL: Duration = Duration::from_millis(20);
 pub const DEGRADED_PUBLISHERS_PER_MS: usize = 128;
 /// Number of publishers in the degraded lists that one round of timeouts rebuilds.
 pub const DEGRADED_PUBLISHERS_PER_TURN: usize = 1024;
-/// Maximum number of publishers per core that degraded lists keep for clients that were sent to
-/// another node. Further ones get only their grace period.
-pub const DEGRADED_REDIRECTED_MAX: usize = 128 << 10;
 /// Interval at which degraded lists are compared with the shard's copies and the owners' lists.
 pub const DEGRADED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// An owner that has answered for this long replaces a degraded list even if it lacks a local

@@ -18,12 +18,14 @@ mod lifecycle;
 mod links;
 mod log;
 mod proposals;
+mod reach;
 mod report;
 mod rollout;
 mod saved;
 mod slots;
 mod steady_clock;
 mod time_scale;
+mod verdict;
 
 use std::time::Duration;
 
@@ -40,7 +42,7 @@ use crate::model::names::NodeId;
 pub use absent::{AbsentNode, forget_absent_node};
 pub(crate) use absent::{lacks_session_node, silent_session_nodes};
 pub use cores::CoreWatch;
-pub use event::{Action, Event, LocalStatus, Notice, Source};
+pub use event::{Action, EvacuationRound, Event, LocalStatus, Notice, Source};
 pub use health::Problem;
 pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};
@@ -124,6 +126,10 @@ impl<'a> Turn<'a> {
 
     fn has_leader(&self) -> bool {
         self.log.leadership() != Leadership::NoLeader
+    }
+
+    fn has_data_node(&self) -> bool {
+        self.state().nodes().any(|node| node.roles.data)
     }
 
     /// Whether this incarnation is in the member list.
@@ -328,7 +334,11 @@ impl Membership {
     }
 
     fn update_load(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let others = self.reporter.load_where(|node| node != self.me.id);
+        let mut others = self.reporter.load_where(|node| node != self.me.id);
+        // No client can register again while the last session node is missing.
+        others.delays_registrations |= !self.me.roles.session
+            && !self.state().nodes().any(|it| it.roles.session)
+            && self.departures.has_session_node();
         if let Some(load) = self.load.update(now, others) {
             self.log.set_timeout_extension(load.timeout_extension());
             self.health.set_timeout_extension(load.timeout_extension());
@@ -354,7 +364,9 @@ impl Membership {
                     self.on_snapshot(time, &previous, out);
                 }
             }
-            ConsensusEvent::Leadership(leadership) => self.log.set_leadership(source, leadership),
+            ConsensusEvent::Leadership(leadership) => {
+                self.log.set_leadership(time, source, leadership)
+            }
             ConsensusEvent::ProposalResult(proposal, outcome) => {
                 let purpose = self.proposals.on_result(proposal);
                 match (purpose, outcome) {
@@ -450,9 +462,11 @@ impl Machine for Membership {
                 is_news = is_listed && self.slots.on_lease_renewed(node);
             }
             Event::Report(node, report) => is_news = self.leader.board.record(time, node, report),
-            Event::Summary(node, summary) if self.leader() == Some(node) => {
+            Event::Summary(node, summary) if self.log.followed_leader() == Some(node) => {
+                let was_lost = self.leader().is_none();
                 self.log.on_leader_progress(time, node, summary.index);
-                is_news = self.reporter.on_summary(time, summary) || self.log.may_be_behind();
+                is_news =
+                    self.reporter.on_summary(time, summary) || self.log.may_be_behind() || was_lost;
             }
             Event::Summary(..) => is_news = false,
             Event::PeerLinked(node) => {
@@ -463,7 +477,11 @@ impl Machine for Membership {
                 self.leader.suspect(self.log.state(), node, incarnation);
             }
             Event::PortProbed { node, is_closed } => {
-                self.evacuation.on_probed(time, node, is_closed)
+                self.health.reach.on_probed(time, node, is_closed)
+            }
+            Event::ControlLinks(nodes) => {
+                self.health.reach.control_links = nodes;
+                is_news = false;
             }
             Event::CoreProbed { core, links } => {
                 is_news = self.health.on_probed(time, core, &links)
@@ -528,7 +546,8 @@ impl Machine for Membership {
         if self.saved.is_served() {
             self.health.check_alone(turn);
         } else {
-            self.health.check(turn, has_table);
+            self.health
+                .check(turn, has_table, self.departures.absent(), |it| self.reporter.is_ready(it));
         }
         let has_scale = self.time_scale.advance(turn);
         let may_join = self.import.advance(turn)
@@ -537,7 +556,7 @@ impl Machine for Membership {
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
         self.lifecycle.advance(turn, &self.health, self.reporter.received_at(), may_join);
-        self.evacuation.advance(turn, &self.health, &self.reporter, self.lifecycle.phase());
+        self.evacuation.advance(turn, &self.health, self.lifecycle.phase());
         let report = self.reporter.advance(turn, &self.health);
         let voters = &self.health.status().voters;
         for gone in self.departures.update(turn, voters) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::limits;
 use crate::model::boxes::Boxes;
 use crate::model::names::{CompactAddress, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
 use crate::support::sets::SmallSet;
@@ -44,6 +45,27 @@ impl Precedence {
     /// That of a registration without versions, on a connection that is accepted at this time.
     pub(crate) fn unversioned_at(wall_ms: u64) -> Self {
         Self { version: 1, timestamp: wall_ms.cast_signed(), stamp: wall_ms << 16 }
+    }
+
+    /// Returns a precedence that is earlier by as much as the clocks of two linked nodes can differ.
+    pub(crate) fn backdated(self) -> Self {
+        let skew = Self::unversioned_at(limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64);
+        Self {
+            timestamp: self.timestamp.saturating_sub(skew.timestamp),
+            stamp: self.stamp.saturating_sub(skew.stamp).max(Self::LOWEST.stamp),
+            ..self
+        }
+    }
+
+    /// Marks a claim without versions as replaced through another node. The result is below every claim, so a
+    /// session that takes it for a deregistration ends none.
+    pub(crate) fn as_replaced(self) -> Self {
+        Self { version: 0, ..self }
+    }
+
+    /// Returns the precedence of the claim, if this marks one as replaced.
+    pub(crate) fn replaced_claim(self) -> Option<Self> {
+        (self.version == 0).then_some(Self { version: 1, ..self })
     }
 
     /// Returns the key that orders claims among one session's connections. It omits the client's

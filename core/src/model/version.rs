@@ -84,6 +84,11 @@ impl DatumVersion {
         self.0 & DEGRADED_MARK == DEGRADED_MARK
     }
 
+    /// Returns whether it belongs to a list that has only the publishers of one isolated node.
+    pub(crate) fn is_partial(self, now: Now) -> bool {
+        self.is_degraded() && self.0 < 2 * (by_clock(now.wall_ms) / PARTIAL_SLOWDOWN)
+    }
+
     /// Returns the number.
     pub fn number(self) -> u64 {
         self.0

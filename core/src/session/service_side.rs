@@ -39,7 +39,7 @@ use crate::support::tables::Seed;
 
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
-use super::core_message::{CoreMessage, ToHome, ToSocket};
+use super::core_message::{CoreMessage, Fallback, ToHome, ToSocket};
 use super::event::{CenterList, Effect};
 use cluster::{PeerInput, SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
@@ -218,6 +218,10 @@ impl ServiceHandler<'_> {
         side.degraded.slots.unreachable = nodes.iter().copied().collect();
         side.arrivals.set_isolated(self.now.monotonic, !nodes.is_empty());
         let healed = self.update_degraded_slots();
+        self.side
+            .registrations
+            .set_isolated(!nodes.is_empty(), &mut self.side.registration_actions);
+        self.perform_registration_actions();
         self.resume_streams(&healed);
     }
 
@@ -255,6 +259,14 @@ impl ServiceHandler<'_> {
             interest_actions: &mut side.interest_actions,
         };
         handler.handle_timeout();
+        for (id, is_first) in std::mem::take(&mut self.side.degraded.wanted_copies) {
+            if let Some(mut cluster) = self.cluster() {
+                if is_first {
+                    cluster.cluster.list_requests.forget_copies(&id);
+                }
+                cluster.request_copies(&id, Fallback::AnyCopy);
+            }
+        }
         self.perform_registration_actions();
         self.perform_interest_actions(None);
     }
@@ -451,7 +463,7 @@ impl ServiceHandler<'_> {
     fn send_to_owner(&mut self, message: ToData) {
         if self.side.degraded.slots.contains(message.data_info_id()) {
             // The message is still sent, because the owner may be able to store it.
-            self.side.degraded.on_request(&message);
+            self.side.degraded.on_request(&message, &mut self.side.registrations);
         }
         match self.cluster() {
             Some(mut cluster) => cluster.send_to_owner(message),

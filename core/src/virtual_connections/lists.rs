@@ -21,6 +21,7 @@ use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Pro
 use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::SubscriptionId;
+use super::liveness::not_ready;
 use super::requests::Outcome;
 use super::{ClientKind, GatewayHost, GatewayTable, Reply};
 
@@ -227,6 +228,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         let (mut is_pushed, mut is_stored) = (numbers.is_empty(), false);
         let redates = !numbers.is_empty() && answers::redates_lists(self.sdk_of(id));
         for number in numbers {
+            if self.spares_poller(id) && version.is_partial(self.now) {
+                self.fail_list_call(number, not_ready());
+            }
             let Some(call) = self.lists.calls.get_mut(&number) else {
                 continue;
             };

@@ -1,9 +1,9 @@
 //! Probes idle clients, and asks clients to move to another node.
 //!
 //! A client with a connection moves when it is closed. The others have to be refused, so for a while
-//! the front ends answer their repeated requests with 503: heartbeats, renewals, and polls for a list
-//! that they have. Those requests still count, and first requests are served, so a client that
-//! reaches no other node loses nothing.
+//! the front ends answer their repeated requests with 503: heartbeats, renewals, and the polls of
+//! subscribers. Those requests still count, and first requests and plain lookups are served,
+//! so a client that reaches no other node loses nothing.
 
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ pub(super) struct NodeCondition {
     stall_length: Duration,
     grpc_input_lag: Duration,
     asked_to_move_at: Option<Instant>,
+    refuses_connections_until: Instant,
     /// The node is isolated, and other session nodes may be up.
     pub(super) is_cut_off: bool,
     pub(super) is_stopping: bool,
@@ -117,10 +118,24 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.condition.grpc_input_lag = lag.min(limits::INPUT_LAG_EXTENSION_MAX);
     }
 
-    /// Starts refusing the repeated requests of clients without a connection.
-    pub fn ask_to_move(&mut self) {
+    /// Starts refusing the repeated requests of clients without a connection, and new connections for `refusal`.
+    pub fn ask_to_move(&mut self, refusal: Duration) {
+        self.condition.refuses_connections_until = self.now.monotonic + refusal;
         self.condition.asked_to_move_at = Some(self.now.monotonic);
         self.on_lease_event(LeaseEvent::AskedToMove);
+    }
+
+    /// Whether a new connection must be closed at once. Its client may come from another node that is cut off, and
+    /// every SDK then tries its next node.
+    pub fn refuses_connections(&self, now: Instant) -> bool {
+        self.condition.is_cut_off && now < self.condition.refuses_connections_until
+    }
+
+    /// Closes a gRPC connection that has just opened, while that lasts.
+    pub fn close_if_refused(&mut self, id: ConnectId) {
+        if self.refuses_connections(self.now.monotonic) {
+            self.close(id, SocketEndedBy::Us(CloseReason::Drain));
+        }
     }
 
     /// Records whether the node is isolated while other session nodes may be up.

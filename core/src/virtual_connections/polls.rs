@@ -55,11 +55,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         poller.traffic =
             poller.traffic + ClientTraffic::received(grant.service().len() + filter.clusters.len());
-        // Several processes may share an address, so only the first poll after the ask is refused.
         let previous_at = std::mem::replace(&mut poller.active_at, now);
-        if let Err(refusal) = self.condition.refuse_once_if_moving(now, previous_at) {
-            return self.respond(call, Err(refusal));
-        }
+        // Only an SDK names a UDP port, and is known to try another node. After an error, a gateway may delete its upstream.
         if poller.peer.port() == 0 {
             return self.query(id, grant, filter, call);
         }
@@ -68,6 +65,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(polled) = poller.polled.get_mut(&key)
             && poller.grants.subscription(&key.0, &polled.name).is_some()
         {
+            if let Err(refusal) = self.condition.refuse_once_if_moving(now, previous_at) {
+                return self.respond(call, Err(refusal));
+            }
             if !polled.admits(now, self.condition.is_cut_off) {
                 return self.respond(call, Err(not_ready()));
             }
@@ -94,8 +94,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         );
     }
 
-    /// Whether a node that is cut off spares a poller its pushes, because it may have newer lists.
-    pub(super) fn withholds_pushes(&self, id: ConnectId) -> bool {
+    /// Whether a node that is cut off spares a poller its pushes and partial lists, because it may have better ones.
+    pub(super) fn spares_poller(&self, id: ConnectId) -> bool {
         let may_be_ahead =
             |it: &PolledSubscriptions| !it.is_empty() && !it.values().any(|it| it.is_stranded);
         self.condition.is_cut_off

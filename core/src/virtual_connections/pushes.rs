@@ -60,7 +60,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             });
             !register_ids.is_empty() && (takes_json || !json.is_empty())
         });
-        if lists.is_empty() || self.withholds_pushes(id) {
+        if lists.is_empty() || self.spares_poller(id) {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
             for (json, register_ids) in lists {

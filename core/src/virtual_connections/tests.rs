@@ -419,6 +419,26 @@ fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
 }
 
 #[test]
+fn only_the_repeated_poll_of_an_sdk_is_refused_to_move_its_client() {
+    for (udp_port, expected) in [(0, [true, true, true]), (5_000, [true, false, true])] {
+        let mut node = Node::new();
+        node.provider("x");
+        let id = node.table.open(ClientKind::Poller, (PEER.ip(), udp_port).into(), PEER).unwrap();
+        node.run(50);
+
+        let served = [true, true, false].map(|asks_to_move| {
+            if asks_to_move {
+                node.table.ask_to_move(Duration::ZERO);
+            }
+            node.table.poll(id, &read("a"), all(), "poll");
+            node.run(50)[0].starts_with("poll [x")
+        });
+
+        assert_eq!(served, expected, "port {udp_port}");
+    }
+}
+
+#[test]
 fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
     let mut node = Node::new();
     let service = || read("a").service().clone();

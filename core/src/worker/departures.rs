@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::gateway::answers::{self, MoveMethod};
 use crate::limits;
 use crate::machine::Instant;
+use crate::meta::membership::EvacuationRound;
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::names::ConnectId;
 use crate::session::Event;
@@ -47,18 +48,18 @@ impl Departures {
     }
 
     /// Asks all clients to move, because this node cannot serve them.
-    pub(super) fn evacuate(&mut self, host: &mut impl WorkerHost, duration: Duration) {
+    pub(super) fn evacuate(&mut self, host: &mut impl WorkerHost, round: EvacuationRound) {
         if self.is_draining {
             return;
         }
-        gateway::update(host, |table| table.ask_to_move());
+        gateway::update(host, |table| table.ask_to_move(round.refusal));
         host.perform(WorkerEffect::EndConfigPolls);
         let movable = clients_by_age(host)
             .into_iter()
             .map(|(_, id)| id)
             .filter(|&id| can_move(host, id))
             .collect();
-        self.handover = Some(ClientHandover::new(turn_time(host), duration, movable));
+        self.handover = Some(ClientHandover::new(turn_time(host), round.window, movable));
     }
 
     /// Moves some clients to other nodes while this node keeps running.
@@ -94,6 +95,12 @@ impl Departures {
             } else if id.is_gateway() {
                 gateway::update(host, |table| table.close(id, MOVED));
             } else {
+                host.perform(WorkerEffect::CloseBolt(id, MOVED));
+            }
+        }
+        // The gRPC front end refuses connections itself, because it must not answer their first call.
+        if handover.next_due_at().is_none() && host.table().refuses_connections(turn_time(host)) {
+            for id in host.bolt_connections() {
                 host.perform(WorkerEffect::CloseBolt(id, MOVED));
             }
         }

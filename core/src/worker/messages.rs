@@ -13,6 +13,7 @@ use crate::gateway::leases::LeaseMessage;
 use crate::gateway::probes::{ProbePolicy, ProbeResult};
 use crate::gateway::stored::Probe;
 use crate::meta::config_store::{ConfigKey, ConfigStore};
+use crate::meta::membership::EvacuationRound;
 use crate::meta::overrides::Ending;
 use crate::meta::{MetaCommand, MetaState};
 use crate::model::names::{CoreId, NodeCore, NodeId};
@@ -66,8 +67,8 @@ pub enum ToCore {
     Drain(Duration),
     /// Move some clients to other nodes.
     MoveClients(ClientMove),
-    /// Ask all clients to move to other nodes within this time. Those that come back are served.
-    Evacuate(Duration),
+    /// Ask all clients to move, because the node cannot serve them.
+    Evacuate(EvacuationRound),
     /// Serve in degraded mode whatever needs these nodes. An empty list ends that.
     Unreachable(Vec<NodeId>),
     /// Whether the node is isolated while other session nodes may be up.

@@ -144,6 +144,10 @@ impl SimWorld {
         let control = self.process_mut(node).control_mut();
         inbox.append(&mut control.inbox);
         control.inbox = inbox;
+        // The machine uses these only while it has no leader.
+        if control.membership.leader().is_none() {
+            self.handle_at_member(node, Event::ControlLinks(self.control_links(node)));
+        }
         self.handle_timeouts(node);
         let process = self.process_mut(node);
         let control = process.control_mut();
@@ -227,7 +231,7 @@ impl SimWorld {
             Action::ProbeCore(core) => self.core_mut(node, core).is_probed = true,
             Action::ProbePorts(peer) => self.probe_ports(node, peer),
             Action::SetUnreachable(peers) => self.set_unreachable(node, &peers),
-            Action::MoveClients(window) => self.broadcast(node, || ToCore::Evacuate(window)),
+            Action::MoveClients(round) => self.broadcast(node, || ToCore::Evacuate(round)),
             Action::Log(Notice::RemovingUnresponsive(peer)) => {
                 self.check_removal(&peer);
                 self.note_unresponsive_owner(peer.id);

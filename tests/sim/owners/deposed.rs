@@ -9,6 +9,7 @@ use rollcall_core::data::datum::Datum;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::version::DatumVersion;
 
+use super::exemption_tally::Exemption;
 use super::nodes::{SimWorld, node_index};
 use super::scenario::OutageKind;
 
@@ -101,9 +102,17 @@ impl SimWorld {
         if !self.exemptions.deposed_owners.insert((slot, row.epoch)) {
             return;
         }
+        self.count(Exemption::DeposedOwner);
         self.log(|| format!("the owner of {slot:?} in {:?} is deposed", row.epoch));
         let nodes =
             Vec::from_iter([row.owner].into_iter().chain(row.first_replica).map(node_index));
+        // Any running follower on the leader's side may become the owner.
+        let may_succeed = |node| self.is_running(node) && !self.outage.cut_off.contains(&node);
+        let followers = row.followers.iter().map(|it| it.node);
+        let successors = Vec::from_iter(followers.filter(|&it| may_succeed(node_index(it))));
+        if successors.is_empty() && nodes.iter().all(|it| self.outage.cut_off.contains(it)) {
+            self.note_loss_of_only_copy(&[slot]);
+        }
         let services = self.ids.iter().chain(&self.fleet.services);
         for service in Vec::from_iter(services.filter(|it| self.is_in(&[slot], it)).cloned()) {
             let version_at = |node: NodeId| {
@@ -112,14 +121,8 @@ impl SimWorld {
                     .and_then(|it| self.datum_of(it, &service))
                     .map_or(DatumVersion::UNKNOWN, Datum::version)
             };
-            // Any running follower may become the owner.
-            let above = row
-                .followers
-                .iter()
-                .filter(|it| self.is_running(node_index(it.node)))
-                .map(|it| version_at(it.node))
-                .min()
-                .unwrap_or(DatumVersion::UNKNOWN);
+            let above =
+                successors.iter().map(|&it| version_at(it)).min().unwrap_or(DatumVersion::UNKNOWN);
             let current = version_at(row.owner);
             self.exemptions.lost_lists.push(LostLists {
                 service,

@@ -4,6 +4,7 @@
 //! A fault records what it has put at risk, and when. A check then asks about one service, connection or
 //! version. No exemption switches a check off for the rest of a run.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -17,9 +18,11 @@ use rollcall_core::model::version::DatumVersion;
 use super::NODES_MAX;
 use super::clients::ClusterConnection;
 use super::deposed::LostLists;
+use super::exemption_tally::Exemption;
 use super::invariants::PublisherId;
 use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
+use super::scenario::OutageKind;
 use super::serving::SERVES_WITHIN;
 
 /// How long a deregistered provider may return after every copy of its slot was lost.
@@ -32,6 +35,8 @@ const TAKEOVER_TIME: Duration = limits::RESYNC_TIMEOUT.saturating_add(Duration::
 /// What the faults so far have put at risk.
 #[derive(Default)]
 pub(super) struct Exemptions {
+    /// The exemptions that have applied in this world.
+    pub(super) applied: RefCell<BTreeSet<Exemption>>,
     revivals: Vec<Revival>,
     /// A live process was declared dead, and has joined again.
     pub(super) has_rejoined: bool,
@@ -44,7 +49,7 @@ pub(super) struct Exemptions {
     unwritten_until: [Option<Instant>; NODES_MAX],
     /// When each service last lost its current copies.
     copy_exited_at: [Instant; SERVICES],
-    /// When the only copy of each service last failed or was removed, in a second fault. The next owner
+    /// When the only copy of each service last failed or was removed, in a second fault or a partition. The next owner
     /// waits for that copy.
     pub(super) only_copy_removed_at: [Instant; SERVICES],
     /// The subscriptions whose session had the last list of a lost slot: subscriber, service and connection.
@@ -114,7 +119,9 @@ impl SimWorld {
         let is_member = |it: &SimProcess| {
             it.control.is_some() && self.meta.incarnation(id) == Some(it.incarnation())
         };
-        let is_hit = self.outage.is_underway() && self.outage.victim == node;
+        let hits_group = self.outage.active_kind().is_some_and(OutageKind::hits_group);
+        let is_hit = self.outage.is_underway() && !hits_group && self.outage.victim == node
+            || self.outage.cut_off.contains(&node);
         self.processes[node].as_ref().is_some_and(is_member) && !is_hit
     }
 
@@ -141,6 +148,7 @@ impl SimWorld {
     }
 
     pub(super) fn forget_confirmations(&mut self, service: usize) {
+        self.count(Exemption::HistoryLost);
         self.versions.forget(service);
         let publishers = self.clients.iter_mut().flat_map(|it| &mut it.publishers);
         for publisher in publishers.filter(|it| it.service == service) {
@@ -179,13 +187,15 @@ impl SimWorld {
     /// Whether a list may have a removed publisher again, as this connection has registered it.
     pub(super) fn may_be_revived(&self, service: usize, id: PublisherId, connection: u64) -> bool {
         let exemptions = &self.exemptions;
-        self.clients[id.client].connection.is_none_or(|it| it.number != connection)
-            && exemptions.witnessed_removal != Some(id)
-            && exemptions.revivals.iter().any(|it| {
-                connection <= it.last_connection
-                    && self.now.monotonic.since(it.at) < REVIVAL_TIME
-                    && it.service == service
-            })
+        let may_be_revived =
+            self.clients[id.client].connection.is_none_or(|it| it.number != connection)
+                && exemptions.witnessed_removal != Some(id)
+                && exemptions.revivals.iter().any(|it| {
+                    connection <= it.last_connection
+                        && self.now.monotonic.since(it.at) < REVIVAL_TIME
+                        && it.service == service
+                });
+        self.exempts(Exemption::RemovalLost, may_be_revived)
     }
 
     /// Whether a confirmation may have been on its way while the node that has sent it exited.
@@ -204,8 +214,11 @@ impl SimWorld {
     /// the owner above it. Such a version hides the owner's list until the service changes.
     pub(super) fn is_lost_version(&self, version: DatumVersion) -> bool {
         let sender = self.exemptions.degraded_senders.get(&version);
-        sender.is_some_and(|&sender| self.processes.iter().flatten().all(|it| it.number != sender))
-            || self.exemptions.lost_versions.contains(&version)
+        let has_exited =
+            |&sender: &u64| self.processes.iter().flatten().all(|it| it.number != sender);
+        self.exempts(Exemption::DegradedVersionOrphaned, sender.is_some_and(has_exited))
+            || self
+                .exempts(Exemption::DeposedOwner, self.exemptions.lost_versions.contains(&version))
     }
 
     /// Notes a time in which the resync of a session may not reach a new owner.
@@ -290,7 +303,9 @@ impl SimWorld {
                 .chain(own_links.map(|(_, time)| time))
                 .any(|it| it.start <= at && at <= it.end + TAKEOVER_TIME)
         };
-        match hasty_takeovers.iter().find(|(at, node)| !is_excused(*at, node)) {
+        match hasty_takeovers.iter().find(|(at, node)| {
+            !self.exempts(Exemption::TakeoverWithoutSession, is_excused(*at, node))
+        }) {
             Some((at, node)) => Err(format!(
                 "n{} went on without a session at {at:?}, and none was silent",
                 node + 1

@@ -3,6 +3,7 @@
 
 mod admission;
 mod checks;
+mod degraded;
 mod drills;
 mod excuses;
 mod gateway;
@@ -16,6 +17,7 @@ mod provider;
 mod python;
 mod releases;
 mod settings;
+mod skewed_move;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,6 +46,7 @@ use settings::SettingsWriter;
 pub(crate) use drills::run_drills;
 pub(super) use gateway::{GatewayInput, GatewaySockets, SimGateway};
 pub(super) use releases::config_key;
+pub(crate) use skewed_move::run_skewed_move;
 
 const SERVICES: usize = 3;
 /// The application whose instance an operator takes offline and back.
@@ -353,9 +356,10 @@ impl SimWorld {
         Ok(Target { node, process: process.number, core })
     }
 
+    /// Clients do not wait for a node without the session role, because their server list lacks it.
     fn reach_of_host(&self, node: usize) -> Reach {
         match &self.down[node] {
-            Some(down) if !down.is_host_up => Reach::Silent,
+            Some(down) if !down.is_host_up && self.scenario.roles_of(node).session => Reach::Silent,
             _ => Reach::Resets,
         }
     }
@@ -393,8 +397,6 @@ impl SimWorld {
         let call = OpenCall { app, kind, service, target, connection, sent_at };
         self.log(|| format!("a{app} sends {request:?} as {call:?}"));
         self.fleet.calls.insert(ticket, call);
-        self.note_registration_time(call);
-
         let service = self.fleet.services[service].clone();
         self.send_to(target, GatewayInput::Call { ticket, app, connection, service, request });
         ticket

@@ -154,7 +154,7 @@ impl SimWorld {
         self.links.causes[from].on_restart(self.now.monotonic);
         let mut targets = [None; NODES_MAX];
         // A node that replaces another has the higher id.
-        for node in table.nodes() {
+        for node in table.nodes().iter().filter(|it| it.roles.session || it.roles.data) {
             targets[node_index(node.id)] = Some((node.id, node.incarnation));
         }
         for to in (0..self.processes.len()).filter(|to| *to != from) {

@@ -19,6 +19,8 @@ pub(super) struct SimMeta {
     pub(super) cluster: ClusterId,
     pub(super) log: ModelLog,
     pub(super) leader: Option<usize>,
+    /// A leader that has lost its majority, and has not learned of a later term.
+    stale_leader: Option<usize>,
     /// A new cluster elects its first leader only when all meta nodes are up.
     is_new: bool,
     /// When there last was a leader.
@@ -42,6 +44,7 @@ impl SimMeta {
             cluster,
             log,
             leader: None,
+            stale_leader: None,
             is_new: true,
             led_at: now,
             elects_at: now,
@@ -83,6 +86,7 @@ impl SimWorld {
             return;
         }
         self.elect();
+        self.send_stale_heartbeats();
         if self.calm {
             while self.meta.log.commit() {}
         } else {
@@ -129,6 +133,9 @@ impl SimWorld {
             }
             self.meta.log.depose();
             self.meta.leader = None;
+            if !self.has_majority(leader) {
+                self.meta.stale_leader = Some(leader);
+            }
             self.meta.elects_at = now + Duration::from_millis(self.random.below(500));
         }
         let node = self.random.index(self.scenario.meta_nodes);
@@ -144,6 +151,25 @@ impl SimWorld {
                 self.mark_faulty(frozen, now);
             }
         }
+    }
+
+    /// As in openraft, a leader without a majority keeps the followers that it still reaches.
+    fn send_stale_heartbeats(&mut self) {
+        let Some(stale) = self.meta.stale_leader else {
+            return;
+        };
+        let is_replaced = self.meta.leader.is_some_and(|it| self.network.is_connected(stale, it));
+        let sends = self.can_vote(stale) && !is_replaced;
+        for node in 0..self.scenario.meta_nodes {
+            let follows = sends
+                && node != stale
+                && self.can_vote(node)
+                && self.network.is_connected(node, stale);
+            self.meta
+                .log
+                .set_stale_leader(self.node_ids[node], follows.then_some(self.node_ids[stale]));
+        }
+        self.meta.stale_leader = sends.then_some(stale);
     }
 
     fn has_majority(&self, node: usize) -> bool {

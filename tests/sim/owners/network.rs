@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
 use super::nodes::SimWorld;
@@ -112,6 +113,20 @@ impl SimWorld {
         self.partition(from, to, traffic, until);
         self.mark_faulty(from, until);
         self.mark_faulty(to, until);
+    }
+
+    /// The meta nodes to which the control executor of a node has a link.
+    pub(super) fn control_links(&self, node: usize) -> Vec<NodeId> {
+        let (now, cluster) = (self.now.monotonic, self.process(node).cluster);
+        let is_closed =
+            |from, to| self.network.of_all(from, to).is_some_and(|it| it.has_closed_links);
+        let is_linked = |&meta: &usize| {
+            let process = self.processes[meta].as_ref().filter(|it| it.cluster == cluster);
+            process.is_some_and(|it| it.frozen.end <= now || now.since(it.frozen.start) < SILENCE)
+                && !is_closed(node, meta)
+                && !is_closed(meta, node)
+        };
+        (0..self.scenario.meta_nodes).filter(is_linked).map(|it| self.node_ids[it]).collect()
     }
 
     /// Ends the partitions that have expired, and closes the links across those that last too long.

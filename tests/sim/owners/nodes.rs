@@ -36,7 +36,7 @@ pub(super) const SERVICES: usize = 6;
 pub(super) const CLIENTS: usize = 8;
 
 /// The difference between the id of a node and that of the node that replaces it.
-const ID_STRIDE: u64 = 10;
+const ID_STRIDE: u64 = 20;
 
 /// The index of the node with this id, or of the one that has replaced it.
 pub(super) fn node_index(id: NodeId) -> usize {
@@ -103,6 +103,8 @@ pub(super) struct SimWorld {
     pub(super) sessions_changed_at: Instant,
 
     pub(super) skews_ms: Vec<u64>,
+    /// The skews of a world that does not draw them.
+    pub(super) fixed_skews_ms: Option<Vec<u64>>,
     pub(super) omitted: Option<OmittedRule>,
     pub(super) planted: Option<PlantedBug>,
     pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,
@@ -176,6 +178,7 @@ impl SimWorld {
             sessions_changed_at: Instant::default(),
 
             skews_ms: vec![0; nodes],
+            fixed_skews_ms: None,
             omitted: None,
             planted: None,
             interests_sent: BTreeMap::new(),
@@ -186,11 +189,14 @@ impl SimWorld {
     }
 
     /// Starts the nodes, their subscribers, the clients and, for some seeds, a remote center.
-    fn populate(&mut self, nodes: usize) {
+    pub(super) fn populate(&mut self, nodes: usize) {
         for node in 0..nodes {
             self.set_clock(node);
             self.start(node);
-            self.subscribers.push(ClusterSubscriber::new(self.meta.cluster, self.now.monotonic));
+            if self.scenario.shape.is_none_or(|it| it.roles_of(node).session) {
+                self.subscribers
+                    .push(ClusterSubscriber::new(self.meta.cluster, self.now.monotonic));
+            }
         }
         for number in 0..CLIENTS {
             self.add_client(number);
@@ -242,7 +248,10 @@ impl SimWorld {
 
     /// Steps the wall clock of a node forward or back.
     pub(super) fn set_clock(&mut self, node: usize) {
-        self.skews_ms[node] = self.random.below(self.scenario.clock_skew_ms_max());
+        self.skews_ms[node] = match &self.fixed_skews_ms {
+            Some(skews_ms) => skews_ms[node],
+            None => self.random.below(self.scenario.clock_skew_ms_max()),
+        };
     }
 
     pub(super) fn is_everyone_ready(&self) -> bool {

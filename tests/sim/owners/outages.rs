@@ -1,6 +1,7 @@
 //! The lasting fault of a world. Before it begins, the cluster settles and some clients gather on
 //! the node that it hits. Nothing else fails while it lasts, except for the scenario's second fault.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
@@ -37,8 +38,10 @@ pub(super) struct Outage {
     until: Instant,
     /// The node that it hits, or that survives it.
     pub(super) victim: usize,
-    /// Since when that node has reached no other.
-    pub(super) alone_since: Option<Instant>,
+    /// When it became active.
+    pub(super) began_at: Instant,
+    /// The nodes that the network separates from most meta nodes, or else the only surviving node.
+    pub(super) cut_off: Vec<usize>,
     pub(super) second: SecondFaultState,
 }
 
@@ -49,7 +52,8 @@ impl Outage {
             stage: kind.map_or(Stage::Over, |_| Stage::Planned),
             until: at,
             victim: 0,
-            alone_since: None,
+            began_at: at,
+            cut_off: Vec::new(),
             second: SecondFaultState::default(),
         }
     }
@@ -71,8 +75,23 @@ impl Outage {
         self.victim_of(kind) == Some(node)
     }
 
+    pub(super) fn active_kind(&self) -> Option<OutageKind> {
+        self.kind.filter(|_| self.is_active())
+    }
+
+    pub(super) fn cut_off_since(&self, node: usize) -> Option<Instant> {
+        self.cut_off.contains(&node).then_some(self.began_at)
+    }
+
+    /// Since when a node has reached no other.
     pub(super) fn alone_since(&self, node: usize) -> Option<Instant> {
-        self.alone_since.filter(|_| node == self.victim)
+        (self.cut_off == [node]).then_some(self.began_at)
+    }
+
+    /// Makes an outage active, in a world that plans none.
+    pub(super) fn activate(&mut self, kind: OutageKind, time: Range<Instant>) {
+        (self.kind, self.stage) = (Some(kind), Stage::Active);
+        (self.began_at, self.until) = (time.start, time.end);
     }
 }
 
@@ -106,8 +125,9 @@ impl SimWorld {
     /// Begins that outage at once, in a world that plans none.
     pub(super) fn cut_off(&mut self, node: usize) {
         let (now, kind) = (self.now.monotonic, OutageKind::CutOff);
-        (self.outage.kind, self.outage.victim) = (Some(kind), node);
-        (self.outage.until, self.outage.stage) = (now + self.begin_outage(kind), Stage::Active);
+        self.outage.victim = node;
+        let until = now + self.begin_outage(kind);
+        self.outage.activate(kind, now..until);
     }
 
     fn is_quiet(&self) -> bool {
@@ -127,6 +147,10 @@ impl SimWorld {
             _ => node > 0 || scenario.meta_nodes > 1,
         };
         let victims: Vec<_> = sessions().filter(is_eligible).collect();
+        if victims.is_empty() {
+            self.outage.victim = self.random.index(scenario.meta_nodes);
+            return;
+        }
         let victim = victims[self.random.index(victims.len())];
         let others: Vec<_> = sessions().filter(|&node| node != victim).collect();
         let other = others[self.random.index(others.len())];
@@ -158,19 +182,17 @@ impl SimWorld {
     /// Returns how long the outage lasts.
     fn begin_outage(&mut self, kind: OutageKind) -> Duration {
         let (now, victim) = (self.now.monotonic, self.outage.victim);
-        let duration = Duration::from_millis(6_000 + self.random.below(28_000));
+        // Some outlast the grace period of gRPC clients, which may have several nodes to try.
+        let spread_ms = if kind.hits_group() { 44_000 } else { 28_000 };
+        let duration = Duration::from_millis(6_000 + self.random.below(spread_ms));
         let duration = self.plan_second_fault(kind, duration);
         let (until, nodes) = (now + duration, self.processes.len());
         let others = (0..nodes).filter(|&node| node != victim);
-        self.release_clients((kind == OutageKind::CutOffWithClients).then_some(victim));
+        self.outage.began_at = now;
         self.mark_unstable(until);
         match kind {
             OutageKind::CutOff | OutageKind::CutOffWithClients => {
-                for other in others {
-                    self.partition(victim, other, Traffic::All, until);
-                    self.partition(other, victim, Traffic::All, until);
-                }
-                self.outage.alone_since = Some(now);
+                self.split(vec![victim], until);
                 self.mark_victim(until);
             }
             OutageKind::OneWayLink | OutageKind::OneWayDataLink => {
@@ -199,18 +221,29 @@ impl SimWorld {
             OutageKind::LostMajority => self.kill_majority(until),
             OutageKind::WipedMeta => self.wipe_meta_nodes(),
             OutageKind::SlowStop => self.begin_stop(victim, duration),
+            _ => {
+                let group = self.draw_group(kind);
+                self.hit_group(kind, group, until);
+            }
         }
+        let confines_clients = kind == OutageKind::CutOffWithClients
+            || kind.hits_group()
+                && self.outage.cut_off.contains(&victim)
+                && self.random.chance(500);
+        self.release_clients(confines_clients.then_some(victim));
         for client in 0..CLIENTS {
             self.note_if_stranded(client);
         }
         duration
     }
 
-    /// Of two nodes, nobody can tell which one has the network fault.
+    /// Of two nodes with data links, nobody can tell which one has the network fault.
     fn mark_victim(&mut self, until: Instant) {
         self.mark_faulty(self.outage.victim, until);
-        if self.processes.len() == 2 {
-            self.mark_faulty(1 - self.outage.victim, until);
+        let roles = (0..self.processes.len()).map(|it| (it, self.scenario.roles_of(it)));
+        let linked = Vec::from_iter(roles.filter(|(_, it)| it.session || it.data));
+        if linked.len() == 2 {
+            linked.into_iter().for_each(|(node, _)| self.mark_faulty(node, until));
         }
     }
 
@@ -225,13 +258,9 @@ impl SimWorld {
         let (survivor, nodes) = (self.outage.victim, self.processes.len());
         let is_last = nodes <= 3 || self.random.chance(300);
         let count = if is_last { nodes } else { self.scenario.meta_nodes.div_ceil(2) };
-        self.outage.alone_since = is_last.then_some(self.now.monotonic);
-        for node in (0..nodes).filter(|&node| node != survivor).take(count) {
-            let restarts_at = until + Duration::from_millis(self.random.below(5_000));
-            self.mark_faulty(node, restarts_at);
-            self.crash(node).restarts_at = restarts_at;
-        }
-        self.forget_unwritten();
+        self.outage.cut_off.extend(is_last.then_some(survivor));
+        let killed = Vec::from_iter((0..nodes).filter(|&node| node != survivor).take(count));
+        self.kill_until(&killed, until);
     }
 
     fn wipe_meta_nodes(&mut self) {
@@ -258,7 +287,8 @@ impl SimWorld {
         if self.network.undialable.is_some() {
             (0..self.processes.len()).for_each(|node| self.mark_faulty(node, self.now.monotonic));
         }
-        (self.network.undialable, self.outage.alone_since) = (None, None);
+        self.network.undialable = None;
+        self.outage.cut_off.clear();
         if let Some(process) = &mut self.processes[self.outage.victim] {
             process.workers.iter_mut().for_each(|it| it.stalled_since = None);
         }

@@ -177,8 +177,9 @@ impl SimWorld {
     /// Creates a process that has read its journals, and has written nothing yet.
     pub(super) fn launch(&mut self, node: usize, mut saved: SavedJournals) {
         let fresh = self.next_number();
-        let cores =
-            self.scenario.cores.unwrap_or_else(|| 1 + CORES[self.random.index(CORES.len())].0);
+        let roles = self.scenario.roles_of(node);
+        let fixed_cores = if roles.session || roles.data { self.scenario.cores } else { Some(1) };
+        let cores = fixed_cores.unwrap_or_else(|| 1 + CORES[self.random.index(CORES.len())].0);
         self.processes[node] = Some(SimProcess {
             number: self.starting_incarnation(node, fresh),
             control: None,

@@ -13,6 +13,7 @@ use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::{self, Session};
 
 use super::clients::{ClusterConnection, parse_entry};
+use super::exemption_tally::Exemption;
 use super::invariants::{PublisherId, PushedList, VersionedList};
 use super::nodes::SimWorld;
 use super::scenario::OutageKind;
@@ -156,15 +157,21 @@ impl SimWorld {
             let client = &self.clients[id.client];
             let status = client.registration(service, id, false);
             let is_live = status.is_registered && connection > status.closed_through;
+            let shown = pushed.list.get(&id);
+            if shown.is_some_and(|(shown, _)| *shown >= version) {
+                continue;
+            }
             let must_stay = match client.connection.filter(|wire| wire.node == node) {
                 Some(wire) => is_live && (wire.number == connection || pushed.is_degraded()),
-                // The node cannot know where its former client is.
-                None if client.last_connections[node] >= connection => false,
-                None if client.orphaned_through >= connection => false,
+                None if client.last_connections[node].max(client.orphaned_through)
+                    >= connection =>
+                {
+                    self.exempts(Exemption::MovedBeforeIsolation, is_live);
+                    false
+                }
                 None => is_alone || is_live && connection > status.stranded_through,
             };
-            let shown = pushed.list.get(&id);
-            if must_stay && shown.is_none_or(|(shown, _)| *shown < version) {
+            if must_stay {
                 let node = node + 1;
                 return Err(format!("degraded n{node} shows {id} as {shown:?} after {former:?}"));
             }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::data::journal::Durability;
+use rollcall_core::limits;
 use rollcall_core::session::{Pacing, SessionOptions};
 
-use super::NODES_MAX;
 use super::second_faults::SecondFault;
+use super::shape::Shape;
 use crate::random::Random;
 
 /// A fault that lasts longer than the timeouts of the membership. A world has at most one.
@@ -37,7 +38,52 @@ pub(crate) enum OutageKind {
     WipedMeta,
     /// An orderly stop whose drain is longer than the grace period.
     SlowStop,
+    /// The network has two sides, with any nodes on each.
+    Partition,
+    /// One zone is cut off from the others.
+    ZoneCutOff,
+    /// The hosts of one zone fall silent, and return with their disks.
+    ZoneDown,
+    /// Most meta nodes are killed, and the leader survives.
+    LeaderWithoutMajority,
+    /// All nodes that have only the meta role are killed.
+    MetaTierDown,
+    /// All nodes that have only the data role are killed.
+    DataTierDown,
 }
+
+impl OutageKind {
+    /// Whether it hits a group of nodes; see `group_outages`.
+    pub(super) fn hits_group(self) -> bool {
+        GROUP_OUTAGES.contains(&self)
+    }
+
+    fn is_possible_in(self, shape: Shape) -> bool {
+        match self {
+            Self::ZoneCutOff | Self::ZoneDown => {
+                (1..shape.nodes).any(|node| shape.zone_of(node) != shape.zone_of(0))
+            }
+            Self::FullRaftDisk | Self::FrozenRaftDisk | Self::LeaderWithoutMajority => {
+                shape.meta_nodes() >= 3
+            }
+            Self::MetaTierDown => shape.has_meta_tier(),
+            Self::DataTierDown => shape.has_tiers(),
+            _ => true,
+        }
+    }
+}
+
+const GROUP_OUTAGES: [OutageKind; 9] = [
+    OutageKind::Partition,
+    OutageKind::Partition,
+    OutageKind::Partition,
+    OutageKind::ZoneCutOff,
+    OutageKind::ZoneCutOff,
+    OutageKind::ZoneDown,
+    OutageKind::LeaderWithoutMajority,
+    OutageKind::MetaTierDown,
+    OutageKind::DataTierDown,
+];
 
 const OUTAGES: [OutageKind; 14] = [
     OutageKind::CutOff,
@@ -56,6 +102,8 @@ const OUTAGES: [OutageKind; 14] = [
     OutageKind::SlowStop,
 ];
 
+const BASIC_NODES_MAX: u64 = 7;
+
 pub(super) const SYNC_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
 
@@ -63,6 +111,8 @@ pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
     pub(crate) nodes: usize,
+    /// Without a shape, the nodes have both serving roles and take turns in the zones.
+    pub(crate) shape: Option<Shape>,
     pub(crate) slots: SlotCount,
     /// The first nodes have the meta role. The others follow them over links.
     pub(crate) meta_nodes: usize,
@@ -120,7 +170,39 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     /// The world of a seed. The most common deployment, three nodes with Nacos clients, is preferred.
+    /// Two thirds of the other worlds draw a shape.
     pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Random::new(seed.rotate_left(40) ^ 0x5a9e);
+        let world = Self::unshaped(seed);
+        if world.nodes == 3 && world.has_fleet || world.nodes < 5 && random.chance(490) {
+            return world;
+        }
+        let shape = Shape::draw(&mut random);
+        let drawn = Self::with_nodes(seed, shape.nodes);
+        let group_outage = GROUP_OUTAGES[random.index(GROUP_OUTAGES.len())];
+        let group_outage = (random.chance(600) && !drawn.has_remote_center).then_some(group_outage);
+        let mut outages = group_outage.into_iter().chain(drawn.outage);
+        Self {
+            outage: outages.find(|it| it.is_possible_in(shape)),
+            has_fleet: world.has_fleet || random.chance(250),
+            slots: drawn.slots,
+            is_standalone: false,
+            ..world.with_shape(shape)
+        }
+    }
+
+    pub(super) fn with_shape(self, shape: Shape) -> Self {
+        Self {
+            shape: Some(shape),
+            nodes: shape.nodes,
+            meta_nodes: shape.meta_nodes(),
+            zones: shape.zones(),
+            ..self
+        }
+    }
+
+    /// The world of a seed before it draws a shape.
+    pub(crate) fn unshaped(seed: u64) -> Self {
         let mut random = Random::new(seed.rotate_left(8) ^ 0x3a11);
         let mut world = Self::basic(seed);
         // It mostly replaces large clusters, which take longest to simulate.
@@ -134,10 +216,10 @@ impl Scenario {
         if world.nodes == 1 && random.chance(600) { world.standalone() } else { world }
     }
 
-    /// The faults of a seed on one to seven nodes, without what [`Self::of`] adds. Most regression seeds
+    /// The faults of a seed on one to seven nodes, without what [`Self::unshaped`] adds. Most regression seeds
     /// were found in these worlds, so a new feature must not change them.
     pub(crate) fn basic(seed: u64) -> Self {
-        Self::with_nodes(seed, 1 + (seed % NODES_MAX as u64) as usize)
+        Self::with_nodes(seed, 1 + (seed % BASIC_NODES_MAX) as usize)
     }
 
     /// This world on a single node outside a cluster.
@@ -197,6 +279,7 @@ impl Scenario {
     pub(super) fn three_nodes() -> Self {
         Self {
             nodes: 3,
+            shape: None,
             slots: SlotCount::new(8),
             meta_nodes: 3,
             copies: 3,
@@ -228,8 +311,11 @@ impl Scenario {
         }
     }
 
-    /// In a world with operators the fourth node has no data role and the fifth no session role.
+    /// In an unshaped world with operators, the fourth node has no data role and the fifth no session role.
     pub(super) fn roles_of(&self, node: usize) -> Roles {
+        if let Some(shape) = &self.shape {
+            return shape.roles_of(node);
+        }
         Roles {
             session: !self.has_operators || node != 4,
             data: !self.has_operators || node != 3,
@@ -242,13 +328,12 @@ impl Scenario {
         Pacing { bytes_min: if self.is_paced { 128 } else { pacing.bytes_min }, ..pacing }
     }
 
-    /// The largest difference between two wall clocks. A client that leaves an isolated node gets
-    /// the cluster's lists at once only if the clocks are close.
+    /// The largest difference between two wall clocks. An outage gets all that the manual allows.
     pub(super) fn clock_skew_ms_max(&self) -> u64 {
         if self.is_churning {
             10_000
         } else if self.outage.is_some() || self.is_drill {
-            1_000
+            limits::DEREGISTRATION_SKEW_MS.unsigned_abs()
         } else {
             120_000
         }

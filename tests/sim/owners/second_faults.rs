@@ -10,6 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
+use super::exemption_tally::Exemption;
 use super::nodes::{SERVICES, SimWorld};
 use super::scenario::OutageKind;
 use crate::model_log::ModelConsensus;
@@ -105,10 +106,9 @@ impl SimWorld {
             SecondFault::Restart | SecondFault::OtherKilled => self.crash(node).restarts_at,
         };
         self.forget_unwritten();
-        if self.outage.alone_since(victim).is_some() {
-            // The last messages of a process do not cross the partition.
-            self.links.reordered.retain(|(to, _)| (*to == victim) == (node == victim));
-        }
+        // The last messages of a process do not cross the partition.
+        let cut_off = &self.outage.cut_off;
+        self.links.reordered.retain(|(to, _)| cut_off.contains(to) == cut_off.contains(&node));
         if self.outage.alone_since(node).is_some() {
             let roles = self.scenario.roles_of(node);
             let is_last = self.outage.is_at(node, OutageKind::LostMajority);
@@ -126,6 +126,7 @@ impl SimWorld {
         for client in &mut self.clients {
             if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
                 client.stranded_through = wire.number;
+                self.exemptions.applied.get_mut().insert(Exemption::ClientOfRemovedNode);
             }
         }
     }
@@ -140,6 +141,7 @@ impl SimWorld {
                 if previous <= client.closed_through || previous >= client.last_connections[node] {
                     continue;
                 }
+                self.exemptions.applied.get_mut().insert(Exemption::MovedToOnlyCopy);
                 client.lost_connections[service] = client.last_connections[node] + 1;
                 for publisher in client.publishers.iter_mut().filter(|it| it.service == service) {
                     publisher.confirmed = None;

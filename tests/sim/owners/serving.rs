@@ -10,6 +10,7 @@ use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::RegisterId;
 
 use super::clients::{ClusterConnection, ClusterPublisher, ClusterSubscriber};
+use super::exemption_tally::Exemption;
 use super::invariants::{PublisherId, VersionedList};
 use super::nodes::{SimWorld, node_index};
 use super::{NEVER, NODES_MAX};
@@ -70,7 +71,9 @@ impl SimWorld {
             let stored = datum.find(register_id);
             stored.is_some_and(|stored| stored.precedence.version >= version)
         });
-        if !has_it && !self.has_just_lost_a_copy(service) {
+        if !has_it
+            && !self.exempts(Exemption::ConfirmedByLostCopy, self.has_just_lost_a_copy(service))
+        {
             self.report(format!(
                 "version {version} of {register_id} is confirmed, but no node has it"
             ));
@@ -93,7 +96,8 @@ impl SimWorld {
                 self.report(what);
             }
         }
-        if let Err(what) = self.check_local_lists().and(self.check_restarted_survivor()) {
+        let checked = self.check_local_lists().and(self.check_restarted_survivor());
+        if let Err(what) = checked.and(self.check_group_outage()) {
             self.report(what);
         }
         for client in &self.clients {
@@ -109,7 +113,7 @@ impl SimWorld {
         }
     }
 
-    /// A node that has been ready, or alone, ever since a registration has confirmed it. All nodes
+    /// A node that has been ready, or beyond repair, ever since a registration has confirmed it. All nodes
     /// that have been ready as long have delivered it.
     fn check_served(&self, expected: Expectation) -> Result<(), String> {
         let Expectation { since, wire, id, version } = expected;
@@ -120,17 +124,19 @@ impl SimWorld {
             return Ok(());
         };
         if since < self.exemptions.only_copy_removed_at[one.service] {
+            self.count(Exemption::OnlyCopyAwaited);
             return Ok(());
         }
         let is_ready = |node| {
             let ready_since = self.process(node).ready_since;
             ready_since.is_some_and(|at| at <= since) && self.serving.leaderless_at < since
         };
-        let is_alone = self.outage.alone_since(wire.node).is_some_and(|at| at <= since);
+        let is_in_outage = self.outage.cut_off_since(wire.node).is_some_and(|at| at <= since)
+            || self.must_all_confirm_since(since);
         let is_answered = one.answered_version >= version
             || client.lost_response_at >= since - limits::CLIENT_RESPONSE_TIMEOUT;
-        if (is_ready(wire.node) || is_alone) && !is_answered {
-            let state = if is_alone { "alone" } else { "ready" };
+        if (is_ready(wire.node) || is_in_outage) && !is_answered {
+            let state = if is_ready(wire.node) { "ready" } else { "running" };
             let node = wire.node + 1;
             return Err(format!(
                 "n{node} is {state}, but does not confirm version {version} of {id}"
@@ -143,7 +149,9 @@ impl SimWorld {
             let is_reachable = |it: &&VersionedList| {
                 let is_overtaken =
                     it.issued_ms() + SERVES_WITHIN.as_millis() as u64 <= self.now_at(node).wall_ms;
-                !self.is_lost_version(it.datum_version()) && (!it.is_degraded() || is_overtaken)
+                !self.is_lost_version(it.datum_version())
+                    && !self
+                        .exempts(Exemption::DegradedVersionAhead, it.is_degraded() && !is_overtaken)
             };
             let held = held.filter(is_reachable).or(subscriber.pushed.get(&one.service));
             let shown = held.and_then(|held| held.list.get(&id));

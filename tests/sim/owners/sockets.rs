@@ -15,6 +15,7 @@ use rollcall_core::session::{self, ClosedBy};
 
 use super::bolt::BoltPeer;
 use super::clients::{ClusterConnection, subscription};
+use super::exemption_tally::Exemption;
 use super::invariants::ConfirmedChange;
 use super::nodes::{SERVICES, SimWorld, node_index};
 use super::processes::SimProcess;
@@ -70,6 +71,7 @@ impl SimWorld {
             || process.cluster != self.meta.cluster
         {
             self.clients[client].stranded_through = wire.number;
+            self.count(Exemption::ClientStranded);
         }
     }
 
@@ -165,6 +167,7 @@ impl SimWorld {
         let mut clients = self.clients.iter_mut();
         if let Some(client) = clients.find(|it| is_hopeless && it.connection == Some(wire)) {
             client.stranded_through = wire.number;
+            self.count(Exemption::ClientSentNowhere);
         }
     }
 
@@ -258,13 +261,18 @@ impl SimWorld {
     }
 
     /// The highest version of a service on any node, and the epoch of its slot. `None` while the
-    /// owner is down, if this node has the only copy, or if it was declared dead: then its clients
+    /// owner is down or deposed, if this node has the only copy, or if it was declared dead: then its clients
     /// count as dead too, whatever it confirms.
     fn newest(&self, service: usize, node: usize) -> Option<(i64, Epoch)> {
         let (table, id) = (self.meta.table()?, &self.ids[service]);
         table.session(self.node_ids[node])?;
-        let row = table.row(self.scenario.slots.slot_of(id.ring_hash()));
-        if row.first_replica.is_none() && node_index(row.owner) == node {
+        let slot = self.scenario.slots.slot_of(id.ring_hash());
+        let (row, installed) = (table.row(slot), self.process(node).installed.as_ref());
+        let has_deposed_owner = self.outage.cut_off.contains(&node)
+            && installed.is_some_and(|(it, _)| {
+                self.exemptions.deposed_owners.contains(&(slot, it.row(slot).epoch))
+            });
+        if has_deposed_owner || row.first_replica.is_none() && node_index(row.owner) == node {
             return None;
         }
         self.datum_of(self.processes[node_index(row.owner)].as_ref()?, id)?;

@@ -8,7 +8,7 @@ use super::nodes::{SimWorld, node_index};
 
 impl SimWorld {
     pub(super) fn zone_of(&self, node: usize) -> usize {
-        node % self.scenario.zones
+        self.scenario.shape.map_or(node % self.scenario.zones, |it| it.zone_of(node))
     }
 
     /// Now and then crashes all nodes of a zone, if the majority of the meta nodes is elsewhere.

@@ -56,7 +56,7 @@ impl<'a> Reconciler<'a> {
             if datum.is_some_and(|datum| datum.has_claim(&publisher)) {
                 continue;
             }
-            let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), false);
+            let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), None);
             if let Some(Denial::Removed(tombstone)) = refused
                 && !tombstone.supersedes_version_of(publisher.precedence)
                 && let Some(reports) = writer.topology.reports_mut(slot)

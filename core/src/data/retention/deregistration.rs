@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use crate::cluster::exchange::{Removal, ToSession};
 use crate::cluster::resync;
 use crate::cluster::slots::SlotTable;
+use crate::data::claims::is_overdue_lease;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 use crate::history::Cause;
@@ -16,6 +17,7 @@ use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::protocol::instance_text::is_lease;
 
 /// A client's own removal of a claim that has no versions.
 pub(in crate::data) struct Deregistration {
@@ -122,16 +124,10 @@ impl Deregistration {
                 if session.node != sender.node {
                     writer.state.retention.deregistered.push(now.monotonic, claim);
                 }
-                let seems_newer = !is_unclaimed && precedence > self.precedence;
-                // A session that has just rejoined allows for the clock skew itself.
-                if seems_newer && (session.node == sender.node || !holder.connect_id.is_grpc()) {
+                if !is_unclaimed && precedence > self.precedence {
                     continue;
                 }
-                let message = ToSession::Deregistered {
-                    data_info_id,
-                    register_id,
-                    precedence: if seems_newer { self.precedence } else { precedence },
-                };
+                let message = ToSession::Deregistered { data_info_id, register_id, precedence };
                 writer.topology.route(Effect::ToSession { session, message }, out);
             } else {
                 claim.end(writer, now);
@@ -152,39 +148,55 @@ impl Deregistration {
     }
 }
 
-/// Ends the claims of lost sessions that hide a new registration of a gRPC client. They would otherwise
-/// keep its previous content listed for their whole grace period.
+/// Ends the claims of lost sessions and closed connections that hide a new registration without a version. They would
+/// otherwise keep its previous content listed for their whole grace period, and outlast its deregistration.
 #[cold]
 pub(in crate::data) fn end_outdated_claims<T: Topology>(
     writer: &mut ShardWriter<'_, T>,
     now: Now,
     service: &DataInfoId,
     hidden: &Publisher,
+    out: &mut Vec<Effect>,
 ) {
-    // An old request has waited for the end of a partition. Its client may have moved on since, so the other claim is the newer one.
-    let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
-    if age_ms > limits::REPLACEMENT_AGE_MS_MAX {
+    // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
+    // moved on since, so the other claim can be the newer one.
+    let backdated_ms =
+        hidden.registered_ms.cast_signed().saturating_sub(hidden.precedence.timestamp);
+    let connection = hidden.holder.connect_id;
+    let has_client = connection.is_grpc()
+        || connection.is_gateway() && is_lease(hidden) && !is_overdue_lease(hidden);
+    if !has_client || backdated_ms >= limits::DEREGISTRATION_SKEW_MS {
         return;
     }
     let datum = writer.state.datums.get(service).into_iter();
     let outdated: Vec<_> = datum
         .flat_map(|it| it.claims_to(&hidden.register_id))
-        .filter(|it| it.holder.connect_id.is_grpc() && it.precedence > hidden.precedence)
-        .filter(|it| !it.looks_the_same_as(hidden))
-        .map(|it| DeregisteredClaim {
-            service: service.clone(),
-            id: it.register_id.clone(),
-            holder: it.holder,
-            precedence: it.precedence,
-            replaced_by: Some(hidden.holder),
-        })
+        .filter(|it| it.holder != Holder::OWNER && it.precedence > hidden.precedence)
+        .map(|it| (it.holder, it.precedence, it.looks_the_same_as(hidden)))
         .collect();
-    let sender = NodeCore { node: hidden.holder.node, core: hidden.holder.connect_id.core };
-    for claim in outdated {
-        if writer.topology.session_of(claim.holder, sender).is_some() {
-            writer.state.retention.deregistered.push(now.monotonic, claim);
-        } else {
+    let sender = NodeCore { node: hidden.holder.node, core: connection.core };
+    // A request that has waited for a link is not backdated, and its client may be connected to the other session by now.
+    let age_ms = now.wall_ms.saturating_sub(hidden.precedence.timestamp.unsigned_abs());
+    for (holder, precedence, looks_the_same) in outdated {
+        let (data_info_id, register_id) = (service.clone(), hidden.register_id.clone());
+        let claim = DeregisteredClaim {
+            service: service.clone(),
+            id: register_id.clone(),
+            holder,
+            precedence,
+            replaced_by: Some(hidden.holder),
+        };
+        let Some(session) = writer.topology.session_of(holder, sender) else {
             claim.end(writer, now);
+            continue;
+        };
+        if age_ms <= limits::REPLACEMENT_AGE_MS_MAX {
+            writer.state.retention.deregistered.push(now.monotonic, claim);
+        }
+        if connection.is_grpc() && session.node != sender.node && !looks_the_same {
+            let precedence = precedence.as_replaced();
+            let message = ToSession::Deregistered { data_info_id, register_id, precedence };
+            writer.topology.route(Effect::ToSession { session, message }, out);
         }
     }
 }

@@ -68,6 +68,23 @@ impl Sharing {
     }
 }
 
+/// Whether the client may have changed the text of a lease on the other side of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    Current,
+    /// This node has been cut off, and has sent the client on.
+    SentOn,
+    /// The cluster has also gone on without this node. Any other node's text is the later one.
+    Outdated,
+}
+
+impl Freshness {
+    /// `is_final` if the client repeats that registration at no other node.
+    pub(super) fn after_registration(is_final: bool) -> Self {
+        if is_final { Self::Current } else { Self::SentOn }
+    }
+}
+
 /// A doubt about the text of a lease.
 #[derive(Debug, Default)]
 pub(super) struct Dispute {
@@ -95,6 +112,9 @@ pub(super) struct Lease {
     pub(super) stamp: u64,
     /// The stamp of the last registration or offer. A heartbeat does not undo a deregistration.
     pub(super) registered_stamp: u64,
+    pub(super) freshness: Freshness,
+    /// When this node began to accept its registrations while it was cut off.
+    pub(super) accepted_since: Option<Instant>,
     pub(super) renewed_at: Instant,
     /// The renewal is overdue, so the lease is published as unhealthy.
     pub(super) is_overdue: bool,
@@ -135,6 +155,8 @@ impl Lease {
             terms,
             stamp: 0,
             registered_stamp: 0,
+            freshness: Freshness::Current,
+            accepted_since: None,
             renewed_at: Instant::default(),
             is_overdue: false,
             is_extended: false,
@@ -298,6 +320,14 @@ impl Lease {
         is_new && !self.is_copy() || self.publication == Publication::Unconfirmed
     }
 
+    /// Notes that the cluster has gone on without this node. The owner may have ended its claim meanwhile.
+    pub(super) fn on_rejoined(&mut self) {
+        self.handover_until = Instant::default();
+        if self.freshness == Freshness::SentOn {
+            self.freshness = Freshness::Outdated;
+        }
+    }
+
     /// The text that subscribers see.
     pub(super) fn visible_text(&self) -> Arc<str> {
         if self.is_overdue { self.terms.unhealthy_text() } else { Arc::clone(&self.terms.text) }
@@ -311,10 +341,15 @@ impl Lease {
         if self.is_copy() && self.placement.is_first && !self.awaits_partner {
             return Some(Instant::default());
         }
+        Some(self.deadline())
+    }
+
+    /// When the lease becomes unhealthy or is removed, unless it is renewed.
+    pub(super) fn deadline(&self) -> Instant {
         let removed_after = self.terms.removed_after;
         let can_turn_unhealthy = !self.is_copy() && !self.is_overdue;
         let unhealthy_after = self.terms.unhealthy_after.filter(|_| can_turn_unhealthy);
-        Some(self.renewed_at + unhealthy_after.map_or(removed_after, |it| it.min(removed_after)))
+        self.renewed_at + unhealthy_after.map_or(removed_after, |it| it.min(removed_after))
     }
 
     /// Records the placement after a change of the nodes.
@@ -360,6 +395,21 @@ impl Lease {
         self.placement.is_home && self.sharing.shared.is_none() && self.offer_at().is_some()
     }
 
+    /// Returns whether a node that is cut off accepts a registration. Each one postpones the client's next heartbeat,
+    /// so an unbroken series would let the lease expire on the other nodes.
+    pub(super) fn try_accept_alone(&mut self, now: Instant) -> bool {
+        let interval = Duration::from_millis(self.terms.interval_ms.into());
+        let since = self.accepted_since.filter(|&at| now.since(at) < 2 * interval).unwrap_or(now);
+        self.accepted_since = (now.since(since) <= interval / 2).then_some(since);
+        self.accepted_since.is_some()
+    }
+
+    /// The stamp with which its text competes with that of another node, even if this node's clock is ahead.
+    pub(super) fn text_stamp(&self) -> u64 {
+        let skew_ms = limits::LINK_CLOCK_SKEW_MAX.as_millis() as u64;
+        self.stamp.saturating_sub(skew_ms * u64::from(self.freshness == Freshness::Outdated))
+    }
+
     /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the
     /// partner node. Returns true if the registration has to be published again.
     pub(super) fn merge(
@@ -379,11 +429,11 @@ impl Lease {
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;
         if has_other_text && !self.is_copy() {
-            let loser = if offer.stamp <= self.stamp { &offer.terms } else { &self.terms };
+            let loser = if offer.stamp <= self.text_stamp() { &offer.terms } else { &self.terms };
             self.dispute =
                 Some(Box::new(Dispute { rival: Some(Arc::clone(&loser.text)), asked: 0 }));
         }
-        if offer.stamp <= self.stamp {
+        if offer.stamp <= self.text_stamp() {
             return has_resumed && !self.is_copy();
         }
         let has_changed = has_other_text || has_resumed;
@@ -392,6 +442,9 @@ impl Lease {
             self.holder = offer.holder;
         }
         (self.terms, self.stamp) = (offer.terms, offer.stamp);
+        if self.freshness == Freshness::Outdated {
+            self.freshness = Freshness::Current;
+        }
         self.sharing.shared = sender.map(|it| SharedState::new(it, offer.stamp));
         has_changed && !self.is_copy()
     }
@@ -405,6 +458,10 @@ impl Lease {
         outcome: OfferOutcome,
     ) -> bool {
         (self.sharing.is_in_flight, self.awaits_partner) = (false, false);
+        if matches!(outcome, OfferOutcome::Ended(_)) {
+            // The partner has no other text, and only a deregistration from before this lease.
+            self.freshness = Freshness::Current;
+        }
         let is_stored = matches!(outcome, OfferOutcome::Published | OfferOutcome::Stored);
         if is_stored {
             self.sharing.shared = Some(offered);

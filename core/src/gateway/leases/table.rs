@@ -17,7 +17,7 @@ use crate::model::traffic::ClientTraffic;
 use super::ended::EndedLeases;
 use super::event::{LeaseEffect, PublishError};
 use super::key::{LeaseClient, LeaseKey};
-use super::lease::{Lease, Publication};
+use super::lease::{Freshness, Lease, Publication};
 use super::message::{CallId, LeaseContent, LeaseOffer, LeaseWrite, OfferOutcome};
 use super::request::{LeaseAction, LeaseReply, LeaseTerms};
 use super::store::LeaseStore;
@@ -36,6 +36,8 @@ pub(super) struct LeaseTable {
     stalled_at: Instant,
     /// When a node to which renewals may have gone was last lost. It can be this one.
     peer_lost_at: Instant,
+    /// This node was cut off until then, and so had leases that were long due. The loss must not revive those.
+    was_cut_off_at_loss: bool,
     /// The latest nodes that have left in an orderly stop, and have not returned.
     stopped_nodes: VecDeque<NodeId>,
     /// Until when the node refuses renewals, to make its clients move.
@@ -64,6 +66,8 @@ struct PendingPublish {
 #[derive(Debug)]
 pub(super) struct OutgoingOffer {
     pub(super) partner: HomeCandidate,
+    /// The stamp of the offered state on this node.
+    pub(super) stamp: u64,
     pub(super) offer: LeaseOffer,
     /// The response to a registration, to be sent when the offer is answered or has timed out.
     pub(super) response: Option<LeaseEffect>,
@@ -83,6 +87,7 @@ impl LeaseTable {
             last_number: 0,
             stalled_at: Instant::default(),
             peer_lost_at: Instant::default(),
+            was_cut_off_at_loss: false,
             stopped_nodes: VecDeque::new(),
             healing_until: Instant::default(),
             moving_until: Instant::default(),
@@ -112,6 +117,7 @@ impl LeaseTable {
         let has_lost_peer = self.homes.peers().any(|peer| homes.peers().all(|it| it != peer));
         if has_lost_peer || has_rejoined {
             self.peer_lost_at = now;
+            self.was_cut_off_at_loss = !self.delay.is_zero() || now < self.healing_until;
         }
         // A client may have changed its instance at a node that could not reach this one.
         let may_lack_changes = self.track_nodes(&homes);
@@ -119,6 +125,9 @@ impl LeaseTable {
             let placement = homes.place(&key.client.subject);
             if may_lack_changes {
                 lease.doubt();
+            }
+            if has_rejoined {
+                lease.on_rejoined();
             }
             if lease.placement != placement {
                 lease.move_to(placement);
@@ -174,6 +183,10 @@ impl LeaseTable {
             self.stalled_at = now;
         }
         self.moving_until = self.moving_until.max(now);
+        if is_cut_off {
+            self.store
+                .update_all(|_, it| it.freshness = Freshness::after_registration(it.is_awaited));
+        }
     }
 
     pub(super) fn stop(&mut self) {
@@ -230,7 +243,7 @@ impl LeaseTable {
         let is_renewal = existing.is_some_and(|it| it.is_renewed_by(terms, &write.caller));
         let is_change = existing.is_some() && !is_renewal;
         // The other nodes are about to drop this lease, so its client must go there as with a heartbeat.
-        let is_sent_on = now < self.sending_on_until && existing.is_some();
+        let mut is_sent_on = now < self.sending_on_until && existing.is_some();
         if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
             return Some(Err(super::too_many_requests()));
         }
@@ -254,10 +267,14 @@ impl LeaseTable {
             stamp: ended.unwrap_or(0),
             ..Lease::new(write.caller.clone(), terms.clone(), placement)
         });
+        let is_cut_off = !self.delay.is_zero();
         self.store.update(&key, |lease| {
             if is_change {
                 lease.save_state();
             }
+            is_sent_on = is_sent_on || is_cut_off && !is_renewal && !lease.try_accept_alone(now);
+            lease.freshness =
+                Freshness::after_registration(!is_cut_off || is_change && !is_sent_on);
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
             (lease.dispute, lease.awaits_repeat) = (None, false);
@@ -275,13 +292,8 @@ impl LeaseTable {
         } else {
             LeaseReply::Registered { interval_ms }
         };
-        let pending = PendingPublish {
-            key,
-            waiting: Some((call, reply)),
-            is_retry: false,
-            cause: Cause::Registered,
-        };
-        self.start_publish(pending, out);
+        let (waiting, cause) = (Some((call, reply)), Cause::Registered);
+        self.start_publish(PendingPublish { key, waiting, is_retry: false, cause }, out);
         None
     }
 
@@ -543,11 +555,14 @@ impl LeaseTable {
         };
         let (stalled_at, moving_until) = (self.stalled_at, self.moving_until);
         let (is_stopping, peer_lost_at) = (self.is_stopping, self.peer_lost_at);
+        let is_isolated = self.homes.is_isolated();
         let step = self.store.update(&key, |lease| {
             lease.renewed_at = lease.renewed_at.max(stalled_at);
             lease.is_sent_away =
                 lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
-            lease.extend_once(peer_lost_at);
+            if !self.was_cut_off_at_loss || peer_lost_at <= lease.deadline() {
+                lease.extend_once(peer_lost_at);
+            }
             let silence = now.since(lease.renewed_at);
             let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
             // The renewals go to another node, and an unhealthy registration would hide that one's.
@@ -558,7 +573,13 @@ impl LeaseTable {
                 || is_newly_late && has_moved
                 || takes_over && is_stopping
             {
-                return Step::Remove;
+                // An isolated node hands no lease over, but passes its renewals on to the home.
+                let is_at_home = is_isolated && lease.is_misplaced();
+                return Step::Remove(if is_at_home {
+                    Cause::Moved
+                } else {
+                    Cause::HeartbeatTimeout
+                });
             }
             if !takes_over && !is_newly_late {
                 return Step::Wait;
@@ -567,7 +588,7 @@ impl LeaseTable {
             Step::Publish
         });
         match step {
-            Some(Step::Remove) => self.remove(&key, Cause::HeartbeatTimeout, out),
+            Some(Step::Remove(cause)) => self.remove(&key, cause, out),
             Some(Step::Publish) => self.publish(&key, Cause::Registered, out),
             Some(Step::Wait) | None => {}
         }
@@ -579,5 +600,5 @@ impl LeaseTable {
 enum Step {
     Wait,
     Publish,
-    Remove,
+    Remove(Cause),
 }

@@ -400,6 +400,34 @@ fn a_silent_instance_stays_until_its_node_is_no_longer_cut_off() {
 }
 
 #[test]
+fn a_rejoin_does_not_revive_an_instance_that_died_while_the_node_was_cut_off() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+    node.broadcast(|_| LeaseEvent::CutOff(true));
+    node.wait(50_000);
+
+    node.members.iter_mut().for_each(|it| it.incarnation.0 += 100);
+    node.announce_members();
+    node.broadcast(|_| LeaseEvent::CutOff(false));
+    node.wait(1_000);
+
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_node_that_is_cut_off_breaks_a_series_of_registrations_and_accepts_the_retry() {
+    let mut node = TestCluster::new(1);
+    node.broadcast(|_| LeaseEvent::CutOff(true));
+
+    let accepted = [30_000, 1_000, 4_000, 0, 20_000].map(|pause_ms| {
+        node.wait(pause_ms);
+        matches!(node.send(1, register(ADDRESS)), LeaseReply::Registered { .. })
+    });
+
+    assert_eq!(accepted, [true, true, false, true, true]);
+}
+
+#[test]
 fn a_dead_instance_leaves_a_node_that_stays_cut_off() {
     let mut node = TestCluster::new(1);
     node.send(1, register(ADDRESS));

@@ -1,133 +1,85 @@
-//! Asks the clients of a node that cannot serve to move to other nodes, and switches an isolated
+//! Carries out the node's verdict: asks its clients to move to other nodes, and switches an isolated
 //! node to degraded mode for the clients that stay or come back.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Turn;
-use super::event::Action;
-use super::health::{Health, Problem};
+use super::event::{Action, EvacuationRound};
+use super::health::Health;
 use super::lifecycle::Phase;
-use super::report::Reporter;
 use super::steady_clock::SteadyTime;
+use super::verdict::{ClientPolicy, Verdict};
 use crate::limits;
-use crate::meta::cluster::NodeRecord;
 use crate::model::names::NodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Evacuation {
     /// The nodes that the cores treat as unreachable.
-    unreachable: Vec<NodeId>,
-    /// When the clients were last asked to move, since the node was last ready.
+    unreachable: BTreeSet<NodeId>,
+    /// When the clients were last asked to move, since the node was last ready or became isolated.
     asked_at: Option<SteadyTime>,
-    /// The other session nodes that an isolated node has probed.
-    probes: BTreeMap<NodeId, PortProbe>,
-    /// The node is isolated, and one of those may be up.
+    is_isolated: bool,
+    /// The node is isolated, and sends its clients away.
     is_cut_off: bool,
 }
 
-#[derive(Debug, Default)]
-struct PortProbe {
-    /// When the probe that is in flight, or else the last one, started.
-    started_at: SteadyTime,
-    /// The last probe found that the node may be up.
-    may_be_up: bool,
-    /// When the ports last refused connections.
-    closed_at: Option<SteadyTime>,
-}
-
 impl Evacuation {
-    pub(super) fn on_probed(&mut self, time: SteadyTime, node: NodeId, is_closed: bool) {
-        if let Some(probe) = self.probes.get_mut(&node) {
-            probe.closed_at = is_closed.then_some(time).or(probe.closed_at);
-            // A node that is restarting is about to end the isolation.
-            let is_restarting = |at| time.since(at) < limits::RESTART_WAIT;
-            probe.may_be_up = !probe.closed_at.is_some_and(is_restarting);
-        }
-    }
-
-    pub(super) fn advance(
-        &mut self,
-        turn: &mut Turn<'_>,
-        health: &Health,
-        reporter: &Reporter,
-        phase: Phase,
-    ) {
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health, phase: Phase) {
         self.update_unreachable(turn, health);
-        if !health.is_isolated() {
-            self.probes.clear();
-        }
-        if health.problem().is_none() {
-            self.asked_at = None;
-        }
-        let is_cut_off = turn.me.roles.session && health.is_isolated() && self.probe(turn, health);
+        let (policy, interval) = match health.verdict() {
+            Verdict::Isolated(policy) => (policy, limits::ISOLATED_MOVE_INTERVAL),
+            Verdict::Unready(policy)
+                if health.has_been_unready(turn.time, limits::UNREADY_MOVE_DELAY) =>
+            {
+                (policy, limits::UNREADY_MOVE_INTERVAL)
+            }
+            Verdict::Unready(_) | Verdict::Ready => (ClientPolicy::Keep, Duration::ZERO),
+        };
+        let is_cut_off = health.is_isolated() && policy != ClientPolicy::Keep;
         if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
             turn.out.push(Action::SetCutOff(is_cut_off));
         }
-        // A node that serves its saved data is about to join once it has a leader.
-        let is_stuck = phase == Phase::Joining && health.is_isolated() && !turn.has_leader();
-        if !turn.me.roles.session || phase != Phase::Active && !is_stuck {
-            return;
+        let was_isolated = std::mem::replace(&mut self.is_isolated, health.is_isolated());
+        if health.verdict() == Verdict::Ready || self.is_isolated && !was_isolated {
+            self.asked_at = None;
         }
-        let must_move = match health.problem() {
-            _ if health.is_isolated() => {
-                is_cut_off && self.is_due(turn.time, limits::ISOLATED_MOVE_INTERVAL)
-            }
-            // The other nodes of the cluster are no better.
-            None | Some(Problem::ForeignCluster | Problem::Founding) => false,
-            Some(_) => {
-                // A joining node may only be waiting for a dead member. That member sends no reports, so
-                // the leader does not list it as unready.
-                let is_better = |node: &NodeRecord| {
-                    reporter.is_ready(node.id) && !health.awaits_links_to(turn.time, node.id)
-                };
-                health.has_been_unready(turn.time, limits::UNREADY_MOVE_DELAY)
-                    && self.is_due(turn.time, limits::UNREADY_MOVE_INTERVAL)
-                    && other_sessions(turn).any(is_better)
-                    && turn.has_leader()
-                    && turn.state().nodes().any(|node| node.roles.data)
-            }
-        };
-        if must_move {
-            self.asked_at = Some(turn.time);
-            let grace = turn.settings.effective_grace(turn.state().settings());
-            turn.out.push(Action::MoveClients((grace / 8).min(limits::EVACUATION_WINDOW)));
+        // A node that serves its saved data is about to join once it has a leader.
+        let is_staying = phase == Phase::Active || phase == Phase::Joining && !turn.has_leader();
+        let is_due = self.asked_at.is_none_or(|at| turn.time.since(at) >= interval);
+        if policy != ClientPolicy::Keep && is_staying && is_due {
+            self.ask_to_move(turn, policy);
         }
     }
 
-    fn is_due(&self, time: SteadyTime, interval: Duration) -> bool {
-        self.asked_at.is_none_or(|at| time.since(at) >= interval)
+    fn ask_to_move(&mut self, turn: &mut Turn<'_>, policy: ClientPolicy) {
+        let grace = turn.settings.effective_grace(turn.state().settings());
+        let window = (grace / 8).min(limits::EVACUATION_WINDOW);
+        // A node that is short of CPU notices the partition later than the others on its side.
+        let spread = 2 * turn.load.cluster().timeout_extension();
+        let refusal = match (policy, self.asked_at.replace(turn.time)) {
+            (ClientPolicy::SendAwayAndRefuse, None) => window + limits::SLOWEST_RECONNECT + spread,
+            // Most clients that are here by now reach no other side, and must not be locked out for long.
+            (ClientPolicy::SendAwayAndRefuse, Some(_)) => 2 * window,
+            (ClientPolicy::SendAway | ClientPolicy::Keep, _) => Duration::ZERO,
+        };
+        turn.out.push(Action::MoveClients(EvacuationRound { window, refusal }));
     }
 
     fn update_unreachable(&mut self, turn: &mut Turn<'_>, health: &Health) {
-        let mut unreachable = Vec::new();
+        let mut unreachable = BTreeSet::new();
         if health.is_isolated() {
-            unreachable.extend(health.silent_peers(turn.time).iter().map(|peer| peer.node));
-        }
-        if unreachable != self.unreachable {
-            self.unreachable.clone_from(&unreachable);
-            turn.out.push(Action::SetUnreachable(unreachable));
-        }
-    }
-
-    /// Probes the other session nodes. Returns whether one may serve the clients better. A node that
-    /// this one still has links with is isolated too.
-    fn probe(&mut self, turn: &mut Turn<'_>, health: &Health) -> bool {
-        let (time, mut is_any_up) = (turn.time, false);
-        for node in other_sessions(turn).filter(|node| !health.is_linked_to(time, node.id)) {
-            let is_new = !self.probes.contains_key(&node.id);
-            let probe = self.probes.entry(node.id).or_default();
-            is_any_up |= probe.may_be_up;
-            if is_new || time.since(probe.started_at) >= limits::PORT_PROBE_INTERVAL {
-                probe.started_at = time;
-                turn.out.push(Action::ProbePorts(node.id));
+            unreachable.extend(health.unlinked_peers(turn.time));
+            // The last data node stays the owner of all slots when it is removed.
+            let owners =
+                turn.state().slots().into_iter().flat_map(|it| it.rows()).map(|(_, row)| row.owner);
+            if !turn.has_data_node() {
+                unreachable.extend(owners);
             }
         }
-        is_any_up
+        if unreachable != self.unreachable {
+            turn.out.push(Action::SetUnreachable(unreachable.iter().copied().collect()));
+            self.unreachable = unreachable;
+        }
     }
-}
-
-fn other_sessions<'a>(turn: &Turn<'a>) -> impl Iterator<Item = &'a NodeRecord> + use<'a> {
-    let me = turn.me.id;
-    turn.state().nodes().filter(move |node| node.roles.session && node.id != me)
 }

@@ -43,6 +43,8 @@ pub enum Event {
     Summary(NodeId, HealthSummary),
     /// A link to a node came up.
     PeerLinked(NodeId),
+    /// All nodes to which the control executor has a link. It may be repeated.
+    ControlLinks(Vec<NodeId>),
     /// A node's links are closed and its port refuses connections.
     PeerExited {
         /// The node.
@@ -148,10 +150,19 @@ pub enum Action {
     SetBehind(bool),
     /// Pass the signs of overload of all nodes to the cores, the links and Raft.
     SetLoad(LoadSigns),
-    /// Ask all clients to move to other nodes, spread over this time.
-    MoveClients(Duration),
+    /// Ask all clients to move to other nodes.
+    MoveClients(EvacuationRound),
     /// Log something for the operator.
     Log(Notice),
+}
+
+/// One request to all clients of a node to move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EvacuationRound {
+    /// The time over which their connections are closed.
+    pub window: Duration,
+    /// How long new gRPC and Bolt connections are closed too, unless the node rejoins its cluster sooner.
+    pub refusal: Duration,
 }
 
 /// Something that an operator should know.

@@ -5,14 +5,16 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use super::Turn;
+use super::absent::AbsentNode;
 use super::cores::CoreWatch;
 use super::event::{Action, LocalStatus, Notice};
 use super::import;
 use super::links::LinkWatch;
+use super::reach::{ReachWatch, serving_peers};
 use super::report::SilentPeer;
 use super::steady_clock::{SteadyTime, Streak};
+use super::verdict::{ClientPolicy, ClusterView, Contact, PeerView, Verdict};
 use crate::cluster::link::PeerSilence;
-use crate::cluster::slots::SlotTable;
 use crate::limits;
 use crate::model::names::{CoreId, NodeId};
 
@@ -30,9 +32,9 @@ pub enum Problem {
         "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the operator settings from a backup"
     )]
     ForeignCluster,
-    /// The node has no leader, and reaches too few other nodes to use the slot table.
+    /// The node has no leader, and lacks a data node that the slot table names.
     #[error(
-        "isolated: no Raft leader and no link to the owners of most slots; serving the last known lists in degraded mode"
+        "isolated: no Raft leader and no link to some data nodes; serving the last known lists in degraded mode"
     )]
     Isolated,
     /// The node does not receive or apply the leader's commands.
@@ -71,12 +73,13 @@ impl Problem {
 pub(super) struct Health {
     cores: CoreWatch,
     links: LinkWatch,
+    pub(super) reach: ReachWatch,
     status: LocalStatus,
     setting_differences: Vec<String>,
     problem: Option<Problem>,
     /// The kind of problem that was logged last.
     logged: Option<Problem>,
-    is_isolated: bool,
+    verdict: Verdict,
     /// The cluster is new, and waits for its first replicas.
     awaits_replicas: bool,
     /// All links have worked since the node last joined or was isolated.
@@ -101,11 +104,12 @@ impl Health {
         Self {
             cores: CoreWatch::new(cores),
             links: LinkWatch::default(),
+            reach: ReachWatch::default(),
             status: LocalStatus::default(),
             setting_differences: Vec::new(),
             problem: Some(Problem::Joining),
             logged: None,
-            is_isolated: false,
+            verdict: Verdict::Unready(ClientPolicy::Keep),
             awaits_replicas: false,
             are_links_verified: false,
             is_rejoining: false,
@@ -124,7 +128,11 @@ impl Health {
     }
 
     pub(super) fn is_isolated(&self) -> bool {
-        self.is_isolated
+        matches!(self.verdict, Verdict::Isolated(_))
+    }
+
+    pub(super) fn verdict(&self) -> Verdict {
+        self.verdict
     }
 
     /// Whether all sessions would reach a slot that moves to this node.
@@ -157,24 +165,13 @@ impl Health {
     }
 
     /// The peers whose links have missed several heartbeats.
-    pub(super) fn silent_peers(&self, time: SteadyTime) -> Vec<SilentPeer> {
-        self.links.silent(time, limits::LINK_SUSPECT_AFTER)
+    pub(super) fn unlinked_peers(&self, time: SteadyTime) -> Vec<NodeId> {
+        self.links.unlinked(time)
     }
 
     /// The peers from which no data link has received anything for at least this long.
     pub(super) fn peers_without_contact(&self, at_least: Duration) -> Vec<NodeId> {
         self.links.without_contact(at_least)
-    }
-
-    pub(super) fn is_linked_to(&self, time: SteadyTime, node: NodeId) -> bool {
-        self.links.is_working(time, node, limits::LINK_SUSPECT_AFTER)
-    }
-
-    /// Whether this node is joining, and its links to this peer do not work yet.
-    pub(super) fn awaits_links_to(&self, time: SteadyTime, node: NodeId) -> bool {
-        self.problem == Some(Problem::Joining)
-            && self.links.is_watched(node)
-            && !self.is_linked_to(time, node)
     }
 
     /// The peers that have been silent for at least this long, not counting an outage or a lack of CPU.
@@ -233,8 +230,14 @@ impl Health {
         self.problem.is_some()
     }
 
-    /// Probes the cores when that is due, and updates the verdict.
-    pub(super) fn check(&mut self, turn: &mut Turn<'_>, has_table: bool) {
+    /// Probes the cores when that is due, and updates the verdict. `is_ready` is the leader's view of a peer.
+    pub(super) fn check(
+        &mut self,
+        turn: &mut Turn<'_>,
+        has_table: bool,
+        absent: &[AbsentNode],
+        is_ready: impl Fn(NodeId) -> bool,
+    ) {
         let time = turn.time;
         self.note_leader(turn);
         if !has_table {
@@ -247,23 +250,80 @@ impl Health {
         if self.links.update(time, turn.me, turn.state()) {
             self.are_links_verified = false;
         }
-        self.is_isolated = self.is_cut_off(turn);
         self.verify_links(turn);
         self.probe_cores(turn);
         if turn.is_tick {
             self.compare_settings(turn);
         }
-        self.problem = self.find_problem(turn);
-        self.unready.update(time, self.problem.is_some() && !self.is_isolated);
-        self.log_change(turn);
+        let (fault, silent) = (self.find_fault(turn), self.links.unlinked(time));
+        // The end of an isolation withdraws the claims of the clients that have left. Under the old slot table, an owner
+        // on this side would push its lists without them.
+        let is_leaderless = self.without_leader.has_lasted(time, limits::LINK_SUSPECT_AFTER)
+            || self.is_isolated() && turn.log.may_be_behind();
+        self.reach.probe(turn, if is_leaderless { &silent } else { &[] });
+        let is_better = |node| {
+            turn.has_leader() && is_ready(node) && !self.may_share_fault(time, fault.as_ref(), node)
+        };
+        let peers = self.reach.peers(turn, &silent, absent, is_better);
+        // Links to a majority do not end an isolation. Only their leader does.
+        let is_electing = !self.is_isolated()
+            && !self.without_leader.has_lasted(time, limits::SLOW_ELECTION_MAX)
+            && self.reach.has_links_to_majority(turn, absent);
+        let view = ClusterView {
+            roles: turn.me.roles,
+            has_fault: fault.is_some(),
+            reaches_majority: !is_leaderless || is_electing,
+            majority_may_be_up: self.reach.majority_may_be_up(turn, absent),
+            has_waited: self.reach.has_waited(turn, &self.links) || self.is_isolated(),
+            peers: &peers,
+        };
+        self.conclude(turn, view.verdict(), fault);
     }
 
-    /// Replaces [`Self::check`] while the node serves its saved data. It has no data links.
+    /// Replaces [`Self::check`] while the node serves its saved data. It has no data links, and the slots
+    /// that it had belong to its previous process.
     pub(super) fn check_alone(&mut self, turn: &mut Turn<'_>) {
         self.note_leader(turn);
-        self.is_isolated = true;
         self.probe_cores(turn);
-        self.problem = self.find_problem(turn);
+        let silent = Vec::from_iter(serving_peers(turn).map(|it| it.id));
+        self.reach.probe(turn, &silent);
+        let roles = turn.me.roles;
+        let mut peers = self.reach.peers(turn, &silent, &[], |_| false);
+        peers.push(PeerView { roles, is_member: true, is_ready: false, contact: Contact::Down });
+        let view = ClusterView {
+            roles,
+            has_fault: true,
+            reaches_majority: false,
+            majority_may_be_up: self.reach.majority_may_be_up(turn, &[]),
+            has_waited: true,
+            peers: &peers,
+        };
+        let fault = self.find_fault(turn);
+        self.conclude(turn, view.verdict(), fault);
+    }
+
+    /// Whether a peer may be no better than this node, although the leader does not list it as unready.
+    fn may_share_fault(&self, time: SteadyTime, fault: Option<&Problem>, node: NodeId) -> bool {
+        match fault {
+            Some(Problem::Founding) => true,
+            // A joining node may only be waiting for this peer. A dead member sends no reports.
+            Some(Problem::Joining) => {
+                self.links.is_watched(node)
+                    && !self.links.is_working(time, node, limits::LINK_SUSPECT_AFTER)
+            }
+            _ => false,
+        }
+    }
+
+    fn conclude(&mut self, turn: &mut Turn<'_>, verdict: Verdict, fault: Option<Problem>) {
+        self.verdict = verdict;
+        self.problem = match fault {
+            // These name the remedy. Any other fault follows from the isolation.
+            Some(Problem::CoreStalled(_) | Problem::ForeignCluster | Problem::NoDataNode) => fault,
+            _ if self.is_isolated() => Some(Problem::Isolated),
+            _ => fault,
+        };
+        self.unready.update(turn.time, matches!(verdict, Verdict::Unready(_)));
         self.log_change(turn);
     }
 
@@ -276,7 +336,7 @@ impl Health {
 
     fn verify_links(&mut self, turn: &Turn<'_>) {
         let are_working = self.links.are_all_working(turn.time, limits::LINK_SUSPECT_AFTER);
-        if self.is_isolated {
+        if self.is_isolated() {
             self.are_links_verified = false;
         } else if !turn.is_member() {
             self.is_rejoining |= self.are_links_verified;
@@ -284,7 +344,8 @@ impl Health {
                 && self.problem != Some(Problem::Removed)
                 && self.has_link_fault(turn.time)
             {
-                self.removed_for = Some(names(turn, &self.silent_peers(turn.time)));
+                self.removed_for =
+                    Some(names(turn, &self.links.silent(turn.time, limits::LINK_SUSPECT_AFTER)));
             }
         } else if are_working {
             self.are_links_verified = true;
@@ -294,7 +355,10 @@ impl Health {
     }
 
     fn probe_cores(&mut self, turn: &mut Turn<'_>) {
-        let is_verifying = !self.is_linked(turn.time) && turn.is_member() && turn.has_leader();
+        let is_verifying = !self.is_linked(turn.time)
+            && turn.is_member()
+            && turn.has_leader()
+            && turn.has_data_node();
         let is_due = is_verifying && self.reprobe_at.is_none_or(|at| at <= turn.time);
         if turn.is_tick || is_due {
             let cores = self.cores.probe(turn.now).into_iter();
@@ -314,41 +378,19 @@ impl Health {
         self.setting_differences = differences;
     }
 
-    fn is_cut_off(&self, turn: &Turn<'_>) -> bool {
-        if turn.has_leader() {
-            return false;
-        }
-        // Clients need most of their grace period to register elsewhere.
-        let grace = turn.settings.effective_grace(turn.state().settings());
-        let timeout = (grace / 3).clamp(limits::LINK_SUSPECT_AFTER, limits::ISOLATION_TIMEOUT);
-        let (Some(table), true) =
-            (turn.state().slots(), self.without_leader.has_lasted(turn.time, timeout))
-        else {
-            return false;
-        };
-        // The verdict scans all slots, so it is renewed only on a tick.
-        if !turn.is_tick {
-            return self.is_isolated;
-        }
-        let silent = self.links.silent(turn.time, timeout);
-        !silent.is_empty() && lacks_most_slots(table, turn.me.id, &silent)
-    }
-
     fn foreign_cluster(&self, time: SteadyTime) -> Option<Problem> {
         let is_leaderless = self.without_leader.has_lasted(time, Duration::ZERO);
         (self.status.has_foreign_meta_nodes && is_leaderless).then_some(Problem::ForeignCluster)
     }
 
-    fn find_problem(&mut self, turn: &Turn<'_>) -> Option<Problem> {
+    /// What keeps this node from serving, apart from isolation.
+    fn find_fault(&mut self, turn: &Turn<'_>) -> Option<Problem> {
         let time = turn.time;
         if let Some(core) = self.cores.stalled(turn.now) {
             return Some(Problem::CoreStalled(core));
         }
         if let Some(problem) = self.foreign_cluster(time) {
             return Some(problem);
-        }
-        if self.is_isolated {
-            return Some(Problem::Isolated);
         }
         if turn.has_leader() && turn.log.is_outdated(time) {
             return Some(Problem::Lagging);
@@ -359,10 +401,10 @@ impl Health {
         if !turn.is_member() {
             return Some(Problem::Removed);
         }
-        if turn.me.roles.session && !turn.state().nodes().any(|node| node.roles.data) {
+        if turn.me.roles.session && !turn.has_data_node() {
             return Some(Problem::NoDataNode);
         }
-        // Without a leader nothing can be repaired, and the node serves the slots that it reaches.
+        // Without a leader, broken links count only toward isolation.
         if self.without_leader.has_lasted(time, limits::ISOLATION_TIMEOUT) {
             return None;
         }
@@ -386,16 +428,6 @@ impl Health {
         self.logged.clone_from(&self.problem);
         turn.notify(self.problem.clone().map_or(Notice::Recovered, Notice::Unready));
     }
-}
-
-/// Whether the silent nodes own most slots, or are all the other data nodes. An owner cannot confirm
-/// a change without its first replica, so a node that is alone has no working slots of its own.
-fn lacks_most_slots(table: &SlotTable, me: NodeId, silent: &[SilentPeer]) -> bool {
-    let is_silent = |node: NodeId| silent.binary_search_by_key(&node, |it| it.node).is_ok();
-    let others = || table.nodes().iter().filter(|it| it.roles.data && it.id != me);
-    let is_alone = others().next().is_some() && others().all(|node| is_silent(node.id));
-    let lacking = table.rows().filter(|(_, row)| is_silent(row.owner));
-    is_alone || 2 * lacking.count() > usize::from(table.count().get())
 }
 
 /// The names and addresses of the first few peers.

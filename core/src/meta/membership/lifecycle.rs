@@ -10,7 +10,6 @@ use super::proposals::Purpose;
 use super::steady_clock::SteadyTime;
 use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterRefusal, NodeRecord};
-use crate::meta::consensus::Leadership;
 use crate::model::names::{NodeId, mix};
 
 /// A node's place in its lifecycle, in order.
@@ -157,7 +156,7 @@ impl Lifecycle {
     }
 
     fn stay(&mut self, turn: &mut Turn<'_>, may_join: bool) {
-        if let Leadership::Follower(leader) = turn.log.leadership()
+        if let Some(leader) = turn.log.followed_leader()
             && (self.renewed_with.replace(leader) != Some(leader) || turn.is_tick)
         {
             turn.out.push(Action::RenewLease(leader));

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::meta::cluster::{ClusterState, NodeRecord};
 use crate::model::names::{CoreId, NodeId};
 
-/// The last contact with each listed node that this node exchanges slot messages with.
+/// The last contact with each listed node that this node has data links with.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
     /// This node's listed incarnation. The peers dial each incarnation separately.
@@ -28,6 +28,8 @@ pub(super) struct LinkWatch {
 #[derive(Debug)]
 struct PeerContact {
     incarnation: u64,
+    /// Otherwise the links only carry the leases of two session nodes, which can serve without them.
+    carries_slots: bool,
     watched_since: SteadyTime,
     /// When each core last heard from the peer on its outbound link.
     outbound: Vec<Option<SteadyTime>>,
@@ -81,9 +83,10 @@ impl LinkWatch {
             state.node(*id).map(|node| node.incarnation) == Some(contact.incarnation)
         });
         let others = state.nodes().filter(|node| node.id != me.id);
-        for peer in others.filter(|node| exchange_slots(me.roles, node.roles)) {
+        for peer in others.filter(|node| has_data_links(me.roles) && has_data_links(node.roles)) {
             self.peers.entry(peer.id).or_insert_with(|| PeerContact {
                 incarnation: peer.incarnation,
+                carries_slots: me.roles.data || peer.roles.data,
                 watched_since: time,
                 outbound: vec![None; usize::from(me.weight)],
                 inbound: None,
@@ -116,16 +119,20 @@ impl LinkWatch {
         }
     }
 
-    /// Whether all links have worked within this time.
+    /// The peers that this node exchanges slot messages with.
+    fn needed(&self) -> impl Iterator<Item = (&NodeId, &PeerContact)> {
+        self.peers.iter().filter(|(_, contact)| contact.carries_slots)
+    }
+
+    /// Whether the links to all those have worked within this time.
     pub(super) fn are_all_working(&self, time: SteadyTime, within: Duration) -> bool {
         let is_recent = |until: SteadyTime| time.since(until) < within;
-        let mut peers = self.peers.values();
-        peers.all(|contact| contact.worked_until().is_some_and(is_recent))
+        self.needed().all(|(_, contact)| contact.worked_until().is_some_and(is_recent))
     }
 
     /// Whether every core of every peer has dialed this node, or has had the time to.
     pub(super) fn have_all_dialed(&self, time: SteadyTime) -> bool {
-        self.peers.values().all(|contact| {
+        self.needed().all(|(_, contact)| {
             time.since(contact.watched_since) >= limits::LINK_SUSPECT_AFTER
                 || contact.inbound_counts.iter().sum::<usize>() >= contact.cores
         })
@@ -133,7 +140,7 @@ impl LinkWatch {
 
     /// Whether this node needs links to a peer.
     pub(super) fn is_watched(&self, node: NodeId) -> bool {
-        self.peers.contains_key(&node)
+        self.peers.get(&node).is_some_and(|it| it.carries_slots)
     }
 
     /// Whether the links to a peer have worked within this time.
@@ -145,16 +152,22 @@ impl LinkWatch {
     /// The peers from which no link has received anything for at least this long. The time since
     /// the last probe does not count, because this node's own cores may be the slow ones.
     pub(super) fn without_contact(&self, at_least: Duration) -> Vec<NodeId> {
-        self.peers
-            .iter()
+        self.needed()
             .filter(|(_, peer)| self.probed_at.since(peer.last_contact()) >= at_least)
             .map(|(&node, _)| node)
             .collect()
     }
 
-    /// The peers that have been silent for at least this long, in id order.
+    /// All peers whose links have missed several heartbeats, needed or not.
+    pub(super) fn unlinked(&self, time: SteadyTime) -> Vec<NodeId> {
+        let peers = self.peers.iter();
+        let silent = peers.filter(|(_, it)| it.silent_for(time) >= limits::LINK_SUSPECT_AFTER);
+        silent.map(|(&node, _)| node).collect()
+    }
+
+    /// The needed peers that have been silent for at least this long, in id order.
     pub(super) fn silent(&self, time: SteadyTime, at_least: Duration) -> Vec<SilentPeer> {
-        let peers = self.peers.iter().map(|(&node, contact)| SilentPeer {
+        let peers = self.needed().map(|(&node, contact)| SilentPeer {
             node,
             incarnation: contact.incarnation,
             silent_for: contact.silent_for(time),
@@ -163,7 +176,6 @@ impl LinkWatch {
     }
 }
 
-/// Whether nodes with these roles send each other slot messages.
-fn exchange_slots(one: Roles, other: Roles) -> bool {
-    one.data && (other.data || other.session) || one.session && other.data
+fn has_data_links(roles: Roles) -> bool {
+    roles.session || roles.data
 }

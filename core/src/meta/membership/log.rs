@@ -3,6 +3,9 @@
 //! A meta node follows its own Raft member. While that has no leader or lags, for example because
 //! its disk is full or frozen, the node also polls the other meta nodes, as a node without the meta
 //! role does. Its data and session roles then carry on.
+//!
+//! A leader that has lost its majority keeps sending Raft heartbeats, but no summaries. It counts as lost
+//! when those stop, unless a polled node names it.
 
 use std::time::Duration;
 
@@ -44,6 +47,9 @@ struct RaftProgress {
     index: LogIndex,
     /// The member may be frozen, so the leader that it names may have been replaced.
     is_suspect: bool,
+    /// When it named that leader, or else when the leader last sent a summary.
+    heard_at: SteadyTime,
+    is_leader_silent: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -142,10 +148,20 @@ impl FollowedLog {
         }
     }
 
-    pub(super) fn set_leadership(&mut self, source: Source, leadership: Leadership) {
+    pub(super) fn set_leadership(
+        &mut self,
+        time: SteadyTime,
+        source: Source,
+        leadership: Leadership,
+    ) {
         match (source, &mut self.raft, &mut self.polling) {
             (Source::Raft, Some(raft), _) => {
-                (raft.leadership, raft.is_suspect) = (leadership, false)
+                *raft = RaftProgress {
+                    leadership,
+                    index: raft.index,
+                    heard_at: time,
+                    ..RaftProgress::default()
+                };
             }
             // Another node may not know yet that this one has stepped down.
             (Source::Links, _, Some(polling)) if leadership == Leadership::Follower(self.me) => {
@@ -158,17 +174,26 @@ impl FollowedLog {
 
     /// The leader that this node's Raft member names, if it can be trusted.
     pub(super) fn raft_leader(&self) -> Option<NodeId> {
-        self.leader_in(self.raft.filter(|raft| !raft.is_suspect)?.leadership)
-    }
-
-    fn raft_leadership(&self) -> Leadership {
-        self.raft.map_or(Leadership::NoLeader, |raft| raft.leadership)
+        self.leader_in(
+            self.raft.filter(|raft| !raft.is_suspect && !raft.is_leader_silent)?.leadership,
+        )
     }
 
     pub(super) fn leadership(&self) -> Leadership {
+        let is_lost =
+            self.source() == Source::Raft && self.raft.is_some_and(|it| it.is_leader_silent);
+        if is_lost { Leadership::NoLeader } else { self.named_leadership() }
+    }
+
+    /// The node that gets this one's renewals and reports. A silent leader still does, because it may only be slow.
+    pub(super) fn followed_leader(&self) -> Option<NodeId> {
+        self.leader_in(self.named_leadership()).filter(|&leader| leader != self.me)
+    }
+
+    fn named_leadership(&self) -> Leadership {
         match (self.source(), self.polling) {
             (Source::Links, Some(polling)) => polling.leadership,
-            _ => self.raft_leadership(),
+            _ => self.raft.map_or(Leadership::NoLeader, |raft| raft.leadership),
         }
     }
 
@@ -192,6 +217,11 @@ impl FollowedLog {
 
     /// Records the last command that the leader has applied.
     pub(super) fn on_leader_progress(&mut self, time: SteadyTime, leader: NodeId, index: LogIndex) {
+        if let Some(raft) =
+            self.raft.as_mut().filter(|it| it.leadership == Leadership::Follower(leader))
+        {
+            (raft.heard_at, raft.is_leader_silent) = (time, false);
+        }
         let pending = self.leader_progress.filter(|it| it.target > self.last_index);
         self.leader_progress = Some(LeaderProgress {
             leader,
@@ -258,6 +288,10 @@ impl FollowedLog {
         if std::mem::replace(&mut self.announced, cluster) != cluster {
             out.extend(cluster.map(|(it, generation)| Action::SetCluster(it, generation)));
         }
+        if let Some(raft) = &mut self.raft {
+            raft.is_leader_silent = matches!(raft.leadership, Leadership::Follower(_))
+                && time.since(raft.heard_at) >= limits::LEADER_SILENCE_MAX + self.timeout_extension;
+        }
         let is_needed = self.raft.is_none_or(|raft| match self.polling {
             None => is_in_sync && self.is_failing(time, raft),
             Some(polling) => !self.has_caught_up(time, raft, polling),
@@ -275,16 +309,15 @@ impl FollowedLog {
     }
 
     fn is_failing(&self, time: SteadyTime, raft: RaftProgress) -> bool {
-        let Leadership::Follower(leader) = raft.leadership else {
-            return raft.leadership == Leadership::NoLeader;
-        };
-        // A frozen member may still name a leader that has been replaced.
-        let is_silent = |it: LeaderProgress| {
-            it.leader == leader
-                && time.since(it.heard_at) >= limits::LEADER_SILENCE_MAX + self.timeout_extension
-        };
-        self.lag(time) >= limits::RAFT_LAG_MAX + self.timeout_extension
-            || self.leader_progress.is_some_and(is_silent)
+        match raft.leadership {
+            Leadership::NoLeader => true,
+            Leadership::Leader { .. } => false,
+            // A frozen member may still name a leader that has been replaced.
+            Leadership::Follower(_) => {
+                raft.is_leader_silent
+                    || self.lag(time) >= limits::RAFT_LAG_MAX + self.timeout_extension
+            }
+        }
     }
 
     fn has_caught_up(&self, time: SteadyTime, raft: RaftProgress, polling: Polling) -> bool {

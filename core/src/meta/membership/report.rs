@@ -17,7 +17,7 @@ use crate::cluster::slots::StoredAmount;
 use crate::limits;
 use crate::meta::cluster::NodeRecord;
 use crate::meta::cluster_settings::ConfiguredSettings;
-use crate::meta::consensus::{Leadership, LogIndex};
+use crate::meta::consensus::LogIndex;
 use crate::meta::planner::NodeCondition;
 use crate::model::names::{CoreId, Name, NodeId};
 
@@ -206,7 +206,7 @@ impl Reporter {
             self.summary = HealthSummary::default();
         }
         let report = self.describe(turn, health);
-        if let Leadership::Follower(leader) = turn.log.leadership() {
+        if let Some(leader) = turn.log.followed_leader() {
             let is_known = |(to, sent): &(NodeId, HealthReport)| {
                 *to == leader && sent.has_same_verdict(&report)
             };

@@ -19,10 +19,9 @@ use crate::cluster::slots::Slot;
 use crate::data::Data;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::{ConnectId, DataInfoId};
+use crate::model::names::DataInfoId;
 use crate::model::publisher::Publishers;
 use crate::model::version::{DatumVersion, DegradedIssuer};
-use crate::session::core_message::ClosedBy;
 use crate::session::identity::SessionIdentity;
 
 use super::interests::{InterestAction, Interests};
@@ -40,8 +39,9 @@ pub(super) struct DegradedMode {
     /// The services to refresh, each listed once.
     due: BTreeSet<(Instant, DataInfoId)>,
     next_scan: Instant,
-    /// An upper bound of the publishers that the lists keep for redirected clients.
-    redirected_count: usize,
+    /// The services that have no list here, so that other nodes must be asked for their copies, and whether for
+    /// the first time.
+    pub(super) wanted_copies: Vec<(DataInfoId, bool)>,
 }
 
 #[derive(Debug, Default)]
@@ -56,8 +56,10 @@ struct DegradedService {
     is_edited: bool,
     /// The overlay needs a new version even if its content is unchanged.
     needs_renewal: bool,
-    /// The last rebuild was not shown, because the node had just restarted.
+    /// The last rebuild was not shown, because the node had just restarted or was waiting for a copy.
     is_withheld: bool,
+    /// When other nodes were first asked for their copies. The request is repeated until one arrives.
+    asked_at: Option<Instant>,
     /// When the owner first answered with a version above the overlay's.
     answered_at: Option<Instant>,
 }
@@ -102,20 +104,27 @@ impl DegradedMode {
         registrations.resend_unconfirmed(|id| degraded.contains(&identity.slot(id)), &mut changes);
         for change in changes {
             if let RegistrationAction::ToOwner(message) = change {
-                self.on_request(&message);
+                self.on_request(&message, registrations);
             }
         }
         healed
     }
 
     /// Records a message to the owner of a degraded slot.
-    pub(super) fn on_request(&mut self, message: &ToData) {
+    pub(super) fn on_request(
+        &mut self,
+        message: &ToData,
+        registrations: &mut SessionRegistrations,
+    ) {
         let id = message.data_info_id();
         match message {
             ToData::Put { publisher, token, .. } => {
                 let service = self.schedule(id);
                 service.list.on_registered(publisher);
                 service.waiting.push(*token);
+            }
+            ToData::Remove { register_id, token, .. } if registrations.is_handover(*token) => {
+                self.schedule(id).list.on_handed_over(register_id);
             }
             ToData::Remove { register_id, removal, token, .. } => {
                 let service = self.schedule(id);
@@ -129,29 +138,15 @@ impl DegradedMode {
         }
     }
 
-    /// Keeps the publishers of a client that was sent to another node, beyond their grace period.
-    /// They are kept only in degraded lists, so that healing revives none that has stopped since.
-    pub(super) fn on_closed(
-        &mut self,
-        connect_id: ConnectId,
-        closed_by: ClosedBy,
-        registrations: &SessionRegistrations,
-    ) {
-        if closed_by != ClosedBy::Redirect || self.slots.unreachable.is_empty() {
-            return;
-        }
-        for (id, publisher) in registrations.listable_of(connect_id) {
-            if self.slots.contains(id) && self.redirected_count < limits::DEGRADED_REDIRECTED_MAX {
-                self.redirected_count += 1;
-                self.schedule(id).list.on_redirected(publisher);
-            }
-        }
-    }
-
     /// Has the client of a change answered once the list of its service is rebuilt.
     pub(super) fn answer_when_visible(&mut self, id: &DataInfoId, token: Token) {
         // Bounded by the changes of one merge interval, and by the requests that wait.
         self.schedule(id).waiting.push(token);
+    }
+
+    /// Offers another node's copy as the last known list.
+    pub(super) fn on_copy(&mut self, id: &DataInfoId, version: DatumVersion, copy: &Publishers) {
+        self.schedule(id).list.offer(ListSource::View, version, copy);
     }
 
     /// Notes that an owner sent something about a service.
@@ -184,7 +179,7 @@ impl DegradedMode {
 
     fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
         // Bounded by the services that are watched, were changed since the last scan, or have a
-        // history, which the known lists and `DEGRADED_REDIRECTED_MAX` bound.
+        // history, which the known lists bound.
         let service = self.services.entry(id.clone()).or_default();
         if !std::mem::replace(&mut service.is_scheduled, true) {
             self.due.insert((service.merges_until, id.clone()));
@@ -235,15 +230,13 @@ impl DegradedHandler<'_> {
                 .datum(id)
                 .map(|it| it.version())
                 .filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
-            let is_released = service.is_withheld && may_show;
-            if !slots.contains(id) || is_released || copy > service.list.base_version() {
+            let is_due = service.is_withheld && may_show || service.asked_at.is_some();
+            if !slots.contains(id) || is_due || copy > service.list.base_version() {
                 changed.push(id.clone());
                 return true;
             }
             is_watched || service.is_scheduled || service.list.has_history()
         });
-        let redirected = services.values().map(|it| it.list.redirected_count());
-        self.mode.redirected_count = redirected.sum();
         for id in changed {
             self.mode.schedule(&id);
         }
@@ -264,10 +257,23 @@ impl DegradedHandler<'_> {
         }
         service.answered_at = None;
         service.merges_until = self.now.monotonic + list::merge_interval(&merged.publishers);
-        service.is_withheld = self.are_lists_withheld();
+        service.is_withheld = self.are_lists_withheld() || self.awaits_copy(id, service);
         if self.interests.is_watched(id) && !service.is_withheld {
             self.show(id, service, merged.publishers, issuer);
         }
+    }
+
+    /// Asks for the copies of a watched list that this node lacks. Returns whether one may still arrive.
+    fn awaits_copy(&mut self, id: &DataInfoId, service: &mut DegradedService) -> bool {
+        let is_missing = service.list.base().is_none() && self.interests.is_watched(id);
+        if !is_missing || !self.mode.slots.reaches_copy(id, self.identity) {
+            service.asked_at = None;
+            return false;
+        }
+        self.mode.wanted_copies.push((id.clone(), service.asked_at.is_none()));
+        let asked_at = *service.asked_at.get_or_insert(self.now.monotonic);
+        // A node that has just restarted withholds its copy for up to this long.
+        self.now.monotonic.since(asked_at) < limits::WITHHELD_AFTER_POWER_LOSS
     }
 
     /// Offers the session's view and the shard's copy as the last known list.
@@ -354,8 +360,8 @@ impl DegradedHandler<'_> {
         let has_waited = service
             .answered_at
             .is_some_and(|at| now.since(at) >= limits::DEGRADED_AGREEMENT_TIMEOUT);
-        let claims = self.registrations.listable(id).cloned().collect();
-        if !has_waited && !service.list.agrees(view, &overlay.publishers, claims) {
+        let claims = Vec::from_iter(self.registrations.listable(id).cloned());
+        if !has_waited && !service.list.agrees(view, &overlay.publishers, &claims) {
             return false;
         }
         self.interests.clear_overlay(id);

@@ -78,6 +78,13 @@ impl ListRequests {
         is_due
     }
 
+    /// Lets the requests for the copies of a service be repeated.
+    pub(super) fn forget_copies(&mut self, id: &DataInfoId) {
+        if let Some(requests) = self.services.get_mut(id) {
+            requests.copy_requests.clear();
+        }
+    }
+
     /// The owner has answered.
     pub(super) fn on_answer(&mut self, now: Instant, id: &DataInfoId, owner: NodeId) {
         let answered = self.services.remove(id);

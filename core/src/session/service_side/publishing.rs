@@ -115,7 +115,6 @@ impl ServiceHandler<'_> {
     pub(super) fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
         let side = &mut *self.side;
         let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
-        side.degraded.on_closed(connect_id, closed_by, registrations);
         registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
         self.perform_registration_actions();
     }
@@ -157,7 +156,13 @@ impl ServiceHandler<'_> {
         }
         let registrations = &mut self.side.registrations;
         let actions = &mut self.side.registration_actions;
-        let has_ended = registrations.end_graces(service, id, Some(through), actions).is_some();
+        if let Some(replaced) = through.replaced_claim() {
+            registrations.end_graces(service, id, Some(replaced), Cause::Moved, actions);
+            return self.perform_registration_actions();
+        }
+        let has_ended = registrations
+            .end_graces(service, id, Some(through), Cause::Deregistered, actions)
+            .is_some();
         if (has_ended || through == Precedence::UNCLAIMED)
             && registrations.find(service, id).is_none()
         {

@@ -143,6 +143,10 @@ impl ServiceHandler<'_> {
         if !side.interests.is_watched(&service) || side.interests.version(&service).is_some() {
             return;
         }
+        // As the view, it would be pushed without the changes that this node has confirmed.
+        if side.degraded.slots.contains(&service) {
+            return side.degraded.on_copy(&service, version, &publishers.into_iter().collect());
+        }
         // The copy may be ahead of the next owner, which must learn its version in order to exceed it.
         if version > DatumVersion::UNKNOWN
             && let Some(cluster) = &mut side.cluster

@@ -14,6 +14,7 @@ mod ledger;
 mod pending;
 mod resends;
 mod revocation;
+mod sent_away;
 mod service;
 mod unconfirmed;
 mod withdrawals;
@@ -43,6 +44,7 @@ use graces::Graces;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
+use sent_away::SentAway;
 use service::ServiceRegistrations;
 use unconfirmed::{ChangeKind, UnconfirmedChange, UnconfirmedChanges};
 
@@ -52,6 +54,8 @@ pub(super) struct SessionRegistrations {
     ledger: ClaimLedger,
     changes: UnconfirmedChanges,
     graces: Graces,
+    /// `None` unless the node is isolated.
+    sent_away: Option<SentAway>,
     rejoin_check: Option<RejoinCheck>,
     /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
@@ -67,6 +71,7 @@ impl SessionRegistrations {
             ledger: ClaimLedger::new(seed, options.memory.share()),
             changes: UnconfirmedChanges::default(),
             graces: Graces::new(options.grace_period),
+            sent_away: None,
             rejoin_check: None,
             has_confirmed: false,
             busy_until: Instant::default(),
@@ -109,19 +114,6 @@ impl SessionRegistrations {
     ) -> impl Iterator<Item = &Arc<Publisher>> + use<'_> {
         let service = self.ledger.service(data_info_id).into_iter();
         service.flat_map(ServiceRegistrations::listable)
-    }
-
-    /// The claims of a connection that are active and that the owner has not rejected.
-    pub(super) fn listable_of(
-        &self,
-        connect_id: ConnectId,
-    ) -> impl Iterator<Item = (&DataInfoId, &Arc<Publisher>)> {
-        let claims = self.ledger.claims_of(connect_id);
-        claims.filter_map(move |(register_id, data_info_id)| {
-            let active = self.ledger.find(data_info_id, register_id)?;
-            let is_own = active.publisher.holder.connect_id == connect_id;
-            (is_own && !active.is_refused()).then_some((data_info_id, &active.publisher))
-        })
     }
 
     /// The active claim to an id.
@@ -203,6 +195,9 @@ impl SessionRegistrations {
                 None => actions.push(pending.accepted()),
             }
             return None;
+        }
+        if let Some(sent_away) = &self.sent_away {
+            sent_away.on_registered(&mut self.ledger, data_info_id, &publisher.register_id);
         }
         let mut predecessor = None;
         let previous = previous.map(|(previous, sent)| {
@@ -416,8 +411,29 @@ impl SessionRegistrations {
             }
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
-            _ if self.ledger.claim_count(connect_id) > 0 => self.graces.begin(now, connect_id),
+            _ if self.ledger.claim_count(connect_id) > 0 => {
+                self.graces.begin(now, connect_id);
+                if let (Some(sent_away), ClosedBy::Redirect) = (&mut self.sent_away, closed_by) {
+                    sent_away.insert(connect_id);
+                }
+            }
             _ => {}
+        }
+    }
+
+    /// The end of an isolation also ends the grace periods that it has extended. A provider that has stopped
+    /// meanwhile must not be listed again.
+    pub(super) fn set_isolated(
+        &mut self,
+        is_isolated: bool,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        if is_isolated {
+            self.sent_away.get_or_insert_with(|| SentAway::new(self.graces.running()));
+            return;
+        }
+        for connect_id in self.sent_away.take().into_iter().flat_map(SentAway::into_extended) {
+            self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);
         }
     }
 
@@ -467,17 +483,32 @@ impl SessionRegistrations {
         late.map(|it| (&it.data_info_id, limits::RESEND_AFTER * it.timeouts))
     }
 
+    /// Whether a change only ends a claim that another node has taken over.
+    pub(super) fn is_handover(&mut self, token: Token) -> bool {
+        self.changes.find(token).and_then(|it| it.ending).is_some_and(|it| it.cause == Cause::Moved)
+    }
+
     pub(super) fn is_unconfirmed(&self, token: Token) -> bool {
         self.changes.contains(token)
     }
 
-    /// Moves all claims to a new incarnation of this session.
+    /// Moves all claims to a new incarnation of this session. Those that have neither a version nor a connected
+    /// client must not outrank what other nodes have confirmed, whatever the clocks show.
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         // Their clients may have registered or deregistered elsewhere while the cluster ran without this node.
         self.changes.confine();
-        self.graces.on_rejoined();
         let is_unconfirmed = |token| self.changes.contains(token);
-        self.ledger.set_incarnation(incarnation, is_unconfirmed);
+        let rejoin = |claim: &mut Arc<Publisher>| {
+            Publisher::set_incarnation(claim, incarnation);
+            let (connection, backdated) = (claim.holder.connect_id, claim.precedence.backdated());
+            if connection.is_grpc() && self.graces.contains(connection) {
+                Arc::make_mut(claim).precedence = backdated;
+            } else if connection.is_gateway() && is_lease(claim) {
+                // Its client may still be here. With its stamp, no earlier deregistration hides it.
+                Arc::make_mut(claim).precedence.timestamp = backdated.timestamp;
+            }
+        };
+        self.ledger.set_incarnation(rejoin, is_unconfirmed);
         self.rejoin_check = Some(RejoinCheck::Unscheduled);
     }
 
@@ -565,7 +596,11 @@ impl SessionRegistrations {
             self.on_overdue(now, token, &is_degraded, resend_after, actions);
         }
         while let Some(connect_id) = self.graces.pop_expired(now) {
-            self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);
+            if self.sent_away.as_mut().is_some_and(|it| it.try_extend(&self.ledger, connect_id)) {
+                self.graces.begin(now + limits::DEGRADED_SCAN_INTERVAL, connect_id);
+            } else {
+                self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);
+            }
         }
     }
 

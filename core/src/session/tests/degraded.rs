@@ -98,6 +98,20 @@ fn a_provider_that_was_sent_away_stays_listed_until_the_owner_is_back() {
 }
 
 #[test]
+fn a_provider_that_was_sent_away_stays_with_an_owner_on_the_same_side() {
+    let mut cluster = TestCluster::new(replicated(B, A));
+    let (local, subscriber) = (cluster.open(A), cluster.subscribe(B));
+    cluster.publish(local, "local", 1);
+    cluster.cut(C);
+    cluster.set_unreachable(A, &[C]);
+
+    cluster.close(local, ClosedBy::Redirect);
+    cluster.advance(3 * limits::GRACE);
+
+    assert_eq!(cluster.list(subscriber), ["local"]);
+}
+
+#[test]
 fn a_provider_that_returns_after_it_was_sent_away_leaves_the_list_as_usual() {
     let (mut cluster, subscriber) = watching();
     let first = cluster.open(A);

@@ -144,6 +144,7 @@ impl Gateway {
                 app_permit: RefCell::default(),
             });
             table.host.insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
+            table.close_if_refused(client.id());
             client
         })
     }

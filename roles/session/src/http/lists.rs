@@ -100,10 +100,11 @@ impl ListResponder {
         let is_stream = accepted.weight(&[EVENT_STREAM]) >= Some(json_weight.max(1));
         let after = query.after()?;
         let has_list = !is_stream && (after.is_some() || headers.contains_key(IF_NONE_MATCH));
-        if has_list {
+        let is_long_poll = has_list && !query.wait()?.is_zero();
+        // Any HTTP cache may send `If-None-Match`, and would not try another node.
+        if is_long_poll || has_list && after.is_some() {
             self.gateway.refuse_if_moving()?;
         }
-        let is_long_poll = has_list && !query.wait()?.is_zero();
         let subscription =
             RequestSubscription::open(&self.gateway, grant, Endpoints::of(request), is_long_poll);
         let subscription = subscription.await?;

@@ -80,9 +80,9 @@ impl ClusterMember {
                 self.local.set_timeout_extension(load.timeout_extension());
                 self.node.broadcast(|| ToCore::Load(load));
             }
-            Action::MoveClients(duration) => {
+            Action::MoveClients(round) => {
                 notices::log_evacuation();
-                self.node.broadcast(|| ToCore::Evacuate(duration));
+                self.node.broadcast(|| ToCore::Evacuate(round));
             }
             Action::Log(notice) => notices::log(&notice, self.state().version()),
         }

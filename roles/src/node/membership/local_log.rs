@@ -12,11 +12,14 @@ use rollcall_io::executor::rt;
 use super::member::ClusterMember;
 
 impl ClusterMember {
+    /// Reads the log before the node serves its saved data. A frozen disk does not keep it from serving.
+    pub(crate) async fn read_local_log_at_start(&self) {
+        rt::timeout(self.raft_options.timings.write_timeout, self.read_local_log()).await;
+    }
+
     /// Passes the config writes in the log to the settings. `None` if the log is unreadable or not needed.
-    pub(crate) async fn read_local_log(&self) -> Option<()> {
-        let raft = self.raft_handle()?;
-        let log =
-            rt::timeout(self.raft_options.timings.write_timeout, raft.read_log()).await?.ok()?;
+    async fn read_local_log(&self) -> Option<()> {
+        let log = self.raft_handle()?.read_log().await.ok()?;
         // The node may have caught up meanwhile.
         self.machine().may_be_behind().then_some(())?;
         let (settings, committed) = (self.node.settings.upgrade()?, log.committed.settings());

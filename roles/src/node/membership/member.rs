@@ -195,6 +195,7 @@ impl ClusterMember {
         warnings.extend(raft.fatal_error);
         let others = self.raft_options.others.iter();
         let foreign = others.filter_map(|address| self.links.foreign_cluster_at(address));
+        self.handle(Event::ControlLinks(self.links.nodes()));
         self.handle(Event::Status(LocalStatus {
             warnings,
             has_foreign_meta_nodes: 2 * foreign.count() > self.raft_options.charter.listed.len(),

@@ -152,10 +152,7 @@ impl ClusterMember {
     pub(crate) fn raft(&self) -> RaftFacts {
         RaftFacts {
             is_leader: self.is_leader(),
-            is_ready: match self.raft_status() {
-                Some(health) => health.is_ready(),
-                None => self.leader().is_some(),
-            },
+            is_ready: self.leader().is_some() && self.raft_status().is_none_or(|it| it.is_ready()),
         }
     }
 

@@ -24,6 +24,7 @@ use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, SDKS, SERVICES, Sdk, Target};
 use crate::owners::TICK;
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 use crate::owners::processes::SimProcess;
 
@@ -79,7 +80,7 @@ impl SimWorld {
         let (shown, wanted) =
             (list.healthy(call.app), provider.is_wanted().then_some(provider.revision));
         let is_right = if now.since(checks.disturbed_at) > GRACE_TIME {
-            shown == wanted || self.is_outranked_by(call.app, shown, now.since(checks.disturbed_at))
+            shown == wanted
         } else if wanted.is_none() && self.has_failed_over() {
             !list.instances.contains_key(&call.app)
         } else {
@@ -101,10 +102,10 @@ impl SimWorld {
     pub(super) fn check_lease_is_known(&mut self, call: OpenCall, result: &CallResult) {
         let provider = &self.fleet.apps[call.app].provider;
         if self.load.has_clients()
-            && !self.may_home_lack_instance(call.app)
             && call.kind == CallKind::Heartbeat
             && provider.is_wanted()
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
+            && !self.exempts(Exemption::HomeLacksInstance, self.may_home_lack_instance(call.app))
         {
             self.report(format!("a living lease is called unknown: {provider:?} in {call:?}"));
         }
@@ -128,7 +129,7 @@ impl SimWorld {
     pub(super) fn note_success(&mut self, call: OpenCall) {
         let is_removed = self.meta.incarnation(self.node_ids[call.target.node]).is_none();
         let is_healthy = self.is_spared_by_drill(call.target.node);
-        let is_cut_off = self.outage.alone_since(call.target.node).is_some()
+        let is_cut_off = self.outage.cut_off_since(call.target.node).is_some()
             || !is_healthy && !self.network.is_heard(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
         if let CallKind::Write(revision) = call.kind {
@@ -147,6 +148,8 @@ impl SimWorld {
         let is_ordered = provider.split_at.is_none_or(|at| call.sent_at.since(at) > skew);
         if is_end && is_healthy && is_ordered {
             provider.ended_at.get_or_insert(self.now.monotonic);
+        } else if is_end && is_healthy {
+            self.count(Exemption::OrderedByClocks);
         }
     }
 
@@ -177,7 +180,13 @@ impl SimWorld {
     pub(super) fn check_step(&mut self, app: usize, from: Target, list: &InstanceList) {
         self.note_sent_version(list.version, from.process);
         let process = self.processes[from.node].as_ref();
-        if list.version.is_degraded() || process.is_none_or(|it| it.cluster != self.meta.cluster) {
+        if process.is_none_or(|it| it.cluster != self.meta.cluster) {
+            return;
+        }
+        if let Err(what) = self.check_degraded_list(from.node, list) {
+            self.report(what);
+        }
+        if list.version.is_degraded() {
             return;
         }
         if self.is_lost_list(&self.fleet.services[list.service], list.version) {
@@ -195,17 +204,24 @@ impl SimWorld {
         if newest.as_ref().is_some_and(|it| it.version >= list.version) {
             return;
         }
-        let Some(previous) = newest.replace(list.clone()) else {
+        let previous = newest.replace(list.clone());
+        self.note_listed(list);
+        let Some(previous) = previous else {
             return;
         };
         for &other in previous.instances.keys() {
             let provider = &self.fleet.apps[other].provider;
             let must_stay = provider.is_wanted()
                 && previous.healthy(other) >= Some(provider.wanted_from)
-                && provider.overridden_at.is_none()
-                && !self.is_unconfirmed_in_copy(other, &previous, list)
-                && provider.excused_until < self.now.monotonic;
-            if must_stay && list.healthy(other).is_none() {
+                && provider.overridden_at.is_none();
+            if must_stay
+                && list.healthy(other).is_none()
+                && !self.exempts(
+                    Exemption::UnconfirmedInCopy,
+                    self.is_unconfirmed_in_copy(other, &previous, list),
+                )
+                && !self.is_excused(other, Duration::ZERO)
+            {
                 self.report(format!("a living {:?} instance is dropped: a{other} for a{app}, {previous:?} to {list:?}", SDKS[other]));
             }
         }
@@ -216,7 +232,7 @@ impl SimWorld {
         // The operator writes a lost content again, and the listener returns to it.
         let is_lost = held <= self.fleet.settings.lost_config
             && self.now.monotonic.since(self.fleet.checks.unstable_at) < RECOVERY_TIME;
-        if content < held && !is_lost {
+        if content < held && !self.exempts(Exemption::SettingLost, is_lost) {
             self.report(format!("a config listener goes back: a{app} from {held} to {content}"));
         }
         if !self.fleet.settings.releases.is_meant_for(app, content) {
@@ -375,15 +391,17 @@ impl SimWorld {
             return !is_listed;
         }
         if quiet_for <= GRACE_TIME || self.awaits_python_redo(app, quiet_for, SETTLE_TIME + lag) {
-            let may_be_missing = quiet_for <= RECOVERY_TIME
-                || provider.excused_until + lag > self.now.monotonic
-                || self.is_python_new_to_cluster(app, SETTLE_TIME + lag);
-            return shown.is_some() || !provider.is_wanted() || may_be_missing;
+            let is_new = self.is_python_new_to_cluster(app, SETTLE_TIME + lag);
+            return shown.is_some()
+                || !provider.is_wanted()
+                || quiet_for <= RECOVERY_TIME
+                || self.is_excused(app, lag)
+                || self.exempts(Exemption::PythonRedo, is_new);
         }
         let is_removed = self.fleet.checks.latest_in_history.get(&app).map(|it| &it.1);
         match (provider.intent, SDKS[app]) {
             (Intent::Registered, _) => {
-                (shown == Some(provider.revision) || self.is_outranked_by(app, shown, quiet_for))
+                shown == Some(provider.revision)
                     && (is_removed == Some(&false) || !self.scenario.is_drill)
             }
             (Intent::Silent, Sdk::V1(ttl)) if age.as_secs() < ttl => true,

@@ -14,8 +14,9 @@ use rollcall_core::virtual_connections::{CallResult, Reply};
 use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
 use super::lists::{Consumer, InstanceList};
-use super::{App, CallKind, OpenCall, SDKS, SERVICES, Sdk};
+use super::{App, OpenCall, SDKS, SERVICES, Sdk};
 use crate::owners::OutageKind;
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 
 /// Clocks that differ by less cannot make a refresh overtake the next change.
@@ -27,6 +28,8 @@ pub(super) struct LeaseDates {
     highest_ms: u64,
     /// A deregistration is dated after all earlier requests.
     end_ms: u64,
+    /// The first registration since then.
+    return_ms: Option<u64>,
     /// A registration since then has an earlier date.
     predates_end: bool,
 }
@@ -37,17 +40,26 @@ impl LeaseDates {
         if is_end {
             self.end_ms = self.highest_ms;
         }
+        self.return_ms = (!is_end).then(|| self.return_ms.unwrap_or(wall_ms));
         self.predates_end = !is_end && (self.predates_end || wall_ms <= self.end_ms);
     }
 }
 
 impl SimWorld {
     /// Lets an instance be missing until it has registered again.
-    pub(super) fn excuse(&mut self, app: usize) {
+    pub(super) fn excuse(&mut self, app: usize, reason: Exemption) {
         let provider = &mut self.fleet.apps[app].provider;
+        (provider.excuse, provider.listed_at) = (Some(reason), None);
         provider.excused_at = self.now.monotonic;
         provider.excused_until = self.now.monotonic + GRACE_TIME;
         provider.confirmed_at = None;
+    }
+
+    /// Whether an instance may be missing from a list that is `lag` old.
+    pub(super) fn is_excused(&self, app: usize, lag: Duration) -> bool {
+        let provider = &self.fleet.apps[app].provider;
+        let applies = provider.excused_until + lag >= self.now.monotonic;
+        provider.excuse.is_some_and(|reason| self.exempts(reason, applies))
     }
 
     /// Forgets the lists of these slots so far, because no node may remember them. The providers of nodes that are down, or about
@@ -68,7 +80,7 @@ impl SimWorld {
                 if self.fleet.apps[app].provider.service == service
                     && !survivors.iter().any(|&node| self.is_published_by(app, node))
                 {
-                    self.excuse(app);
+                    self.excuse(app, Exemption::HistoryLost);
                 }
             }
         }
@@ -110,7 +122,7 @@ impl SimWorld {
         if matches!(result, Ok(Reply::Lease(_)))
             && process.is_some_and(|it| it.cluster != self.meta.cluster)
         {
-            return self.excuse(call.app);
+            return self.excuse(call.app, Exemption::LeaseAtIsolatedNode);
         }
         let provider = &mut self.fleet.apps[call.app].provider;
         let confirms = matches!(
@@ -121,29 +133,13 @@ impl SimWorld {
             return;
         }
         let is_lease_lost = std::mem::take(&mut provider.is_lease_lost);
-        if self.outage.alone_since(call.target.node).is_none() {
-            (provider.renewed_at, provider.has_isolated_registration) = (Some(call.sent_at), false);
-        } else if is_lease_lost {
-            // The grace period of a lost lease goes on if only an isolated node gets its renewal.
-            return self.excuse(call.app);
-        } else if !self.outage.is_at(call.target.node, OutageKind::LostMajority) {
-            provider.has_isolated_registration |=
-                matches!(result, Ok(Reply::Lease(LeaseReply::Registered { .. })));
+        // The grace period of a lost lease goes on if only an isolated node gets its renewal.
+        if is_lease_lost && self.outage.cut_off_since(call.target.node).is_some() {
+            return self.excuse(call.app, Exemption::LeaseAtIsolatedNode);
         }
         if call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
             provider.confirmed_at.get_or_insert(self.now.monotonic);
         }
-    }
-
-    /// Whether the TTL of a `/v1` provider ends in this moment because it has registered at a node that is cut off.
-    /// That node sends a renewal on to the others, but must accept a registration: the client may reach no other.
-    fn expires_in_partition(&self, app: usize) -> bool {
-        let provider = &self.fleet.apps[app].provider;
-        let (Sdk::V1(ttl), Some(renewed_at)) = (SDKS[app], provider.renewed_at) else {
-            return false;
-        };
-        provider.has_isolated_registration
-            && (self.now.monotonic + self.step).since(renewed_at).as_secs() == ttl
     }
 
     /// Begins and ends the excuses of this tick.
@@ -155,12 +151,11 @@ impl SimWorld {
         for (app, sdk) in SDKS.into_iter().enumerate() {
             let is_lease_lost = is_disturbed && self.may_lose_lease(app);
             self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
-            // Only the longest TTL lets the next renewal come after the grace period.
-            if is_disturbed && self.predates_end(app)
-                || is_lease_lost && sdk == Sdk::V1(90)
-                || self.expires_in_partition(app)
-            {
-                self.excuse(app);
+            if is_disturbed && self.predates_end(app) {
+                self.excuse(app, Exemption::OrderedByClocks);
+            } else if is_lease_lost && sdk == Sdk::V1(90) {
+                // Only the longest TTL lets the next renewal come after the grace period.
+                self.excuse(app, Exemption::LeaseLost);
             }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];
             provider.overridden_at.take_if(|at| !provider.is_offline && has_settled(*at));
@@ -197,9 +192,17 @@ impl SimWorld {
         if let Some(app) = (0..SDKS.len()).find(|&app| self.is_subject_of(app, deregistration))
             && self.fleet.apps[app].provider.is_wanted()
             && is_disturbed
+            && self.has_returned_within_skew(app)
         {
-            self.excuse(app);
+            self.excuse(app, Exemption::OrderedByClocks);
         }
+    }
+
+    /// Whether an application has registered so soon after its deregistration that the clocks cannot order the two.
+    fn has_returned_within_skew(&self, app: usize) -> bool {
+        let dates = &self.fleet.apps[app].http.dates;
+        let skew_ms = self.scenario.clock_skew_ms_max();
+        dates.return_ms.is_none_or(|it| it <= dates.end_ms + skew_ms)
     }
 
     /// Whether the debug text of a lease or a lease message names an application's instance. Their fields are private.
@@ -228,13 +231,13 @@ impl SimWorld {
     /// another node that may have had its copy, or the link for making that copy.
     fn may_lose_lease(&self, app: usize) -> bool {
         let nodes = 0..self.processes.len();
-        let cut_off_at = nodes.clone().filter_map(|node| self.outage.alone_since(node));
+        let cut_off_at = nodes.clone().filter_map(|node| self.outage.cut_off_since(node));
         let lost_at = cut_off_at.fold(self.exited_at, Instant::max);
         if !matches!(SDKS[app], Sdk::V1(_)) || lost_at + self.step < self.now.monotonic {
             return false;
         }
         let (healthy, lost): (Vec<_>, Vec<_>) = nodes.partition(|&node| {
-            self.is_healthy_member(self.node_ids[node]) && self.outage.alone_since(node).is_none()
+            self.is_healthy_member(self.node_ids[node]) && self.outage.cut_off_since(node).is_none()
         });
         let may_lack_copy = lost.len() >= self.processes.len().min(2)
             || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
@@ -261,32 +264,6 @@ impl SimWorld {
             && cores.any(|it| it.engine.observer.copied_versions.contains(&list.version))
     }
 
-    pub(super) fn note_registration_time(&mut self, call: OpenCall) {
-        if let (Sdk::Python, CallKind::Write(revision)) = (SDKS[call.app], call.kind) {
-            let wall_ms = self.now_at(call.target.node).wall_ms;
-            self.fleet.apps[call.app].grpc.python.registrations.push((revision, wall_ms));
-        }
-    }
-
-    /// Whether an earlier revision of Python's instance is listed because its node's clock was ahead.
-    /// This ends with the grace period of its connection, which is longer than for other SDKs.
-    pub(super) fn is_outranked_by(
-        &self,
-        app: usize,
-        shown: Option<u32>,
-        quiet_for: Duration,
-    ) -> bool {
-        let App { grpc, provider, .. } = &self.fleet.apps[app];
-        let dates_of = |revision| {
-            grpc.python.registrations.iter().filter(move |it| Some(it.0) == revision).map(|it| it.1)
-        };
-        let Some(current_ms) = dates_of(Some(provider.revision)).next_back() else {
-            return false;
-        };
-        quiet_for < limits::NACOS_SLOW_GRACE_MIN + SETTLE_TIME
-            && dates_of(shown).any(|ms| ms >= current_ms)
-    }
-
     /// A node whose clock is far ahead of the owner's can date a refreshed list after the next change. The
     /// client's next node does not know that, so the SDK drops lists until the clocks have passed that date.
     pub(super) fn note_if_hidden_by_refresh(&mut self, app: usize, list: &InstanceList) {
@@ -302,6 +279,7 @@ impl SimWorld {
             return;
         }
         consumer.allow_stale(&cached.clone(), list, self.now.monotonic);
+        self.count(Exemption::RefreshedAhead);
     }
 
     /// Such a node can also lack the change that the client has got from a node that has just failed. Its refresh then
@@ -321,7 +299,7 @@ impl SimWorld {
         if is_excused {
             self.fleet.apps[app].consumer.allow_stale(cached, list, now);
         }
-        is_excused
+        self.exempts(Exemption::RefreshedAhead, is_excused)
     }
 }
 

@@ -161,7 +161,11 @@ impl SimWorld {
         (state.server, state.failed_connects) = (state.server + 1, state.failed_connects + 1);
         let (node, pause) =
             (state.server % nodes, RECONNECT_PAUSE * (state.failed_connects / nodes as u32 + 1));
-        let target = match self.dial_node(node) {
+        let dialed = self.dial_node(node).and_then(|it| {
+            let is_refused = self.gateway(node, it.core).table.refuses_connections(now);
+            if is_refused { Err(Reach::Resets) } else { Ok(it) }
+        });
+        let target = match dialed {
             Ok(target) if self.reach(target) == Reach::Answers => target,
             failed => {
                 let waited = TIMEOUT * u32::from(failed != Err(Reach::Resets));

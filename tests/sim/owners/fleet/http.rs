@@ -15,6 +15,7 @@ use super::gateway::{GatewayInput, Request};
 use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -120,7 +121,7 @@ impl SimWorld {
         // The first of two faults has used up part of the lease.
         let attempts = if self.exemptions.has_second_fault { 1 } else { 2 };
         if index == WRITER && *blocked_for > attempts * CONNECT_TIMEOUT {
-            self.excuse(app);
+            self.excuse(app, Exemption::HttpClientBlocked);
         }
     }
 

@@ -8,6 +8,7 @@ use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 
 use super::{App, SDKS, SERVICES};
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +104,7 @@ impl SimWorld {
             && apps.iter().enumerate().all(is_equal_or_overridden);
         if cached.version < list.version || has_missed_override {
             apps[app].consumer.cache[list.service] = None;
+            self.count(Exemption::SameMillisecond);
         }
     }
 

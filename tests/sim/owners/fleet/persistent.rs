@@ -18,6 +18,7 @@ use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 use rollcall_core::worker::ProbeEvent;
 
 use super::{SERVICES, service};
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::{SimWorld, node_index};
 use crate::owners::omissions::OmittedRule;
 
@@ -116,6 +117,7 @@ impl SimWorld {
         for number in 0..PROBED_SERVICES {
             if self.is_in(slots, &self.fleet.probed.services[number]) {
                 self.fleet.probed.health_unknown_at[number] = Some(self.now.monotonic);
+                self.count(Exemption::HealthLost);
             }
         }
     }
@@ -133,6 +135,7 @@ impl SimWorld {
             let is_replicated = !successors.is_empty() && successors.iter().all(has_results);
             if self.is_in(&[slot], &services[number]) && !is_replicated {
                 self.fleet.probed.health_unknown_at[number] = Some(self.now.monotonic);
+                self.count(Exemption::HealthLost);
             }
         }
     }

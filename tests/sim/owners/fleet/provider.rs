@@ -4,6 +4,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::protocol::nacos::Instance;
 
 use super::SERVICES;
+use crate::owners::exemption_tally::Exemption;
 use crate::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +42,12 @@ pub(super) struct Provider {
     pub(super) is_lease_lost: bool,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
+    pub(super) excuse: Option<Exemption>,
+    /// When the list of an owner first had it, since it has been wanted.
+    pub(super) listed_at: Option<Instant>,
     /// When it was last excused, and when a node first confirmed it after that.
     pub(super) excused_at: Instant,
     pub(super) confirmed_at: Option<Instant>,
-    /// When the last lease request was sent that a node in touch with the others has confirmed.
-    pub(super) renewed_at: Option<Instant>,
-    /// A node that is cut off has accepted a registration since then.
-    pub(super) has_isolated_registration: bool,
 }
 
 impl Provider {
@@ -69,10 +69,10 @@ impl Provider {
             split_at: None,
             is_lease_lost: false,
             excused_until: Instant::default(),
+            excuse: None,
+            listed_at: None,
             excused_at: Instant::default(),
             confirmed_at: None,
-            renewed_at: None,
-            has_isolated_registration: false,
         }
     }
 
@@ -80,7 +80,7 @@ impl Provider {
         self.revision += 1;
         self.ended_at = None;
         if self.intent != Intent::Registered {
-            self.wanted_from = self.revision;
+            (self.wanted_from, self.listed_at) = (self.revision, None);
         }
         if intent == Intent::Deregistered {
             self.deregistered_at = Some(now);
@@ -90,7 +90,7 @@ impl Provider {
 
     pub(super) fn toggle_override(&mut self, now: Instant) {
         (self.is_offline, self.changed_at) = (!self.is_offline, now);
-        self.overridden_at = Some(now);
+        (self.overridden_at, self.listed_at) = (Some(now), None);
     }
 
     pub(super) fn is_wanted(&self) -> bool {

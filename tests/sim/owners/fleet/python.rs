@@ -10,6 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::protocol::nacos::failure::CallType;
 
 use super::{Reach, SDKS, Sdk};
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
 
@@ -34,8 +35,6 @@ pub(super) struct PythonState {
     /// Only an isolated node or a cluster that has been replaced has its instance, and when that was last so.
     is_stranded: bool,
     stranded_at: Option<Instant>,
-    /// Each revision that it has registered, with the wall clock of the node that got it.
-    pub(super) registrations: Vec<(u32, u64)>,
 }
 
 impl SimWorld {
@@ -54,7 +53,7 @@ impl SimWorld {
             state.restored_at.is_some_and(|at| now.since(at) < limits::NACOS_SLOW_GRACE_MIN);
         let covered = if is_restored { limits::NACOS_GRACE_MIN } else { 2 * REDO_INTERVAL };
         if !self.scenario.is_drill && now.since(state.complete_at) > covered {
-            self.excuse(app);
+            self.excuse(app, Exemption::PythonRedo);
         }
     }
 

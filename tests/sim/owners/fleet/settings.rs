@@ -11,6 +11,7 @@ use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 use super::guests::{FLEET_KEY, principal};
 use super::releases::Releases;
 use super::{OVERRIDDEN, SDKS, Sdk, service};
+use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl SimWorld {
 
         for app in (0..SDKS.len()).filter(|&it| has_lost_log && SDKS[it] == Sdk::Persistent) {
             self.fleet.apps[app].provider.is_written = false;
-            self.excuse(app);
+            self.excuse(app, Exemption::SettingLost);
         }
         let command = time_scale::command(self.meta.state().settings(), TimeScale::Milliseconds);
         self.commit_setting(command);

@@ -46,10 +46,15 @@ impl LeaseTable {
                 key: LeaseKey::clone(key),
                 holder: lease.holder.clone(),
                 terms: lease.offered_terms(),
-                stamp: lease.stamp,
+                stamp: lease.text_stamp(),
                 silence: now.since(lease.renewed_at.max(stalled_at)),
             };
-            Some(OutgoingOffer { partner: lease.placement.partner?, offer, response: None })
+            Some(OutgoingOffer {
+                partner: lease.placement.partner?,
+                stamp: lease.stamp,
+                offer,
+                response: None,
+            })
         })?
     }
 

@@ -40,6 +40,22 @@ fn a_node_is_behind_until_it_has_what_it_missed_and_not_only_a_leader() {
 }
 
 #[test]
+fn an_isolation_lasts_until_the_node_has_the_slot_table_of_the_others() {
+    let mut cluster = TestCluster::of_three();
+    cluster.nodes[2].faults.insert(Fault::CutOff);
+    cluster.run(10_000);
+
+    cluster.nodes[2].faults = [Fault::FrozenRaft, Fault::FrozenPolls].into();
+    cluster.run(2_000);
+    assert_eq!(cluster.nodes[2].machine.leader(), Some(id(0)));
+    assert_eq!(cluster.nodes[2].unreachable, [id(0), id(1)]);
+
+    cluster.nodes[2].faults.clear();
+    cluster.run(2_000);
+    assert_eq!(cluster.nodes[2].unreachable, []);
+}
+
+#[test]
 fn a_new_leader_removes_nobody_for_a_silence_that_ends_right_after_its_election() {
     for (heals_after_ms, members) in [(800, 3), (4_000, 2)] {
         let mut cluster = TestCluster::of_three();
@@ -100,4 +116,37 @@ fn grace_periods_also_wait_if_the_node_with_broken_links_was_removed_for_its_lea
 
     assert!(cluster.is_member(2));
     assert!(cluster.nodes[1].machine.cluster_load().delays_registrations);
+}
+
+#[test]
+fn a_node_with_links_to_most_meta_nodes_waits_longer_for_their_election() {
+    let mut cluster = TestCluster::of_three();
+    cluster.leader = None;
+    cluster.nodes[0].faults.insert(Fault::CutOff);
+    cluster.handle(1, Event::ControlLinks(vec![id(2)]));
+    cluster.handle(2, Event::ControlLinks(vec![id(1)]));
+
+    cluster.run(12_000);
+    assert_eq!((problem(&cluster, 1), cluster.nodes[1].moves.len()), (None, 0));
+
+    cluster.handle(1, Event::ControlLinks(Vec::new()));
+    cluster.run(1_000);
+    assert_eq!((problem(&cluster, 1), problem(&cluster, 2)), (Some(Problem::Isolated), None));
+
+    cluster.run(3_000);
+    assert_eq!(problem(&cluster, 2), Some(Problem::Isolated));
+}
+
+#[test]
+fn a_leader_that_only_raft_names_is_lost_until_its_summaries_return() {
+    let mut cluster = TestCluster::of_three();
+    cluster.nodes[1].faults.insert(Fault::FrozenRaft);
+
+    cluster.leader = None;
+    cluster.run(2_500);
+    assert_eq!(cluster.nodes[1].machine.leader(), None);
+
+    cluster.leader = Some(0);
+    cluster.run(1_000);
+    assert_eq!(cluster.nodes[1].machine.leader(), Some(id(0)));
 }

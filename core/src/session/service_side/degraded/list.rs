@@ -16,7 +16,7 @@ use crate::session::identity::SessionIdentity;
 /// Where a last known list comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListSource {
-    /// The session's view. Its holders may be outdated, because no notice follows when a client
+    /// The session's view, or another node's copy. Its holders may be outdated, because no notice follows when a client
     /// moves to another node.
     View,
     /// The copy that this core's shard owns or replicates.
@@ -39,8 +39,11 @@ pub(super) struct DegradedList {
     removed: BTreeMap<RegisterId, (Holder, Precedence)>,
     /// The publishers of `base` that have registered here since the owner fell silent.
     registered: BTreeSet<RegisterId>,
-    /// The publishers whose clients were sent to another node and have not returned.
-    redirected: BTreeMap<RegisterId, Arc<Publisher>>,
+    /// The publishers of `base` that this node has handed over to another.
+    handed_over: BTreeSet<RegisterId>,
+    /// The local claims in the latest list. Those of clients that were sent away end with the isolation, and the
+    /// owner may get them from another node a moment later.
+    merged: Vec<Arc<Publisher>>,
 }
 
 /// A last known list with the local changes.
@@ -72,13 +75,13 @@ impl DegradedList {
         base.is_some_and(|base| look_the_same(&base.publishers, publishers))
     }
 
-    /// Whether anything is recorded that the claims and the known lists do not show.
+    /// Whether anything is recorded that the claims and the shard do not show.
     pub(super) fn has_history(&self) -> bool {
-        !(self.removed.is_empty() && self.registered.is_empty() && self.redirected.is_empty())
-    }
-
-    pub(super) fn redirected_count(&self) -> usize {
-        self.redirected.len()
+        let has_only_copy = self.base.as_ref().is_some_and(|it| it.source == ListSource::View);
+        has_only_copy
+            || !self.removed.is_empty()
+            || !self.registered.is_empty()
+            || !self.handed_over.is_empty()
     }
 
     /// Takes a list as the last known one, if it is newer.
@@ -102,50 +105,31 @@ impl DegradedList {
         let id = &publisher.register_id;
         // Bounded by the last known list: `merge` drops the others.
         self.registered.insert(id.clone());
-        self.end_redirect_unless(id, publisher.holder);
     }
 
     /// Records that a local client unregistered, or that its claim ended with its connection.
     pub(super) fn on_removed(&mut self, register_id: &RegisterId, removal: &Removal) {
-        self.end_redirect_unless(register_id, removal.holder);
-        if self.redirected.contains_key(register_id) {
-            return;
-        }
         // Bounded by the last known list: `merge` drops the others.
         let entry = self.removed.entry(register_id.clone());
         let (_, highest) = entry.or_insert((removal.holder, removal.precedence));
         *highest = removal.precedence.max(*highest);
     }
 
-    /// Keeps the publisher of a client that was sent to another node, until the client returns.
-    pub(super) fn on_redirected(&mut self, publisher: &Arc<Publisher>) {
-        let id = publisher.register_id.clone();
-        self.removed.remove(&id);
-        self.redirected.insert(id, Arc::clone(publisher));
-    }
-
-    /// Forgets a redirected publisher if a request about it comes from another connection.
-    fn end_redirect_unless(&mut self, id: &RegisterId, holder: Holder) {
-        let kept = self.redirected.get(id);
-        if kept.is_some_and(|it| it.holder.connect_id != holder.connect_id) {
-            self.redirected.remove(id);
+    /// Keeps a local claim that another node has taken over, like any publisher of that node.
+    pub(super) fn on_handed_over(&mut self, id: &RegisterId) {
+        let claim = self.merged.iter().find(|it| it.register_id == *id);
+        if let (Some(base), Some(claim)) = (&mut self.base, claim) {
+            base.publishers.put(Arc::clone(claim));
         }
-    }
-
-    /// Adds the redirected publishers whose claim has ended.
-    fn with_redirected(&self, mut claims: Vec<Arc<Publisher>>) -> Vec<Arc<Publisher>> {
-        let mut redirected = self.redirected.clone();
-        for claim in &claims {
-            redirected.remove(&claim.register_id);
-        }
-        claims.extend(redirected.into_values());
-        claims
+        self.removed.remove(id);
+        // Bounded by the last known list: `merge` drops the others.
+        self.handed_over.insert(id.clone());
     }
 
     /// Builds the list. `claims` are the active claims of this session.
     pub(super) fn merge(
         &mut self,
-        claims: Vec<Arc<Publisher>>,
+        mut claims: Vec<Arc<Publisher>>,
         identity: &SessionIdentity,
         service: &DataInfoId,
         bytes_max: usize,
@@ -154,7 +138,8 @@ impl DegradedList {
         let is_known = |id: &RegisterId| base.is_some_and(|it| it.publishers.find(id).is_some());
         self.removed.retain(|id, _| is_known(id));
         self.registered.retain(is_known);
-        let mut claims = self.with_redirected(claims);
+        self.handed_over.retain(is_known);
+        self.merged.clone_from(&claims);
         let mut publishers = self.remaining(&claims, identity);
         let mut meter = ListMeter::new(service, publishers.iter().map(Arc::as_ref));
         let mut omitted = BTreeSet::new();
@@ -191,6 +176,7 @@ impl DegradedList {
             base.source == ListSource::Shard
                 && (node, incarnation) == (identity.me.node, identity.incarnation)
                 && !claimed.contains(&listed.register_id)
+                && !self.handed_over.contains(&listed.register_id)
         };
         let listed = base.publishers.iter();
         let remaining = listed.filter(|it| !self.is_removed(it) && !was_withdrawn(it));
@@ -218,9 +204,8 @@ impl DegradedList {
         &self,
         owners: &Publishers,
         overlay: &Publishers,
-        claims: Vec<Arc<Publisher>>,
+        claims: &[Arc<Publisher>],
     ) -> bool {
-        let claims = self.with_redirected(claims);
         let is_kept = |claim: &Arc<Publisher>| {
             overlay.find(&claim.register_id).is_none_or(|shown| {
                 owners.find(&claim.register_id).is_some_and(|listed| {
@@ -234,7 +219,11 @@ impl DegradedList {
         let stays_removed = |id: &RegisterId| {
             claimed.contains(id) || owners.find(id).is_none_or(|it| !self.is_removed(it))
         };
-        claims.iter().all(is_kept) && self.removed.keys().all(stays_removed)
+        let ended = self
+            .merged
+            .iter()
+            .filter(|it| it.holder != Holder::OWNER && !claimed.contains(&it.register_id));
+        claims.iter().chain(ended).all(is_kept) && self.removed.keys().all(stays_removed)
     }
 }
 

@@ -33,6 +33,18 @@ impl DegradedSlots {
         !self.degraded.is_empty() && self.table.as_ref().is_some_and(has_slot)
     }
 
+    /// Whether another node that this one reaches has the slot of a service.
+    pub(super) fn reaches_copy(&self, id: &DataInfoId, identity: &SessionIdentity) -> bool {
+        let me = identity.me.node;
+        self.table.as_ref().is_some_and(|table| {
+            table.session(me) == Some(Incarnation(identity.incarnation))
+                && table
+                    .row(table.slot_of(id))
+                    .holders()
+                    .any(|it| it != me && !self.unreachable.contains(&it))
+        })
+    }
+
     /// The issuer of a service's versions, if its slot is degraded.
     pub(super) fn issuer(
         &self,

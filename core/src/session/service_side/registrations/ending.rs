@@ -9,7 +9,7 @@ use super::RegistrationAction;
 /// The cause of a removal, and whether its client may be reconnecting.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClaimEnding {
-    cause: Cause,
+    pub(super) cause: Cause,
     pub(super) may_return: bool,
 }
 

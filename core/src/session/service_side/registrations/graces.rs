@@ -1,6 +1,6 @@
 //! The closed connections whose publishers stay while their clients reconnect.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::limits;
@@ -13,8 +13,7 @@ pub(super) struct Graces {
     period: Duration,
     /// How long grace periods outlast their ends, because a node delays registrations.
     extension: Duration,
-    /// The value is true if the node has rejoined the cluster since the connection closed.
-    closed: BTreeMap<ConnectId, bool>,
+    closed: BTreeSet<ConnectId>,
     /// The connections that are in their grace period, ordered by its end.
     running: VecDeque<(Instant, ConnectId)>,
     /// The node is shutting down. Its clients move to other nodes, so no grace period ends.
@@ -26,7 +25,7 @@ impl Graces {
         Self {
             period,
             extension: Duration::ZERO,
-            closed: BTreeMap::new(),
+            closed: BTreeSet::new(),
             running: VecDeque::new(),
             is_draining: false,
         }
@@ -41,16 +40,7 @@ impl Graces {
     }
 
     pub(super) fn contains(&self, connection: ConnectId) -> bool {
-        self.closed.contains_key(&connection)
-    }
-
-    pub(super) fn on_rejoined(&mut self) {
-        self.closed.values_mut().for_each(|it| *it = true);
-    }
-
-    /// Whether a connection closed before the node rejoined the cluster.
-    pub(super) fn was_lost(&self, connection: ConnectId) -> bool {
-        self.closed.get(&connection) == Some(&true)
+        self.closed.contains(&connection)
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = ConnectId> {
@@ -58,7 +48,7 @@ impl Graces {
     }
 
     pub(super) fn begin(&mut self, now: Instant, connection: ConnectId) {
-        self.closed.insert(connection, false);
+        self.closed.insert(connection);
         if self.is_draining {
             return;
         }

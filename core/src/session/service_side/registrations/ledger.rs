@@ -401,14 +401,14 @@ impl ClaimLedger {
         self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)
     }
 
-    /// Moves all claims to a new incarnation of this session.
+    /// Moves all claims to a new incarnation of this session, with `rejoin`.
     pub(super) fn set_incarnation(
         &mut self,
-        incarnation: u64,
+        rejoin: impl Fn(&mut Arc<Publisher>),
         is_unconfirmed: impl Fn(Token) -> bool,
     ) {
         let services = self.services.values_mut();
-        services.for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed));
+        services.for_each(|service| service.set_incarnation(&rejoin, &is_unconfirmed));
     }
 
     /// Removes a registration with all its claims.

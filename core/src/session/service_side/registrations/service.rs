@@ -87,20 +87,18 @@ impl ServiceRegistrations {
         found.map(|registration| &registration.publisher)
     }
 
-    /// Moves all claims to a new incarnation of this session. Unconfirmed ones are resent under it.
+    /// Moves all claims to a new incarnation of this session, with `rejoin`. Unconfirmed ones are resent under it.
     pub(super) fn set_incarnation(
         &mut self,
-        incarnation: u64,
+        rejoin: impl Fn(&mut Arc<Publisher>),
         is_unconfirmed: impl Fn(Token) -> bool,
     ) {
         for registration in &mut self.registrations {
             if registration.is_confirmed(&is_unconfirmed) {
                 registration.confirm();
             }
-            Publisher::set_incarnation(&mut registration.publisher, incarnation);
-            for displaced in &mut registration.displaced {
-                Publisher::set_incarnation(displaced, incarnation);
-            }
+            rejoin(&mut registration.publisher);
+            registration.displaced.iter_mut().for_each(&rejoin);
         }
     }
 

@@ -2,7 +2,6 @@
 
 use crate::cluster::exchange::{Removal, Token};
 use crate::history::Cause;
-use crate::limits;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence};
 use crate::session::core_message::CountChange;
@@ -38,7 +37,7 @@ impl SessionRegistrations {
             let own = registration.claims().find(|it| it.holder.connect_id == connect_id);
             own.map(|it| it.precedence)
         });
-        self.end_graces(&service, &id, through, actions);
+        self.end_graces(&service, &id, through, cause, actions);
         let own = self.remove_claim(connect_id, service.clone(), id.clone(), cause.into(), actions);
         if let Some(change) = own.and_then(|token| self.changes.find(token)) {
             change.pending = Some(pending);
@@ -70,25 +69,17 @@ impl SessionRegistrations {
         service: &DataInfoId,
         id: &RegisterId,
         through: Option<Precedence>,
+        cause: Cause,
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let claims = self.ledger.find(service, id)?.claims();
-        let older = claims.filter(|it| {
-            through.is_none_or(|through| {
-                // The owner would have ended such a claim while this node was missing.
-                let latest = through.timestamp.saturating_add(limits::DEREGISTRATION_SKEW_MS);
-                it.precedence <= through
-                    || it.precedence.timestamp <= latest
-                        && self.graces.was_lost(it.holder.connect_id)
-            })
-        });
+        let older = claims.filter(|it| through.is_none_or(|through| it.precedence <= through));
         let closed = older.map(|it| it.holder.connect_id).filter(|&it| self.graces.contains(it));
         let mut last = None;
         for connection in Vec::from_iter(closed) {
             self.ledger.unindex_claim(connection, service, id);
-            let ending = Cause::Deregistered.into();
             last = self
-                .remove_claim(connection, service.clone(), id.clone(), ending, actions)
+                .remove_claim(connection, service.clone(), id.clone(), cause.into(), actions)
                 .or(last);
         }
         last

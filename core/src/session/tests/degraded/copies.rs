@@ -102,3 +102,19 @@ fn only_the_first_replica_answers_that_a_service_is_empty() {
         assert_eq!(cluster.history(reader).len(), list_count);
     }
 }
+
+#[test]
+fn a_node_without_the_list_takes_the_copy_of_a_replica_that_it_reaches() {
+    let mut cluster = TestCluster::new(replicated(B, C));
+    let remote = cluster.open(B);
+    cluster.publish(remote, "remote", 1);
+    cluster.cut(B);
+    cluster.set_unreachable(A, &[B]);
+    let local = cluster.open(A);
+    cluster.publish(local, "local", 1);
+
+    let subscriber = cluster.subscribe(A);
+
+    assert_eq!(cluster.list(subscriber), ["local", "remote"]);
+    assert_eq!(cluster.history(subscriber).len(), 1, "no list lacks the local provider");
+}
