@@ -172,4 +172,8 @@ fn single_role_nodes_serve_the_same_lists() {
     nodes[..3].iter_mut().for_each(Rollcall::kill_now);
     first.publish_all(&services(), "first", 3, "without meta");
     assert_all_receive(&mut watching, &["without meta", "second"]);
+    let names = http::get(nodes[5].addresses.session, "/v1/services");
+    assert_eq!(names.status, 200);
+    let names = names.json().to_string();
+    assert!(services().iter().all(|service| names.contains(service)), "{names}");
 }

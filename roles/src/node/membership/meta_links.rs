@@ -1,4 +1,4 @@
-//! Keeps the control executor from dialing addresses that the meta nodes have left.
+//! Keeps the addresses that the control executor dials up to date.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use rollcall_meta::dialer::MetaDialer;
 use super::member::ClusterMember;
 
 impl ClusterMember {
-    /// Periodically tells the dialer where the meta nodes are.
+    /// Periodically tells the dialer where the meta nodes are, and dials the data nodes.
     pub(super) async fn track_meta_addresses(self: Rc<Self>, mut dialer: MetaDialer) {
         loop {
             rt::sleep_aligned(limits::LINK_CHECK_INTERVAL).await;
@@ -23,7 +23,22 @@ impl ClusterMember {
                 }
                 None => current.len() >= self.raft_options.others.len(),
             };
+            for address in self.data_addresses() {
+                self.links.maintain(&address);
+                current.insert(address);
+            }
             dialer.update(&current, is_complete && self.leader().is_some());
         }
+    }
+
+    /// The data nodes that this session node would otherwise reach only through a meta node. Its clients list
+    /// services and resolve DNS names also while all of those are down.
+    fn data_addresses(&self) -> Vec<String> {
+        if !self.me().roles.session || self.runs_meta() {
+            return Vec::new();
+        }
+        let (me, state) = (self.me().id, self.state());
+        let nodes = state.nodes().filter(|it| it.roles.data && !it.roles.meta && it.id != me);
+        nodes.map(|it| it.advertised.links.to_string()).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Requests from one node to another, mostly for the admin API.
 //!
-//! Nodes without the meta role link only to meta nodes, so a third node relays the request if there
-//! is no direct link.
+//! All nodes link to the meta nodes, and session nodes also to the data nodes. A third node relays the request
+//! if there is no direct link.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
