@@ -1,9 +1,11 @@
-//! Applications with real SDKs on a three-node cluster. A drill is a list of steps that [`run`] applies to this fleet.
+//! Applications with real SDKs on a cluster. A drill is a list of steps that [`run`] applies to this fleet.
 
 pub(crate) mod application;
 pub(crate) mod catalog;
 pub(crate) mod checks;
 mod report;
+pub(crate) mod sdk_sockets;
+pub(crate) mod shape;
 pub(crate) mod site;
 mod warnings;
 
@@ -21,6 +23,7 @@ use catalog::{SDKS, Sdk};
 use checks::Expectations;
 use report::Report;
 pub(crate) use report::Violation;
+use shape::{Shape, THREE_NODES};
 use site::Site;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,23 +33,34 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 const RUST_LISTENER_TIMEOUT: Duration = Duration::from_secs(70);
 /// Go 2.2 repeats its config listeners every five minutes, and not when it reconnects.
 pub(crate) const LISTENER_LAG_MAX: Duration = Duration::from_secs(5 * 60 + 30);
+/// Outlasts the longest grace period, the Python SDK's, so that a provider that has not registered again leaves the lists.
+pub(crate) const LONG_RECOVERY: Duration = Duration::from_secs(90);
 
 /// A named event, which ends by verifying the fleet.
 pub(crate) type Step = (&'static str, fn(&mut Fleet));
 
-/// Runs the steps that `ROLLCALL_DRILL_STEPS` names, or all. The nodes balance their clients early.
+/// Runs the steps that `ROLLCALL_DRILL_STEPS` names, or all, on three nodes that balance their clients early.
 pub(crate) fn run(steps: &[Step]) {
     run_with(&[("session.balance_after_ms", "30000")], &selected(steps));
 }
 
-/// Runs the steps on nodes with these settings. Prints the report, and fails if it has a violation.
+/// Like [`run`], on nodes of this shape that never balance their clients.
+pub(crate) fn run_on(shape: Shape, steps: &[Step]) {
+    let steps = selected(steps);
+    run_steps(Fleet::start(shape, program::binary(), &[]), &steps);
+}
+
+/// Runs the steps on three nodes with these settings. Prints the report, and fails if it has a violation.
 pub(crate) fn run_with(settings: &[(&'static str, &str)], steps: &[Step]) {
     run_from(program::binary(), settings, steps);
 }
 
 /// Like [`run_with`], on nodes that start with this server.
 pub(crate) fn run_from(binary: &Path, settings: &[(&'static str, &str)], steps: &[Step]) {
-    let mut fleet = Fleet::start(binary, settings);
+    run_steps(Fleet::start(THREE_NODES, binary, settings), steps);
+}
+
+fn run_steps(mut fleet: Fleet, steps: &[Step]) {
     for &(name, step) in steps {
         fleet.restart_broken_applications();
         fleet.report.begin(name);
@@ -80,7 +94,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    fn start(binary: &Path, settings: &[(&'static str, &str)]) -> Self {
+    fn start(shape: Shape, binary: &Path, settings: &[(&'static str, &str)]) -> Self {
         // This builds the drivers, which is impossible from inside the virtual network.
         for sdk in &SDKS {
             sdk.kind.command();
@@ -89,7 +103,7 @@ impl Fleet {
         report.begin("start");
         let mut fleet = Self {
             applications: Vec::new(),
-            site: Site::start(report.folder(), binary, settings),
+            site: Site::start(report.folder(), shape, binary, settings),
             report,
             expected: Expectations::default(),
             broken: BTreeSet::new(),
@@ -206,11 +220,23 @@ impl Fleet {
         let round = self.expected.begin_round();
         self.site.replace_marker(round);
         self.site.publish_settings(round);
+        self.expected.expect_settings(round);
     }
 
     /// Changes every service and the settings, and checks that each application sees that and can still register.
     pub(crate) fn verify(&mut self) {
         self.change_everything();
+        self.check_round();
+    }
+
+    /// Like [`Self::verify`], but does not change the settings, which needs a Raft leader.
+    pub(crate) fn verify_without_leader(&mut self) {
+        self.report.note("changing every service");
+        self.site.replace_marker(self.expected.begin_round());
+        self.check_round();
+    }
+
+    fn check_round(&mut self) {
         self.watch_until(CHANGE_TIMEOUT, |it| it.current_violations().is_empty());
         if self.is_only_rust_listener_behind() {
             self.watch_until(RUST_LISTENER_TIMEOUT - CHANGE_TIMEOUT, |it| {

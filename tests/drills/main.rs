@@ -8,4 +8,5 @@ mod guides;
 mod overload;
 mod persistent;
 mod sdks;
+mod shapes;
 mod upgrade;

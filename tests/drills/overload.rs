@@ -4,7 +4,6 @@ mod bolt_requests;
 mod connection;
 mod flood;
 mod grpc_requests;
-mod sdk_sockets;
 mod writes;
 
 use std::collections::BTreeSet;
@@ -14,10 +13,10 @@ use rollcall_tests::cluster::leader;
 use rollcall_tests::cpu_quota::CpuQuota;
 use rollcall_tests::{ClientKind, Rollcall};
 
+use crate::fleet::sdk_sockets::SdkSockets;
 use crate::fleet::{self, Fleet, LISTENER_LAG_MAX};
 
 use flood::Flood;
-use sdk_sockets::SdkSockets;
 use writes::Writers;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -8,12 +8,10 @@ use rollcall_tests::{ClientKind, Rollcall};
 
 use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
-use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, Violation};
+use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY, Violation};
 
 /// Outlasts the usual grace period, so that a provider that has not registered again leaves the lists within its step.
 const RECOVERY: Duration = Duration::from_secs(50);
-/// The same for a step that disconnects the Python SDK, which has a longer grace period.
-const LONG_RECOVERY: Duration = Duration::from_secs(90);
 /// Outlasts the polls and heartbeats of every SDK.
 const OBSERVATION: Duration = Duration::from_secs(20);
 /// Long enough for every SDK to notice that a node is gone.

@@ -3,16 +3,12 @@
 mod versions;
 
 use std::path::Path;
-use std::time::Duration;
 
 use rollcall_tests::{ClientKind, previous_release, program};
 
-use crate::fleet::{self, Fleet, LISTENER_LAG_MAX};
+use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY};
 
 use versions::VersionCheck;
-
-/// Outlasts the longest grace period, so that a provider that has not registered again leaves the lists.
-const RECOVERY: Duration = Duration::from_secs(90);
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_break_no_application_and_lower_no_version() {
@@ -47,7 +43,7 @@ fn roll(fleet: &mut Fleet, binary: &Path) {
         fleet.site.wait_until_healthy();
         fleet.verify();
     }
-    fleet.watch(RECOVERY);
+    fleet.watch(LONG_RECOVERY);
     fleet.verify();
     versions.finish();
 }

@@ -63,14 +63,17 @@ impl Application {
     }
 
     fn connect(&mut self, site: &Site) {
+        let sessions = site.with_role("session");
         if !self.sdk.kind.is_nacos() {
-            return self.client.connect(site.nodes[0].addresses.session, "DEFAULT_ZONE", None);
+            let endpoint = site.nodes[sessions[0]].addresses.session;
+            return self.client.connect(endpoint, "DEFAULT_ZONE", None);
         }
-        let nodes = match self.sdk.name == STRICT_GATEWAY.name {
-            true => &site.nodes[site.contact..=site.contact],
-            false => &site.nodes[..],
+        let indexes = match self.sdk.name == STRICT_GATEWAY.name {
+            true => vec![site.contact],
+            false => sessions,
         };
-        let servers: Vec<_> = nodes.iter().map(|it| it.nacos().to_string()).collect();
+        let servers: Vec<_> =
+            indexes.iter().map(|&it| site.nodes[it].nacos().to_string()).collect();
         let mut fields = json!({
             "servers": servers.join(","), "instance": null, "user": self.sdk.name, "password": PASSWORD,
             // A refresh would also reveal a lost stream, so one SDK has only its health checks for that.

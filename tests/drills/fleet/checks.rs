@@ -14,6 +14,8 @@ pub(super) struct Expectations {
     expiring: BTreeMap<String, Instant>,
     dead: BTreeSet<String>,
     round: u32,
+    /// The last round that has changed the settings.
+    settings_round: u32,
     /// The requests that the gateway has answered in this round.
     answered_calls: u64,
 }
@@ -25,6 +27,7 @@ impl Default for Expectations {
             expiring: BTreeMap::new(),
             dead: catalog::dead_persistent_instances().collect(),
             round: 0,
+            settings_round: 0,
             answered_calls: 0,
         }
     }
@@ -63,8 +66,12 @@ impl Expectations {
         self.round
     }
 
+    pub(super) fn expect_settings(&mut self, round: u32) {
+        self.settings_round = round;
+    }
+
     pub(super) fn has_newest_settings(&self, application: &Application) -> bool {
-        application.settings == Some(self.round)
+        application.settings == Some(self.settings_round)
     }
 
     /// Takes an application's events, and checks what must hold at every moment.

@@ -20,6 +20,11 @@ impl Violation {
     pub(crate) fn new(sdk: &Sdk, what: &'static str, detail: impl ToString) -> Self {
         Self { sdk: sdk.name, what, detail: detail.to_string() }
     }
+
+    /// A wrong state of a node. It is listed below the table of the SDKs.
+    pub(crate) fn of_node(index: usize, what: &'static str) -> Self {
+        Self { sdk: "a server", what, detail: format!("n{index}") }
+    }
 }
 
 /// The violations of one kind. Times are from the start of the step.

@@ -1,4 +1,4 @@
-//! The fleet's three nodes on a virtual network, and what an operator or a fault does to them.
+//! The fleet's nodes on a virtual network, and what an operator or a fault does to them.
 //!
 //! The applications run on the test's host, which has no route out of that network.
 
@@ -8,12 +8,14 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rollcall_tests::program::freeze;
+use rollcall_tests::cluster::{form, kill_together, restart_all};
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::releases::stdout;
 use rollcall_tests::{Cli, Cluster, Network, Rollcall, eventually, http};
 use serde_json::json;
 
 use super::catalog::{self, BACKEND_PORT, OPEN_SERVICES, PASSWORD, SERVICES, SETTINGS};
+use super::shape::Shape;
 
 const CORES: usize = 2;
 const ADMIN_TOKEN: &str = "the-token-of-the-operator";
@@ -25,10 +27,11 @@ const MARKER_METADATA: &str = "metadata=%7B%22preserved.heart.beat.timeout%22:%2
 
 pub(crate) struct Site {
     pub(crate) nodes: Vec<Rollcall>,
-    /// The node that the operator uses. A step that takes it down must choose another.
+    /// The session node that the operator uses. A step that takes it down must choose another.
     pub(crate) contact: usize,
     /// `NAME:SECRET`, once keys exist. The admin token cannot register instances then.
     operator_key: Option<String>,
+    shape: Shape,
     folder: PathBuf,
     network: Network,
     _cluster: Cluster,
@@ -36,30 +39,43 @@ pub(crate) struct Site {
 
 impl Site {
     /// Starts a cluster without keys, which has a backup of earlier keys with the fleet's names and password.
-    pub(super) fn start(folder: &Path, binary: &Path, settings: &[(&'static str, &str)]) -> Self {
+    pub(super) fn start(
+        folder: &Path,
+        shape: Shape,
+        binary: &Path,
+        settings: &[(&'static str, &str)],
+    ) -> Self {
         write_new_boot_id(folder);
-        let mut network = Network::of(3);
+        let mut network = Network::of(shape.len().try_into().expect("a few nodes"));
         for host in &mut network.hosts {
             host.boot_id_file = Some(folder.join(BOOT_ID_FILE));
         }
         serve_backend();
-        let cluster = Cluster::on(&network)
+        let meta_nodes = shape.iter().filter(|it| it.has_role("meta")).count();
+        let cluster = Cluster::on_hosts(&network.hosts[..meta_nodes])
             .full_size()
             .set("admin.token", ADMIN_TOKEN)
             .set("nacos.probe_networks", Network::TEST_IP);
         let cluster = settings.iter().fold(cluster, |it, &(key, value)| it.set(key, value));
-        let nodes = cluster.start_all_with(|index, options| {
-            let ip = network.hosts[index].ip;
-            options
+        let nodes = form(shape.iter().enumerate(), |(index, plan)| {
+            let host = &network.hosts[index];
+            let options = match plan.has_role("meta") {
+                true => cluster.options(index),
+                false => cluster.non_meta_options_on(&format!("n{index}"), host),
+            };
+            let options = plan
+                .configure(options)
                 .with_binary(binary)
                 .with_cores(CORES)
-                .set("nacos.http", format!("{ip}:8848"))
-                .set("nacos.grpc", format!("{ip}:9848"))
+                .set("nacos.http", format!("{}:8848", host.ip))
+                .set("nacos.grpc", format!("{}:9848", host.ip));
+            Rollcall::on(options, &cluster.data_dir(index))
         });
         let site = Self {
             nodes,
-            contact: 0,
+            contact: shape.iter().position(|it| it.has_role("session")).expect("a session node"),
             operator_key: None,
+            shape,
             folder: folder.to_owned(),
             network,
             _cluster: cluster,
@@ -72,6 +88,19 @@ impl Site {
         site
     }
 
+    /// The indexes of the nodes that have this role.
+    pub(crate) fn with_role(&self, role: &str) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|&it| self.shape[it].has_role(role)).collect()
+    }
+
+    pub(crate) fn in_zone(&self, zone: &str) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|&it| self.shape[it].zone == Some(zone)).collect()
+    }
+
+    pub(crate) fn all_except(&self, indexes: &[usize]) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|it| !indexes.contains(it)).collect()
+    }
+
     /// A command of the operator.
     pub(crate) fn admin(&self, line: &str) -> Cli {
         Cli::line(line).at(self.nodes[self.contact].addresses.meta).token(Some(ADMIN_TOKEN))
@@ -80,6 +109,12 @@ impl Site {
     /// Waits as the manual asks between two restarts.
     pub(crate) fn wait_until_healthy(&self) {
         self.admin("status --wait 150").ok();
+    }
+
+    /// Waits until every node lists all others, and the cluster is healthy.
+    pub(crate) fn wait_until_all_have_joined(&self) {
+        self.wait_until_healthy();
+        wait_until_settled(&self.nodes);
     }
 
     /// Turns logins on in the order of the manual, unless they are on.
@@ -137,11 +172,36 @@ impl Site {
         stdout(Command::new("nft").arg("delete table ip drill"));
     }
 
+    /// Drops all packets between these nodes and the others. The applications still reach every node.
+    pub(crate) fn cut_off(&self, indexes: &[usize]) {
+        for outside in self.all_except(indexes) {
+            for &inside in indexes {
+                self.network.cut(inside, outside);
+                self.network.cut(outside, inside);
+            }
+        }
+    }
+
+    pub(crate) fn end_cut(&self) {
+        (0..self.nodes.len()).for_each(|index| self.network.plug(index));
+    }
+
+    pub(crate) fn kill_together(&mut self, indexes: &[usize]) {
+        kill_together(self.nodes_at(indexes));
+    }
+
+    pub(crate) fn restart_together(&mut self, indexes: &[usize]) {
+        restart_all(self.nodes_at(indexes));
+    }
+
+    fn nodes_at(&mut self, indexes: &[usize]) -> impl Iterator<Item = &mut Rollcall> {
+        let nodes = self.nodes.iter_mut().enumerate();
+        nodes.filter(|(index, _)| indexes.contains(index)).map(|(_, node)| node)
+    }
+
     /// Ends all nodes at once. They find another boot id when they start again.
     pub(crate) fn cut_power(&mut self) {
-        // Frozen nodes cannot react to the death of the first one.
-        self.nodes.iter().for_each(|node| freeze(node.pid()));
-        self.nodes.iter_mut().for_each(Rollcall::kill_now);
+        kill_together(&mut self.nodes);
         write_new_boot_id(&self.folder);
     }
 

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use rollcall_tests::releases::stdout;
 
-use crate::fleet::Violation;
-use crate::fleet::application::Application;
+use super::Violation;
+use super::application::Application;
 
 const SERVER_PORTS: [u16; 2] = [9600, 9848];
 
@@ -18,10 +18,10 @@ struct SdkSocket {
 }
 
 /// The connections of each application at the last check.
-pub(super) struct SdkSockets(BTreeMap<&'static str, BTreeSet<SdkSocket>>);
+pub(crate) struct SdkSockets(BTreeMap<&'static str, BTreeSet<SdkSocket>>);
 
 impl SdkSockets {
-    pub(super) fn of(applications: &[Application]) -> Self {
+    pub(crate) fn of(applications: &[Application]) -> Self {
         let table = stdout(Command::new("ss").args(["-Htnp", "state", "established"]));
         let mut sockets = BTreeMap::new();
         for application in applications {
@@ -33,7 +33,7 @@ impl SdkSockets {
     }
 
     /// Lets the connections to a node end.
-    pub(super) fn excuse_node(&mut self, ip: IpAddr) {
+    pub(crate) fn excuse_node(&mut self, ip: IpAddr) {
         for (name, sockets) in &mut self.0 {
             let before = sockets.len();
             sockets.retain(|it| it.server.ip().to_canonical() != ip);
@@ -44,7 +44,7 @@ impl SdkSockets {
     }
 
     /// Checks that each application is connected, and has kept the connections of the last check.
-    pub(super) fn check(&mut self, applications: &[Application]) -> Vec<Violation> {
+    pub(crate) fn check(&mut self, applications: &[Application]) -> Vec<Violation> {
         let previous = std::mem::replace(self, Self::of(applications));
         let mut violations = Vec::new();
         for sdk in applications.iter().map(|it| it.sdk).filter(|it| it.stays_connected()) {
