@@ -49,7 +49,7 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
-use crate::support::budget::MemoryBudget;
+use crate::support::budget::{MemoryBudget, RemovalAllowance};
 use crate::support::tables::Seed;
 
 use capacity::ShardCapacity;
@@ -61,6 +61,7 @@ use replication::Replicator;
 use replication::cluster::ShardCluster;
 pub use replication::cluster::ShardIdentity;
 pub use report::DataReport;
+use retention::empty_datums::EmptyDatums;
 use retention::restart;
 use state::ShardState;
 use topology::{Standalone, Topology};
@@ -116,6 +117,8 @@ impl Data {
     /// Sets the size limit of a pushed list, and the node's memory budget for registrations.
     #[must_use]
     pub fn with_limits(mut self, list_bytes_max: usize, memory: Arc<MemoryBudget>) -> Self {
+        self.state.tombstones.set_allowance(RemovalAllowance::new(&memory));
+        self.state.empty_datums = EmptyDatums::new(&memory);
         self.state.capacity = ShardCapacity::new(list_bytes_max, memory);
         self
     }
@@ -170,16 +173,19 @@ impl Data {
     ///
     /// After a power loss the journal may be incomplete. Each list is then withheld until all its
     /// publishers are back, for a limited time.
-    pub fn recover(&mut self, now: Instant, grace: Duration, replayed: Vec<ReplayedService>) {
+    pub fn recover(&mut self, now: Instant, grace: Duration, mut replayed: Vec<ReplayedService>) {
+        self.state.journal.count_gone(self.state.empty_datums.trim_replayed(now, &mut replayed));
         restart::restore(&mut self.state, now, grace, replayed);
+        self.state.empty_datums.on_loaded(now);
     }
 
     /// Loads the replayed removals of a cluster node. It may have had the only tombstones, while another node still has
     /// a half-open connection of the client.
     pub fn recover_removals(&mut self, now: Instant, seed: Seed, removed: Vec<RemovedPublisher>) {
         for it in removed {
-            let removals =
-                self.state.replayed_removals.get_or_insert_with(|| Box::new(Tombstones::new(seed)));
+            let removals = self.state.replayed_removals.get_or_insert_with(|| {
+                Box::new(Tombstones::new(seed, RemovalAllowance::new(self.state.capacity.memory())))
+            });
             removals.insert(now, &it.data_info_id, &it.register_id, it.precedence);
         }
     }
@@ -313,6 +319,9 @@ impl Machine for Data {
             None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),
         }
         let now = now.monotonic;
+        let is_replicated = |id: &_| self.cluster.as_ref().is_none_or(|it| !it.is_taking_over(id));
+        state.journal.count_gone(state.empty_datums.evict(now, &mut state.datums, is_replicated));
+        state.journal.limit_gone(state.empty_datums.bytes_max());
         state.empty_datums.drop_expired(now, &mut state.datums);
         state.tombstones.expire(now);
         state.replayed_removals.take_if(|it| it.next_timeout() <= Some(now));

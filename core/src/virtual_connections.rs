@@ -29,6 +29,7 @@ mod writes;
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use crate::engine::ClientEffect;
 use crate::gateway::{Guard, Refusal, RefusalKind, answers};
@@ -41,6 +42,7 @@ use crate::protocol::nacos::Visibility;
 use crate::protocol::nacos::sdk::Sdk;
 use crate::session::Session;
 use crate::session::core_message::Barrier;
+use crate::support::budget::{MemoryBudget, RemovalAllowance};
 use crate::support::tables::{Seed, SeededMap};
 
 pub use connection::ClientKind;
@@ -84,6 +86,8 @@ pub struct TableOptions {
     pub visibility: Visibility,
     /// The access keys.
     pub guard: Guard,
+    /// The node's memory budget.
+    pub memory: Arc<MemoryBudget>,
 }
 
 /// The gateway connections of one core, with their calls and leases.
@@ -124,7 +128,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             writes: WriteCalls::default(),
             lists: ListCalls::new(options.seed),
             lookups: options.seed.map(),
-            leases: LeaseState::new(now),
+            leases: LeaseState::new(now, RemovalAllowance::new(&options.memory)),
             stored: StoredState::default(),
             condition: NodeCondition::default(),
             swept_at: Instant::default(),

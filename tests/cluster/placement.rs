@@ -96,7 +96,7 @@ fn a_full_replica_stops_new_publishers_on_every_protocol_until_it_has_room() {
         reply.body.contains(REFUSAL)
     });
     let subscription = Registration::new("other", "s2").subscribe("global");
-    assert!(is_refused(&mut watcher, &subscription));
+    assert!(!is_refused(&mut watcher, &subscription), "a subscription");
     assert_eq!(provide("PUT", 9_999).status, 200, "a renewal");
     assert!(publish("shop", "old", 2, 110), "a change");
 

@@ -73,6 +73,13 @@ fn a_change_at_a_node_whose_clock_is_behind_outranks_the_claim_of_a_lost_node() 
     holds(6, |seed| owners::run_skewed_move(seed, &[0, 2]));
 }
 
+#[test]
+fn full_nodes_answer_lookups_and_mark_silent_leases_unhealthy() {
+    for shape in ["a0", "a0 a0 a0", TIERS] {
+        holds(2, |seed| owners::run_full_budget(seed, shape));
+    }
+}
+
 fn seeds_hold(seeds: &[u64]) {
     for &seed in seeds {
         crate::world_holds(Scenario::of(seed), seed);

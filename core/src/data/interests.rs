@@ -46,6 +46,10 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         if may_be_older && let Some(withheld) = &mut writer.state.retention.withheld {
             return withheld.defer(interest);
         }
+        if writer.state.may_have_evicted(now.monotonic, data_info_id) {
+            // A client may still hold a list, and would ignore that of an unknown service.
+            writer.renew(now, data_info_id);
+        }
         writer.restart().renew_if_uncertain(now, data_info_id);
         let state = &mut *writer.state;
         let datum = state.datums.get(data_info_id);

@@ -34,6 +34,7 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::model::memory;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 use crate::model::version::{DatumVersion, Reservation, VersionClock};
@@ -299,7 +300,21 @@ impl Journal {
         register_id: &RegisterId,
         version: DatumVersion,
     ) {
+        self.count_gone(data_info_id.len() + register_id.text_bytes() + memory::REMOVAL_BYTES);
         self.append(&JournalEntry::removed(data_info_id, register_id, version), version);
+    }
+
+    /// Counts memory that a replay would need for publishers or services that are gone.
+    pub(super) fn count_gone(&mut self, bytes: usize) {
+        self.usage.gone_bytes += bytes as u64;
+    }
+
+    /// Asks for a snapshot if that memory is out of proportion to a table of removals.
+    pub(super) fn limit_gone(&mut self, table_bytes_max: usize) {
+        if self.usage.has_too_many_gone(table_bytes_max as u64) && !self.is_off() {
+            self.usage.gone_bytes = 0;
+            self.wants_snapshot = true;
+        }
     }
 
     /// Voids all earlier records of a service. This does not mean that it is empty: other nodes

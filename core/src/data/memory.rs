@@ -1,24 +1,32 @@
 //! Connects a cluster node's shard to the memory budget: what it charges, and which changes need
 //! room.
 
+use std::collections::BTreeMap;
+
 use crate::cluster::exchange::OwnerLimit;
 use crate::cluster::peer_message::PeerMessage;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::memory::SessionMemory;
-use crate::model::names::{DataInfoId, NodeId};
+use crate::model::names::{DataInfoId, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
+use crate::protocol::instance_text::bytes_without_health;
 
 use super::Data;
-use super::datum::Datum;
 use super::state::ShardState;
 use super::topology::Topology;
+
+/// The publishers that have grown while a node was full, with their sizes before that.
+pub(super) type GrownPublishers = BTreeMap<(DataInfoId, RegisterId), usize>;
 
 impl Data {
     /// Charges what this core stores and watches.
     pub(crate) fn charge_memory(&mut self, session: SessionMemory) {
         if let Some(cluster) = &mut self.cluster {
             cluster.memory.update(self.state.stored_bytes(), session);
+            if !self.state.grown.is_empty() && !cluster.memory.is_any_node_full() {
+                self.state.grown.clear();
+            }
         }
     }
 
@@ -46,18 +54,32 @@ pub(super) fn check_room(
     else {
         return Ok(());
     };
-    let datum = state.datums.get_mut(service);
-    if datum.is_some_and(|datum| is_renewal(datum, publisher)) {
+    if admit_renewal(state, service, publisher) {
         Ok(())
     } else {
         Err(OwnerLimit::Memory { limit })
     }
 }
 
-fn is_renewal(datum: &mut Datum, publisher: &Publisher) -> bool {
+#[cold]
+fn admit_renewal(state: &mut ShardState, service: &DataInfoId, publisher: &Publisher) -> bool {
+    let Some(datum) = state.datums.get_mut(service) else {
+        return false;
+    };
     let claims = datum.claims_to(&publisher.register_id);
-    match claims.map(|claim| claim.weight()).max() {
-        Some(replaced) => publisher.weight() <= replaced + limits::GROWTH_WHEN_FULL_BYTES_MAX,
-        None => datum.replaces_a_claim(publisher),
+    let Some(replaced) = claims.map(|claim| bytes_without_health(claim)).max() else {
+        return datum.replaces_a_claim(publisher);
+    };
+    let bytes = bytes_without_health(publisher);
+    if bytes <= replaced {
+        return true;
     }
+    if state.grown.len() > 2 * state.stored.count {
+        let datums = &state.datums;
+        state
+            .grown
+            .retain(|(service, id), _| datums.get(service).is_some_and(|it| it.find(id).is_some()));
+    }
+    let key = (service.clone(), publisher.register_id.clone());
+    bytes <= *state.grown.entry(key).or_insert(replaced) + limits::GROWTH_WHEN_FULL_BYTES_MAX
 }

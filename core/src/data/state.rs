@@ -7,11 +7,13 @@ use crate::model::publisher::Publisher;
 use crate::model::tombstones::Tombstones;
 use crate::model::version::{DatumVersion, VersionClock};
 use crate::stats::Stats;
+use crate::support::budget::RemovalAllowance;
 use crate::support::tables::Seed;
 
 use super::capacity::ShardCapacity;
 use super::history::ShardHistory;
 use super::journal::Journal;
+use super::memory::GrownPublishers;
 use super::outbox::SessionOutbox;
 use super::persistent::PersistentInstances;
 use super::recent_changes::RecentChanges;
@@ -38,6 +40,7 @@ pub(super) struct ShardState {
     /// The number and size of the listed publishers.
     pub(super) stored: PublisherTotals,
     pub(super) capacity: ShardCapacity,
+    pub(super) grown: GrownPublishers,
     pub(super) journal: Journal,
     pub(super) history: ShardHistory,
     pub(super) stats: Stats,
@@ -50,7 +53,7 @@ impl ShardState {
             versions: VersionClock::new(floor, 0),
             recent_changes: RecentChanges::default(),
             outbox: SessionOutbox::default(),
-            tombstones: Tombstones::new(seed),
+            tombstones: Tombstones::new(seed, RemovalAllowance::default()),
             replayed_removals: None,
             empty_datums: EmptyDatums::default(),
             protection: ListProtection::default(),
@@ -58,6 +61,7 @@ impl ShardState {
             persistent: PersistentInstances::default(),
             stored: PublisherTotals::default(),
             capacity: ShardCapacity::default(),
+            grown: GrownPublishers::new(),
             journal,
             history: ShardHistory::default(),
             stats: Stats::default(),
@@ -73,7 +77,7 @@ impl ShardState {
     }
 
     /// The memory of the lists that a cluster node owns or replicates. Empty lists and tombstones
-    /// have limits of their own, so a removal always makes room.
+    /// have a limit of their own, so a removal always makes room.
     pub(super) fn stored_bytes(&self) -> usize {
         let (empty, empty_name_bytes) = self.empty_datums.totals();
         let services = self.datums.len().saturating_sub(empty) * memory::SERVICE_BYTES;
@@ -87,6 +91,12 @@ impl ShardState {
         datum.is_some_and(|it| it.find(&claim.register_id) == Some(claim) && it.has_claim(claim))
     }
 
+    /// Whether a service may be unknown only because its version was evicted.
+    pub(super) fn may_have_evicted(&self, now: Instant, service: &DataInfoId) -> bool {
+        self.empty_datums.may_have_evicted(now, service)
+            && self.datums.get(service).is_none_or(|it| it.was_never_published())
+    }
+
     /// Drops a datum that existed only for hidden claims or for interested sessions. If it was
     /// ever published, schedules its expiry instead.
     pub(super) fn release_if_unused(&mut self, now: Instant, data_info_id: &DataInfoId) {
@@ -94,6 +104,7 @@ impl ShardState {
             return;
         };
         if datum.was_never_published() && datum.is_unused() {
+            self.cancel_expiry(data_info_id);
             self.datums.remove(data_info_id);
         } else if datum.expires_at.is_none() {
             self.schedule_expiry(now, data_info_id);

@@ -22,6 +22,7 @@ mod claims;
 mod cluster;
 mod disk_failure;
 mod journal;
+mod memory;
 mod persistent;
 mod protection;
 mod restart;

@@ -41,6 +41,7 @@ use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::names::{DataInfoId, NodeId};
 use crate::model::traffic::ClientTraffic;
+use crate::support::budget::RemovalAllowance;
 
 use super::homes::Homes;
 use super::{Caller, Refusal, RefusalKind};
@@ -100,6 +101,12 @@ impl Leases {
             absent: BTreeMap::new(),
             wall_ms: now.wall_ms,
         }
+    }
+
+    /// Limits the memory for deregistrations.
+    pub(crate) fn with_allowance(mut self, allowance: RemovalAllowance) -> Self {
+        self.table.ended.allowance = allowance;
+        self
     }
 
     /// The traffic of the leases that a client's connection publishes.

@@ -97,6 +97,6 @@ pub const CORES_MAX: usize = 256;
 pub const MEMORY_STATUS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an owner believes that a node is full, if it gets no further status.
 pub const MEMORY_STATUS_TTL: Duration = Duration::from_secs(5);
-/// How much a publisher may grow in one change while a memory budget is full. A change of its
-/// health, weight or address fits.
+/// How much a publisher may grow in total while a memory budget is full. A change of its weight or
+/// address fits. Its health does not count.
 pub const GROWTH_WHEN_FULL_BYTES_MAX: usize = 256;

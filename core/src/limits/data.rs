@@ -6,15 +6,15 @@ use super::codec::FRAME_BYTES_MAX;
 
 /// How long the version of a datum without publishers is retained.
 pub const EMPTY_DATUM_TTL: Duration = Duration::from_secs(24 * 3600);
-/// Maximum memory for empty datums per core. The oldest is evicted first.
-pub const EMPTY_DATUMS_BYTES_MAX: usize = 64 << 20;
+/// Minimum memory of a node for tombstones, empty datums and its other tables of removals.
+pub const REMOVALS_BYTES_MIN: usize = 1 << 20;
+/// Maximum memory of one such table, however large the budget is. The oldest entry is evicted first.
+pub const REMOVAL_TABLE_BYTES_MAX: usize = 64 << 20;
 /// How long a tombstone is retained: longer than the longest half-open connection plus the grace
 /// period.
 pub const TOMBSTONE_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of tombstones. The oldest is evicted first.
 pub const TOMBSTONES_MAX: usize = 100_000;
-/// Maximum total size of the names in tombstones.
-pub const TOMBSTONES_NAME_BYTES_MAX: usize = 32 << 20;
 /// Grace period for the publishers of a connection that we closed.
 pub const GRACE: Duration = Duration::from_secs(15);
 /// Grace period for the Bolt publishers of a node that fell silent. SOFARegistry's Java client can

@@ -104,8 +104,6 @@ pub const IDLE_INTEREST_TTL: Duration = Duration::from_secs(60);
 pub const IDLE_INTEREST_TTL_WHEN_FULL: Duration = Duration::from_millis(500);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
 pub const IDLE_INTERESTS_MAX: usize = 64 << 10;
-/// That maximum on a node with little memory.
-pub const IDLE_INTERESTS_MIN: usize = 16 << 10;
 /// Interval at which a session sends digests of its publishers to their owners.
 pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of claims that a session adds to digests in one turn. The rest are compared the

@@ -8,11 +8,12 @@ use crate::machine::Instant;
 use crate::model::memory;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Precedence;
+use crate::support::budget::RemovalAllowance;
 use crate::support::tables::{Seed, SeededMap};
 
 type TombstoneKey = (DataInfoId, RegisterId);
 
-/// The removals of the last few minutes, bounded by count and by the size of their names. The
+/// The removals of the last few minutes, bounded by count and by memory. The
 /// oldest is evicted first.
 #[derive(Debug)]
 pub(crate) struct Tombstones {
@@ -27,6 +28,7 @@ pub(crate) struct Tombstones {
     evicted_early: u64,
     /// The sequence number of each service's latest removal.
     last: SeededMap<DataInfoId, u64>,
+    allowance: RemovalAllowance,
 }
 
 #[derive(Debug)]
@@ -38,7 +40,7 @@ struct TombstoneEntry {
 }
 
 impl Tombstones {
-    pub(crate) fn new(seed: Seed) -> Self {
+    pub(crate) fn new(seed: Seed, allowance: RemovalAllowance) -> Self {
         Self {
             by_key: seed.map(),
             by_age: VecDeque::new(),
@@ -46,7 +48,12 @@ impl Tombstones {
             evicted: 0,
             evicted_early: 0,
             last: seed.map(),
+            allowance,
         }
+    }
+
+    pub(crate) fn set_allowance(&mut self, allowance: RemovalAllowance) {
+        self.allowance = allowance;
     }
 
     /// Records a removal with this precedence. Returns the highest precedence removed for the id.
@@ -67,8 +74,9 @@ impl Tombstones {
         let previous = self.last.insert(data_info_id.clone(), number);
         self.name_bytes += name_bytes(&key);
         self.by_age.push_back(TombstoneEntry { until, key, previous });
+        // Under constant replacement, the tables take twice the memory of their entries.
         while self.by_age.len() > limits::TOMBSTONES_MAX
-            || self.name_bytes > limits::TOMBSTONES_NAME_BYTES_MAX
+            || 2 * self.bytes() > self.allowance.bytes()
         {
             self.evicted_early += 1;
             self.evict_oldest();
@@ -171,9 +179,9 @@ mod tests {
 
     #[test]
     fn long_names_are_evicted_sooner() {
-        let mut tombstones = Tombstones::new(SEED);
+        let mut tombstones = Tombstones::new(SEED, RemovalAllowance::default());
         let name = "n".repeat(limits::NAME_BYTES_MAX);
-        let most = limits::TOMBSTONES_NAME_BYTES_MAX / limits::NAME_BYTES_MAX;
+        let most = limits::REMOVAL_TABLE_BYTES_MAX / 2 / limits::NAME_BYTES_MAX;
 
         for number in 0..2 * most {
             let id = RegisterId::new(&number.to_string());
@@ -189,7 +197,7 @@ mod tests {
 
     #[test]
     fn removals_of_a_service_are_found_until_they_expire() {
-        let mut tombstones = Tombstones::new(SEED);
+        let mut tombstones = Tombstones::new(SEED, RemovalAllowance::default());
         let at = |seconds| Instant::default() + std::time::Duration::from_secs(seconds);
         for (number, (of, id)) in
             [("a", "1"), ("b", "1"), ("a", "2"), ("a", "1")].into_iter().enumerate()

@@ -9,5 +9,7 @@ mod edits;
 
 pub use address::InstanceAddress;
 pub(crate) use availability::is_lease;
-pub(crate) use availability::{Health, available, has_unavailable};
+pub(crate) use availability::{
+    Health, UNHEALTHY_BYTES, available, bytes_without_health, has_unavailable, health_bytes,
+};
 pub use edits::Edits;

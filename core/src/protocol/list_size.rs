@@ -4,11 +4,15 @@
 //! every value. They can be thousands of times as large as the registrations, so one limit applies
 //! to the largest encoding. Measuring reads every byte. Most lists are far below the limit, and an
 //! estimate from the lengths alone proves that.
+//!
+//! Health does not affect the size. A Nacos list has a fixed field for it. The other lists leave out
+//! an unhealthy instance, or send it as healthy.
 
 use crate::model::names::{DEFAULT_ZONE, DataInfoId};
 use crate::model::publisher::Publisher;
 
-use super::nacos::instance::{CLUSTER, DEFAULT_CLUSTER, InstanceText, decoded};
+use super::instance_text::health_bytes;
+use super::nacos::instance::{CLUSTER, DEFAULT_CLUSTER, HEALTHY, InstanceText, decoded};
 use super::nacos::timers::HeartbeatTimer;
 
 /// The fixed text around the entries of a list.
@@ -63,7 +67,9 @@ impl ListScale {
     /// What a publisher counts toward the limit: its size in the largest encoding.
     pub(crate) fn size(self, publisher: &Publisher) -> usize {
         let encoded = |encoding| self.encoded(encoding, publisher);
-        let as_text = encoded(Encoding::Bolt).max(encoded(Encoding::Json));
+        let texts = publisher.boxes.texts().flatten();
+        let health: usize = texts.map(|text| health_bytes(&text.to_string_lossy())).sum();
+        let as_text = encoded(Encoding::Bolt).max(encoded(Encoding::Json)) - health;
         (as_text + publisher.boxes.count() * WEIGHT_BYTES).max(encoded(Encoding::Nacos))
     }
 
@@ -71,7 +77,7 @@ impl ListScale {
     pub(crate) fn instance_size(self, text: &str) -> usize {
         let zone = DEFAULT_ZONE.len();
         let as_nacos = InstanceText::parse(text).map_or(0, |text| self.nacos_entry(text, zone));
-        as_nacos.max(JSON_ENTRY_BYTES + zone + json_bytes(text) + WEIGHT_BYTES)
+        as_nacos.max(JSON_ENTRY_BYTES + zone + json_bytes(text) - health_bytes(text) + WEIGHT_BYTES)
     }
 
     /// An upper bound of [`Self::size`] that reads no text.
@@ -108,7 +114,7 @@ impl ListScale {
         for (key, value) in text.parameters() {
             if key == CLUSTER {
                 cluster = cluster.max(decoded_json_bytes(value));
-            } else {
+            } else if key != HEALTHY {
                 metadata +=
                     METADATA_ENTRY_BYTES + decoded_json_bytes(key) + decoded_json_bytes(value);
                 if HeartbeatTimer::ALL.iter().any(|it| it.key() == key) {

@@ -32,6 +32,7 @@ use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
 use crate::stats::Stats;
+use crate::support::budget::ConsumerShare;
 use crate::support::tables::Seed;
 
 use super::context::SessionContext;
@@ -82,7 +83,7 @@ impl ConnectionSide {
             pushes: PushScheduler::new(
                 seed,
                 Name::clone(&options.data_center),
-                options.memory.share(),
+                ConsumerShare::for_subscriptions(&options.memory),
             ),
             credits: Credits::new(cores),
             progress: WorkProgress::default(),

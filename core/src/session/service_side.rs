@@ -192,7 +192,8 @@ impl ServiceHandler<'_> {
         self.side.refreshes = refreshes::Refreshes::default();
         self.side.degraded.slots.table = Some(Arc::clone(&table));
         self.update_degraded_slots();
-        self.side.cluster = Some(Box::new(SessionCluster::new(seed, table)));
+        self.side.cluster =
+            Some(Box::new(SessionCluster::new(seed, table, &self.context.options.memory)));
         if let Some(slots) = self.cluster().map(|mut it| it.resync_all()) {
             self.resume_streams(&slots);
         }

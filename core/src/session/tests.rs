@@ -11,6 +11,7 @@ mod groups;
 mod history;
 mod interests;
 mod leases;
+mod memory;
 mod node;
 mod operators;
 mod overrides;

@@ -3,15 +3,23 @@
 //! | Handle | For | If the budget is full |
 //! |---|---|---|
 //! | [`BudgetShare`] | what the node's own clients register | the registration is refused |
+//! | [`ConsumerShare`] | subscriptions and lookups | they may still use half as much as the budget |
 //! | [`MemoryCharge`] | what the node must hold: stored and watched lists, history, link queues | it is counted anyway |
+//! | [`RemovalAllowance`] | what the node remembers of removed services and instances | no effect: it has its own limit |
 //!
-//! Both update the shared counters only in steps, so the counters are rarely touched. Any one core
+//! They update the shared counters only in steps, so the counters are rarely touched. Any one core
 //! may still use the whole budget.
+
+mod consumers;
+mod removals;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use crate::limits;
+
+pub use consumers::ConsumerShare;
+pub use removals::RemovalAllowance;
 
 /// A budget has at least this many chunks, so that the unused ones of all cores are a small part of it.
 const CHUNKS_MIN: usize = 1_024;
@@ -25,7 +33,13 @@ pub struct MemoryBudget {
     /// The bytes reserved by all shares.
     reserved: AtomicUsize,
     /// The sum of all charges.
-    charged: AtomicUsize,
+    charged: Arc<AtomicUsize>,
+    /// The part of the shares that subscriptions use.
+    subscribed: Arc<AtomicUsize>,
+    /// The part of the shares and charges for watched lists that this node does not store.
+    remote_lists: Arc<AtomicUsize>,
+    /// The number of removal allowances.
+    removal_tables: AtomicUsize,
     /// The size of the restored publishers that still await their clients. No core has reserved it.
     awaited: AtomicUsize,
     /// The initial size of the restored publishers, while any are awaited. All of them may return,
@@ -41,12 +55,14 @@ pub struct BudgetShare {
     reserved: usize,
     used: usize,
     chunk_bytes: usize,
+    /// It has grown without a reservation, and none has succeeded since.
+    is_overdrawn: bool,
 }
 
 /// Memory that cannot be refused, but leaves less room for registrations. Dropping it releases it.
 #[derive(Debug)]
 pub struct MemoryCharge {
-    node: Arc<MemoryBudget>,
+    total: Arc<AtomicUsize>,
     counted: usize,
     step_bytes: usize,
 }
@@ -57,7 +73,10 @@ impl MemoryBudget {
         Arc::new(Self {
             limit,
             reserved: AtomicUsize::new(0),
-            charged: AtomicUsize::new(0),
+            charged: Arc::default(),
+            subscribed: Arc::default(),
+            remote_lists: Arc::default(),
+            removal_tables: AtomicUsize::new(0),
             awaited: AtomicUsize::new(0),
             replayed: AtomicUsize::new(0),
             is_in_cluster: AtomicBool::new(false),
@@ -76,13 +95,28 @@ impl MemoryBudget {
             reserved: 0,
             used: 0,
             chunk_bytes: self.chunk_bytes(),
+            is_overdrawn: false,
         }
     }
 
     /// Creates an empty charge.
     pub fn charge(self: &Arc<Self>) -> MemoryCharge {
+        self.charge_to(&self.charged)
+    }
+
+    /// Creates a counter for watched lists that this node does not store. They are charged separately.
+    pub(crate) fn remote_lists_counter(&self) -> MemoryCharge {
+        self.charge_to(&self.remote_lists)
+    }
+
+    /// Returns the size of those lists.
+    pub(crate) fn remote_list_bytes(&self) -> usize {
+        self.remote_lists.load(Relaxed)
+    }
+
+    fn charge_to(&self, total: &Arc<AtomicUsize>) -> MemoryCharge {
         MemoryCharge {
-            node: Arc::clone(self),
+            total: Arc::clone(total),
             counted: 0,
             step_bytes: self.chunk_bytes() / STEPS_PER_CHUNK,
         }
@@ -172,9 +206,9 @@ impl BudgetShare {
         self.used
     }
 
-    /// Returns whether the node's shares and charges together exceed its limit.
-    pub fn is_node_full(&self) -> bool {
-        self.node.is_full()
+    /// Returns whether some of the used bytes may be above the limit.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.is_overdrawn
     }
 
     /// Returns whether `bytes` more may be used, reserving them from the node if necessary.
@@ -187,6 +221,7 @@ impl BudgetShare {
         let chunks = missing.next_multiple_of(self.chunk_bytes);
         let reserved = [chunks, missing].into_iter().find(|&bytes| self.node.reserve(bytes));
         self.reserved += reserved.unwrap_or(0);
+        self.is_overdrawn &= reserved.is_none();
         reserved.is_some()
     }
 
@@ -194,10 +229,10 @@ impl BudgetShare {
     /// cannot refuse the change.
     pub fn replace(&mut self, former: usize, bytes: usize) {
         self.used = self.used + bytes - former;
-        if self.used > self.reserved {
-            let missing = self.used - self.reserved;
-            self.node.reserved.fetch_add(missing, Relaxed);
-            self.reserved = self.used;
+        if self.used > self.reserved || self.is_overdrawn {
+            // Memory above the limit must not become spare room. The addition wraps around.
+            self.node.reserved.fetch_add(self.used.wrapping_sub(self.reserved), Relaxed);
+            (self.reserved, self.is_overdrawn) = (self.used, true);
         }
         // Retain one chunk, so that small fluctuations do not touch the shared counter.
         let spare = self.reserved - self.used;
@@ -222,7 +257,7 @@ impl MemoryCharge {
         if bytes.abs_diff(self.counted) > self.step_bytes || (bytes == 0) != (self.counted == 0) {
             // The addition wraps around, so it also subtracts.
             let difference = bytes.wrapping_sub(self.counted);
-            self.node.charged.fetch_add(difference, Relaxed);
+            self.total.fetch_add(difference, Relaxed);
             self.counted = bytes;
         }
     }
@@ -277,7 +312,7 @@ mod tests {
         let (mut share, mut charge) = (node.share(), node.charge());
         charge.set(2 * LIMIT);
 
-        assert!(share.is_node_full());
+        assert!(node.is_full());
         assert!(!share.has_room(LIMIT + 1) && share.has_room(LIMIT));
     }
 

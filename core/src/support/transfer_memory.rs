@@ -25,6 +25,7 @@ pub enum TransferKind {
 /// The reservations of a node.
 #[derive(Debug)]
 pub struct TransferMemory {
+    budget: Arc<MemoryBudget>,
     limit: usize,
     /// Transfers take no more than this from the room for registrations and entries.
     charge_max: usize,
@@ -52,10 +53,16 @@ impl TransferMemory {
     /// Gives each kind an eighth of the budget.
     pub fn new(budget: &Arc<MemoryBudget>) -> Arc<Self> {
         Arc::new(Self {
+            budget: Arc::clone(budget),
             limit: (budget.limit() / 8).max(limits::TRANSFER_MEMORY_BYTES_MIN),
             charge_max: budget.limit() / 4,
             totals: Mutex::new(TransferTotals { by_kind: [0; 4], charge: budget.charge() }),
         })
+    }
+
+    /// The budget that this memory is part of.
+    pub fn budget(&self) -> &Arc<MemoryBudget> {
+        &self.budget
     }
 
     /// The limit of each kind. Listings also have a fixed one.

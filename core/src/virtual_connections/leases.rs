@@ -19,6 +19,7 @@ use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, NodeCore};
 use crate::session::RefusalReason;
 use crate::session::request::ClientRequest;
+use crate::support::budget::RemovalAllowance;
 
 use super::requests::{Outcome, Pending, Submitted, closed};
 use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
@@ -48,9 +49,10 @@ impl<C> LeaseState<C> {
     }
 
     /// The driver sets the homes before the core serves a client.
-    pub(super) fn new(now: Now) -> Self {
+    pub(super) fn new(now: Now, allowance: RemovalAllowance) -> Self {
         Self {
-            machine: Leases::new(now, Homes::new(NodeCore::default(), 1, Vec::new())),
+            machine: Leases::new(now, Homes::new(NodeCore::default(), 1, Vec::new()))
+                .with_allowance(allowance),
             connections: BTreeMap::new(),
             calls: Slab::new(),
             outgoing: Vec::new(),

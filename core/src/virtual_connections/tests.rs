@@ -91,6 +91,7 @@ impl Node {
             zone: "zone".into(),
             visibility: Visibility::default(),
             guard: Guard::default(),
+            memory: MemoryBudget::new(usize::MAX),
         };
         Self {
             table: GatewayTable::new(now, Host { has_room: true }, options),

@@ -137,7 +137,8 @@ impl Gateway {
         } = options;
         let (guard, outlets) =
             (Guard::new(access.empty_keys()), Outlets::new(Arc::clone(&admission), seed));
-        let options = TableOptions { core, seed, zone, visibility, guard: guard.clone() };
+        let memory = Arc::clone(transfer_memory.budget());
+        let options = TableOptions { core, seed, zone, visibility, guard: guard.clone(), memory };
         Self {
             core,
             control: ControlClient::new(core, wake_handle.clone()),

@@ -6,6 +6,7 @@ mod checks;
 mod degraded;
 mod drills;
 mod excuses;
+mod full_budget;
 mod gateway;
 mod go;
 mod grpc;
@@ -44,6 +45,7 @@ use provider::{Intent, Provider};
 use settings::SettingsWriter;
 
 pub(crate) use drills::run_drills;
+pub(crate) use full_budget::run_full_budget;
 pub(super) use gateway::{GatewayInput, GatewaySockets, SimGateway};
 pub(super) use releases::config_key;
 pub(crate) use skewed_move::run_skewed_move;
@@ -311,6 +313,7 @@ impl SimWorld {
                     self.check_response(call, list);
                 }
                 self.check_lease_is_known(call, &result);
+                self.check_read_has_memory(call, &result);
                 self.note_confirmation(call, &result);
                 if result.is_ok() {
                     self.note_success(call);

@@ -1,13 +1,12 @@
 //! Small memory budgets. Something else takes all of a node's budget for a few seconds, and the
-//! usual invariants must hold: nothing confirmed is lost, and refused clients succeed later.
+//! usual invariants must hold: nothing confirmed is lost, and refused publishers succeed later.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
-use rollcall_core::session::ClosedBy;
 use rollcall_core::session::response::ClientResponse;
-use rollcall_core::support::budget::{MemoryBudget, MemoryCharge};
+use rollcall_core::support::budget::{BudgetShare, MemoryBudget, MemoryCharge};
 
 use super::clients::ClusterConnection;
 use super::nodes::SimWorld;
@@ -31,6 +30,18 @@ impl SimMemory {
             scenario.has_small_budget.then_some(SMALL_BYTES << usize::from(scenario.has_fleet));
         Self { budget: MemoryBudget::new(limit.unwrap_or(usize::MAX)), ballast: None }
     }
+
+    pub(super) fn fill(&mut self) {
+        self.ballast.insert(self.budget.charge()).set(self.budget.limit() + 1);
+    }
+
+    /// Also takes the room that a full cluster node keeps for its own clients.
+    pub(super) fn exhaust(&mut self) -> BudgetShare {
+        self.fill();
+        let mut share = self.budget.share();
+        share.replace(0, self.budget.limit());
+        share
+    }
 }
 
 impl SimWorld {
@@ -46,9 +57,7 @@ impl SimWorld {
         let node = self.random.index(self.processes.len());
         if self.random.chance(20) && self.processes[node].is_some() {
             self.log(|| format!("n{} is full", node + 1));
-            let memory = &mut self.process_mut(node).memory;
-            let ballast = memory.ballast.insert(memory.budget.charge());
-            ballast.set(memory.budget.limit() + 1);
+            self.process_mut(node).memory.fill();
         }
     }
 
@@ -58,15 +67,16 @@ impl SimWorld {
         }
     }
 
-    /// A subscriber that a full node refuses connects again.
-    pub(super) fn leave_if_refused(
+    /// Publishers cannot take the memory of subscribers.
+    pub(super) fn check_subscriber_is_accepted(
         &mut self,
         is_here: impl Fn(ClusterConnection) -> bool,
         answer: &ClientResponse,
     ) {
-        let wire = self.subscribers.iter().filter_map(|it| it.connection).find(|&it| is_here(it));
-        if let (ClientResponse::Refused(_), Some(wire)) = (answer, wire) {
-            self.hang_up(wire.node, wire.connect_id, ClosedBy::Client);
+        if matches!(answer, ClientResponse::Refused(_))
+            && self.subscribers.iter().filter_map(|it| it.connection).any(is_here)
+        {
+            self.violation.get_or_insert(format!("a subscriber is refused: {answer:?}"));
         }
     }
 }

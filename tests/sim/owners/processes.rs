@@ -251,7 +251,7 @@ impl SimWorld {
             self.meta.state().settings().clone()
         };
         let sockets = GatewaySockets::new(Arc::clone(&process.connections), self.omitted);
-        let gateway = SimGateway::new(self.now_at(node), me.core, seed, sockets, &settings);
+        let gateway = SimGateway::new(self.now_at(node), me.core, seed, sockets, &settings, memory);
         let options = SessionOptions {
             memory: Arc::clone(memory),
             is_cluster_node,

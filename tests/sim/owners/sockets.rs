@@ -218,7 +218,7 @@ impl SimWorld {
             answer.encode(reply_to, &mut bytes);
             remote.arrived.push(bytes);
         }
-        self.leave_if_refused(is_here, answer);
+        self.check_subscriber_is_accepted(is_here, answer);
         let mut clients = self.clients.iter();
         let Some(client) = clients.position(|it| it.connection.is_some_and(is_here)) else {
             return;

@@ -16,6 +16,8 @@ pub(super) struct JournalUsage {
     publishers: u64,
     /// The number of records in the log, live or not.
     records: u64,
+    /// The memory that a replay would need for the publishers and services that are gone.
+    pub(super) gone_bytes: u64,
 }
 
 impl JournalUsage {
@@ -33,6 +35,7 @@ impl JournalUsage {
     /// publisher.
     pub(super) fn on_log_restarted(&mut self) {
         self.records = self.publishers;
+        self.gone_bytes = 0;
     }
 
     /// Counts a publisher, which may replace one with the same id.
@@ -70,6 +73,13 @@ impl JournalUsage {
             || self.records > 2 * self.publishers + share(limits::JOURNAL_SLACK_RECORDS)
     }
 
+    /// A replay may use the memory of a core's tables of removals, which are still empty then. The live
+    /// size is added, so that a large shard is not rewritten for a few removals.
+    pub(super) fn has_too_many_gone(self, table_bytes_max: u64) -> bool {
+        const TABLES_MIN: u64 = 4;
+        self.gone_bytes > TABLES_MIN * table_bytes_max + 2 * self.bytes
+    }
+
     /// Whether a snapshot is much smaller than `unsynced` bytes of changes. When publishers change
     /// repeatedly, only the last state of each has to be fsynced.
     pub(super) fn is_rewrite_cheaper(self, unsynced: u64) -> bool {
@@ -96,7 +106,7 @@ impl JournalUsage {
 
     /// The totals from a recount of all publishers, with the same record count.
     fn recounted(self, datums: &DatumStore) -> Self {
-        let mut usage = Self::new(self.records);
+        let mut usage = Self { bytes: 0, publishers: 0, ..self };
         let mut index = 0;
         while let Some((found, data_info_id, datum)) = datums.next_from(index) {
             for publisher in datum.publishers().iter() {
@@ -119,7 +129,7 @@ mod tests {
 
     /// Live publishers of 100 bytes each, in a log without dead records.
     fn usage_of(publishers: u64) -> JournalUsage {
-        JournalUsage { bytes: publishers * 100, publishers, records: publishers }
+        JournalUsage { bytes: publishers * 100, publishers, records: publishers, gone_bytes: 0 }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::cluster::replication::ReplicationEntry;
 use crate::cluster::slots::Slot;
 use crate::machine::{Instant, Now};
 use crate::model::names::DataInfoId;
+use crate::model::version::DatumVersion;
 
 use crate::data::ShardState;
 use crate::data::datum::Datum;
@@ -39,6 +40,10 @@ impl<'a> ReplicaWriter<'a> {
         // it would get a version that subscribers ignore.
         if datum.publishers().is_empty() && version > datum.version() {
             state.journal.append_version(id, version);
+        }
+        if version == DatumVersion::UNKNOWN && !datum.was_never_published() {
+            // The owner has evicted the service before this node.
+            state.empty_datums.record_eviction(now, id);
         }
         datum.set_replicated_version(version);
         if let Some(registration) = step.registration {
@@ -91,6 +96,7 @@ impl<'a> ReplicaWriter<'a> {
                 self.state.journal.append_removal(&data_info_id, removed, new.version());
             }
         }
+        self.state.empty_datums.on_loaded(now);
     }
 
     /// Drops the datums of a slot from memory and from the journal.

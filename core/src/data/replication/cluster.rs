@@ -170,6 +170,12 @@ impl ShardCluster {
         self.is_local(slot) && self.roles(slot).is_whole()
     }
 
+    /// Whether this shard owns a service, but does not serve or replicate it yet.
+    pub(in crate::data) fn is_taking_over(&self, data_info_id: &DataInfoId) -> bool {
+        let slot = self.table.slot_of(data_info_id);
+        self.is_local(slot) && self.owned(slot).is_some_and(|it| !it.is_complete())
+    }
+
     /// The slots of this core that it has not wholly received, and does not own.
     pub(in crate::data) fn lacking_slots(&self) -> Vec<Slot> {
         self.local_slots().filter(|&slot| !self.roles(slot).is_whole()).collect()

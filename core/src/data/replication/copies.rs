@@ -24,6 +24,10 @@ pub(super) fn usable_copy(
     if !cluster.has_whole_slot(&service) || cluster.may_be_outdated(&service) {
         return None;
     }
+    // Only an owner can issue a version above the evicted one.
+    if state.may_have_evicted(now, &service) {
+        return None;
+    }
     let datum = state.datums.get(&service);
     let version = datum.map_or(DatumVersion::UNKNOWN, Datum::version);
     // An owner whose first replica is silent may have been replaced. Its own changes would then outrank

@@ -24,6 +24,7 @@ use super::cluster::ShardIdentity;
 pub(in crate::data) struct ClusterMemory {
     budget: Arc<MemoryBudget>,
     charge: MemoryCharge,
+    remote_lists: MemoryCharge,
     table: Arc<SlotTable>,
     /// The number of this core's slots, of those that the node owns, and of those that it stores.
     local_slots: usize,
@@ -59,6 +60,7 @@ impl ClusterMemory {
         Self {
             budget: Arc::clone(budget),
             charge: budget.charge(),
+            remote_lists: budget.remote_lists_counter(),
             table: Arc::clone(table),
             local_slots: rows().count(),
             owned_slots: owned.count(),
@@ -96,7 +98,12 @@ impl ClusterMemory {
         self.watched_bytes = viewed - part(viewed, self.owned_slots)
             + session.viewed.list_entry_bytes()
             + session.body_bytes;
+        self.remote_lists.set(viewed - part(viewed, self.stored_slots));
         self.set_stored(stored_bytes);
+    }
+
+    pub(in crate::data) fn is_any_node_full(&self) -> bool {
+        !self.full_peers.is_empty() || self.budget.is_full()
     }
 
     fn set_stored(&mut self, bytes: usize) {

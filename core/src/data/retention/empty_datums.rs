@@ -1,35 +1,65 @@
 //! The expiry of services without publishers. Their versions are remembered for a while, because
 //! clients still hold lists of them and ignore any version that is not higher.
+//!
+//! If they take too much memory, the oldest are evicted. An evicted service gets a fresh version when
+//! it is next requested, which is higher than all that the shard has issued or replicated.
 
+mod evicted;
+
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
+use std::sync::Arc;
 
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
+use crate::support::budget::{MemoryBudget, RemovalAllowance};
 
 use crate::data::datum::Datum;
+use crate::data::journal::replay::ReplayedService;
 use crate::data::store::DatumStore;
+use evicted::EvictedServices;
 
 /// The memory of an empty service apart from its name: the datum, its table entries and its entry
 /// here.
-const OVERHEAD_BYTES: usize = 320;
+const OVERHEAD_BYTES: usize = 560;
 
 /// The empty datums by expiry time, each once.
 #[derive(Debug, Default)]
 pub(in crate::data) struct EmptyDatums {
     by_time: BTreeSet<(Instant, DataInfoId)>,
     bytes: usize,
+    allowance: RemovalAllowance,
+    /// The table may have outgrown its allowance since the last eviction.
+    is_eviction_due: bool,
+    evicted: EvictedServices,
+    /// The size after the last load from the journal or from another node.
+    loaded_bytes: usize,
+    loaded_at: Instant,
 }
 
 impl EmptyDatums {
+    pub(in crate::data) fn new(memory: &Arc<MemoryBudget>) -> Self {
+        Self {
+            allowance: RemovalAllowance::new(memory),
+            evicted: EvictedServices::new(RemovalAllowance::new(memory)),
+            ..Self::default()
+        }
+    }
+
+    pub(in crate::data) fn bytes_max(&self) -> usize {
+        self.allowance.bytes()
+    }
+
     /// The number of empty datums, and the size of their ids.
     pub(in crate::data) fn totals(&self) -> (usize, usize) {
         let count = self.by_time.len();
         (count, self.bytes - count * OVERHEAD_BYTES)
     }
 
-    /// Restarts the datum's expiry if it is empty and was ever published, and cancels it otherwise.
+    /// Restarts the datum's expiry if it is empty, and cancels it otherwise. A datum that was never
+    /// published has none while it is in use.
     pub(in crate::data) fn schedule(
         &mut self,
         now: Instant,
@@ -37,7 +67,7 @@ impl EmptyDatums {
         datum: &mut Datum,
     ) {
         self.cancel(data_info_id, datum);
-        if datum.publishers().is_empty() && !datum.was_never_published() {
+        if datum.publishers().is_empty() && (!datum.was_never_published() || datum.is_unused()) {
             let deadline = now + limits::EMPTY_DATUM_TTL;
             datum.expires_at = NonZeroU64::new(deadline.0);
             self.insert(deadline, data_info_id);
@@ -70,9 +100,82 @@ impl EmptyDatums {
         }
     }
 
+    /// Evicts the oldest datums beyond the allowance, and returns their size. One whose last change has
+    /// yet to be sent waits for a later call. One that is in use stays, and is scheduled again afterwards.
+    pub(in crate::data) fn evict(
+        &mut self,
+        now: Instant,
+        datums: &mut DatumStore,
+        is_replicated: impl Fn(&DataInfoId) -> bool,
+    ) -> usize {
+        self.is_eviction_due = false;
+        let (before, bytes_max) = (self.bytes, self.bytes_max());
+        if before <= bytes_max {
+            return 0;
+        }
+        let mut remaining = before;
+        let oldest = self.by_time.iter().map(|(_, id)| id).take_while(|id| {
+            let is_excess = remaining > bytes_max;
+            remaining -= weight(id);
+            is_excess
+        });
+        for id in Vec::from_iter(oldest.filter(|id| is_replicated(id)).cloned()) {
+            let datum = datums.get_mut(&id);
+            let Some(datum) = datum.filter(|it| it.can_be_dropped() || !it.is_unused()) else {
+                continue;
+            };
+            self.cancel(&id, datum);
+            if datum.is_unused() && datums.remove(&id).is_some_and(|it| !it.was_never_published()) {
+                self.record_eviction(now, &id);
+            }
+        }
+        before - self.bytes
+    }
+
+    /// Evicts the oldest empty services of a journal before they are loaded, and returns their size.
+    pub(in crate::data) fn trim_replayed(
+        &mut self,
+        now: Instant,
+        services: &mut Vec<ReplayedService>,
+    ) -> usize {
+        let empty = services.iter().filter(|it| it.publishers.is_empty());
+        let mut sizes = Vec::from_iter(empty.map(|it| (it.version, weight(&it.data_info_id))));
+        sizes.sort_unstable_by_key(|&(version, _)| Reverse(version));
+        let mut total = 0;
+        let newest_evicted = sizes.into_iter().find_map(|(version, bytes)| {
+            total += bytes;
+            (total > self.bytes_max()).then_some(version)
+        });
+        let mut evicted_bytes = 0;
+        for service in services
+            .extract_if(.., |it| it.publishers.is_empty() && Some(it.version) <= newest_evicted)
+        {
+            self.record_eviction(now, &service.data_info_id);
+            evicted_bytes += weight(&service.data_info_id);
+        }
+        evicted_bytes
+    }
+
+    pub(in crate::data) fn record_eviction(&mut self, now: Instant, service: &DataInfoId) {
+        self.evicted.insert(now, service);
+    }
+
+    /// Must follow the load of a journal or of a slot's snapshot.
+    pub(in crate::data) fn on_loaded(&mut self, now: Instant) {
+        (self.loaded_bytes, self.loaded_at) = (self.bytes, now);
+    }
+
+    /// Whether a service may have been evicted before its expiry. Journals and snapshots do not record
+    /// evictions, so after a load that has filled half of the table, that is true of any service.
+    pub(in crate::data) fn may_have_evicted(&self, now: Instant, service: &DataInfoId) -> bool {
+        self.loaded_bytes > self.bytes_max() / 2 && now < self.loaded_at + limits::EMPTY_DATUM_TTL
+            || self.evicted.may_contain(now, service)
+    }
+
     fn insert(&mut self, deadline: Instant, data_info_id: &DataInfoId) {
         if self.by_time.insert((deadline, data_info_id.clone())) {
             self.bytes += weight(data_info_id);
+            self.is_eviction_due = self.bytes > self.bytes_max();
         }
     }
 
@@ -83,16 +186,15 @@ impl EmptyDatums {
     }
 
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
+        if self.is_eviction_due {
+            return Some(Instant::default());
+        }
         self.by_time.first().map(|&(deadline, _)| deadline)
     }
 
-    /// Takes the next datum to drop, if it has expired or all of them together take too much
-    /// memory.
+    /// Takes the next datum that has expired.
     fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
-        let is_expired = self.next_timeout()? <= now;
-        if !is_expired && self.bytes <= limits::EMPTY_DATUMS_BYTES_MAX {
-            return None;
-        }
+        self.by_time.first().filter(|(deadline, _)| *deadline <= now)?;
         let (_, data_info_id) = self.by_time.pop_first()?;
         self.bytes -= weight(&data_info_id);
         Some(data_info_id)
@@ -101,29 +203,4 @@ impl EmptyDatums {
 
 fn weight(data_info_id: &DataInfoId) -> usize {
     OVERHEAD_BYTES + data_info_id.len()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn id(number: usize) -> DataInfoId {
-        DataInfoId::new(&format!("{number:01000}"), "", "")
-    }
-
-    #[test]
-    fn expired_datums_are_dropped_and_so_are_the_oldest_beyond_the_limit() {
-        let mut empty_datums = EmptyDatums::default();
-        let count = limits::EMPTY_DATUMS_BYTES_MAX / weight(&id(0));
-        for number in 0..count + 2 {
-            empty_datums.insert(Instant(10 + number as u64), &id(number));
-        }
-
-        empty_datums.remove(Instant(11), &id(1));
-        assert_eq!(empty_datums.pop_due(Instant(5)), Some(id(0)));
-        assert_eq!(empty_datums.pop_due(Instant(5)), None);
-        assert_eq!(empty_datums.pop_due(Instant(12)), Some(id(2)));
-        assert_eq!(empty_datums.pop_due(Instant(12)), None);
-        assert_eq!(empty_datums.next_timeout(), Some(Instant(13)));
-    }
 }

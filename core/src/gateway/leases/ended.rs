@@ -6,17 +6,22 @@ use bincode::Options;
 use sha2::{Digest, Sha256};
 
 use crate::limits;
+use crate::support::budget::RemovalAllowance;
 
 use super::key::LeaseKey;
 
 /// Stands for a key in constant space. It is cryptographic, because clients choose the names.
 type KeyDigest = [u8; 32];
 
+/// The memory of a deregistration in a tree and a queue that are half full.
+const ENTRY_BYTES: usize = 4 * size_of::<(KeyDigest, u64)>();
+
 /// The stamps of the latest deregistrations. The oldest is forgotten first.
 #[derive(Debug, Default)]
 pub(super) struct EndedLeases {
     stamps: BTreeMap<KeyDigest, u64>,
     by_age: VecDeque<(KeyDigest, u64)>,
+    pub(super) allowance: RemovalAllowance,
 }
 
 impl EndedLeases {
@@ -27,7 +32,7 @@ impl EndedLeases {
         }
         self.stamps.insert(digest, stamp);
         self.by_age.push_back((digest, stamp));
-        if self.by_age.len() > limits::LEASES_ENDED_MAX
+        if self.by_age.len() > limits::LEASES_ENDED_MAX.min(self.allowance.bytes() / ENTRY_BYTES)
             && let Some((oldest, stamp)) = self.by_age.pop_front()
             && self.stamps.get(&oldest) == Some(&stamp)
         {

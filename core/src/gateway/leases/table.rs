@@ -28,7 +28,7 @@ type Effects = Vec<LeaseEffect>;
 pub(super) struct LeaseTable {
     homes: Homes,
     store: LeaseStore,
-    ended: EndedLeases,
+    pub(super) ended: EndedLeases,
     /// The publishes that await their result, by number.
     publishing: BTreeMap<u64, PendingPublish>,
     last_number: u64,

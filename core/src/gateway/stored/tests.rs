@@ -533,3 +533,15 @@ fn many_instances_are_reloaded_in_slices_and_none_is_missed() {
     assert_eq!(finish(&mut node), count);
     assert!(node.listing.is_empty());
 }
+
+#[test]
+fn a_change_of_health_fits_in_a_full_quota() {
+    let (mut node, author) = (Node::default(), Author::default());
+    node.store(&author, &register(AT));
+    let filler = "x".repeat(crate::limits::NACOS_PERSISTENT_BYTES_MAX / 90 * 96);
+    node.put(DataInfoId::new("filler", "", "NACOS_NAMESPACE"), &filler);
+
+    assert_eq!(node.write(&author, &register(&format!("{AT}?k=v"))), Err(RefusalKind::Busy));
+    node.store(&author, &register(&format!("{AT}?nacos.healthy=false")));
+    node.store(&author, &register(AT));
+}

@@ -12,6 +12,7 @@ use crate::limits;
 use crate::meta::state::{InstanceMemory, Quota, StorageFull};
 use crate::meta::{MetaCommand, MetaState, RegistrationSide};
 use crate::model::names::DataInfoId;
+use crate::protocol::instance_text::UNHEALTHY_BYTES;
 use crate::protocol::list_size::ListScale;
 use crate::protocol::nacos::settings::SettingsEdit;
 use crate::protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
@@ -52,7 +53,7 @@ impl StoredChange {
             Self::Register(persistent) => {
                 check_name("ip", &persistent.instance.ip)?;
                 check_name("clusterName", &persistent.instance.cluster)?;
-                check_size(persistent.value(None::<&Author>).len())
+                check_instance_size(persistent)
             }
             // An older release may have stored longer names.
             Self::Deregister(persistent) => check_size(persistent.id(0).data_id().len()),
@@ -239,7 +240,7 @@ impl StoredWriter {
         let Some((id, InstanceRecord { persistent, author })) = records.pop() else {
             return Ok(WriteStep::Done);
         };
-        check_size(persistent.value(None::<&Author>).len())?;
+        check_instance_size(&persistent)?;
         Ok(match self.put(id, persistent.value(author.as_ref()), meta)? {
             WriteStep::Finish(command) if !records.is_empty() => WriteStep::Prepare(command),
             step => step,
@@ -254,7 +255,9 @@ impl StoredWriter {
         meta: &MetaState,
     ) -> Result<WriteStep, Refusal> {
         let memory = self.memory.map_or(Ok(()), |it| meta.check_memory(&id, value.len(), it));
-        if let Err(full) = meta.check_client_room(&id, value.len()).and(memory) {
+        if let Err(full) = meta.check_client_room(&id, value.len()).and(memory)
+            && !only_changes_health(&id, &value, meta)
+        {
             let may_evict =
                 Quota::of(&id) == Quota::Instances || matches!(full, StorageFull::Shared(_));
             let evicted = may_evict.then(|| self.next_evictable(meta)).flatten();
@@ -307,6 +310,21 @@ fn check_client(address: IpAddr, meta: &MetaState) -> Result<(), Refusal> {
         return Err(Refusal::new(RefusalKind::Denied, message));
     }
     Ok(())
+}
+
+/// Such a change needs no room. The part of the quota that clients cannot fill is enough for all instances.
+fn only_changes_health(id: &DataInfoId, value: &str, meta: &MetaState) -> bool {
+    let healthy = |value: &str| {
+        let (mut persistent, author) = PersistentInstance::from_stored::<Author>(id, value)?;
+        persistent.instance.healthy = true;
+        Some(persistent.value(author.as_ref()))
+    };
+    meta.value(id).and_then(healthy).is_some_and(|stored| Some(stored) == healthy(value))
+}
+
+fn check_instance_size(persistent: &PersistentInstance) -> Result<(), Refusal> {
+    let health = usize::from(!persistent.instance.healthy) * UNHEALTHY_BYTES;
+    check_size(persistent.value(None::<&Author>).len() - health)
 }
 
 fn check_size(bytes: usize) -> Result<(), Refusal> {

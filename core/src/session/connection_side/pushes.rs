@@ -34,7 +34,7 @@ use crate::model::names::{ConnectId, Name};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 use crate::stats::Stats;
-use crate::support::budget::BudgetShare;
+use crate::support::budget::ConsumerShare;
 use crate::support::tables::{Seed, SeededMap};
 
 pub use crate::query::topic::TopicKey;
@@ -86,7 +86,7 @@ pub(super) struct PushScheduler {
     /// The totals over all groups.
     totals: SubscriberTotals,
     /// Their share of the node's memory budget.
-    share: BudgetShare,
+    share: ConsumerShare,
     /// The head of the list of groups for each connection and service.
     by_service: GroupHeads,
     in_flight: InFlightPushes,
@@ -102,7 +102,7 @@ pub(super) struct PushScheduler {
 }
 
 impl PushScheduler {
-    pub(super) fn new(seed: Seed, data_center: Name, share: BudgetShare) -> Self {
+    pub(super) fn new(seed: Seed, data_center: Name, share: ConsumerShare) -> Self {
         Self {
             topics: Slab::new(),
             by_key: seed.map(),

@@ -13,7 +13,7 @@ use crate::model::names::{DataInfoId, Name, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::session::event::CenterList;
 use crate::session::options::SessionOptions;
-use crate::support::budget::BudgetShare;
+use crate::support::budget::ConsumerShare;
 use crate::support::tables::Seed;
 
 use super::interests::Interests;
@@ -27,7 +27,7 @@ pub(super) struct RemoteCenters {
     /// of a center earlier or later than this one.
     watched: BTreeMap<Name, Interests>,
     /// The memory budget used by all lists. `list_bytes` has the bytes of each.
-    memory: BudgetShare,
+    memory: ConsumerShare,
     list_bytes: BTreeMap<(Name, DataInfoId), usize>,
 }
 
@@ -36,7 +36,7 @@ impl RemoteCenters {
         Self {
             seed,
             watched: BTreeMap::new(),
-            memory: options.memory.share(),
+            memory: ConsumerShare::for_remote_lists(&options.memory),
             list_bytes: BTreeMap::new(),
         }
     }

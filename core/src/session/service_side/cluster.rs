@@ -30,6 +30,7 @@ use crate::session::context::SessionContext;
 use crate::session::core_message::Fallback;
 use crate::session::event::Effect;
 use crate::stats::Stats;
+use crate::support::budget::{MemoryBudget, RemovalAllowance};
 use crate::support::tables::Seed;
 
 use super::interests::Interests;
@@ -87,13 +88,13 @@ pub(super) struct SessionClusterHandler<'a> {
 }
 
 impl SessionCluster {
-    pub(super) fn new(seed: Seed, table: Arc<SlotTable>) -> Self {
+    pub(super) fn new(seed: Seed, table: Arc<SlotTable>, memory: &Arc<MemoryBudget>) -> Self {
         Self {
             table,
             owner_table_version: TableVersion::default(),
-            removed: Tombstones::new(seed),
+            removed: Tombstones::new(seed, RemovalAllowance::new(memory)),
             removed_in: BTreeSet::new(),
-            departed: DepartedPublishers::new(seed),
+            departed: DepartedPublishers::new(seed, memory),
             held: VecDeque::new(),
             retained: RetainedPuts::default(),
             resyncs_due: BTreeSet::new(),

@@ -19,6 +19,7 @@ use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::config_store::ListenedConfig;
 use rollcall_core::protocol::nacos::{Instance, InstanceFilter, Visibility};
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::virtual_connections::{
     ClientKind, GatewayEffect, GatewayHost, GatewayTable, Reply, TableOptions,
@@ -119,6 +120,7 @@ impl SimGateway {
         seed: Seed,
         sockets: GatewaySockets,
         settings: &MetaState,
+        memory: &Arc<MemoryBudget>,
     ) -> Self {
         let options = TableOptions {
             core,
@@ -126,6 +128,7 @@ impl SimGateway {
             zone: "zone".into(),
             visibility: Visibility::default(),
             guard: Guard::default(),
+            memory: Arc::clone(memory),
         };
         Self {
             table: GatewayTable::new(now, sockets, options),

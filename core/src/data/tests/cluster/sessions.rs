@@ -4,6 +4,7 @@ use super::*;
 use crate::model::names::ConnectId;
 use crate::model::publisher::Precedence;
 use crate::model::tombstones::Tombstones;
+use crate::support::budget::RemovalAllowance;
 
 /// The range of all slots.
 const EVERY: [Slot; 2] = [Slot(0), Slot(1)];
@@ -220,7 +221,7 @@ fn a_replayed_removal_hides_an_earlier_claim_but_not_a_client_that_has_started_a
     let (half_open, living) = ((B, 3, 90), (C, 1, 200));
     for resyncs in [&[half_open][..], &[half_open, living], &[living, half_open]] {
         let mut nodes = TestDataNodes::new();
-        let mut removals = Tombstones::new(Seed(1));
+        let mut removals = Tombstones::new(Seed(1), RemovalAllowance::default());
         removals.insert(
             nodes.now.monotonic,
             &id("s"),

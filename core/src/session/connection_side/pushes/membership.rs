@@ -90,7 +90,7 @@ impl PushScheduler {
         };
         // A new topic brings a list whose size is not known yet.
         let needs_list = needed > bytes && !group_key.topic.projection.is_local();
-        let is_full = needs_list && previous.is_none() && self.share.is_node_full();
+        let is_full = needs_list && previous.is_none() && !self.share.has_room_for_list();
         if is_full || needed > freed && !self.share.has_room(needed - freed) {
             let limit = self.share.limit();
             return JoinOutcome::NoMemory { limit };

@@ -132,7 +132,7 @@ mod tests {
     use crate::session::connection_side::pushes::{
         GroupKey, PushAction, SubscriberState, TopicKey,
     };
-    use crate::support::budget::BudgetShare;
+    use crate::support::budget::ConsumerShare;
     use crate::support::tables::Seed;
 
     const PUSHES: usize = 100_000;
@@ -141,7 +141,7 @@ mod tests {
     /// One connection with `PUSHES` unacknowledged pushes of different services, sent evenly over
     /// half the timeout.
     fn unanswered() -> (PushScheduler, ConnectionTable, Stats) {
-        let mut pushes = PushScheduler::new(Seed(1), Name::from("here"), BudgetShare::default());
+        let mut pushes = PushScheduler::new(Seed(1), Name::from("here"), ConsumerShare::default());
         let mut connections = ConnectionTable::default();
         let peer: SocketAddr = "127.0.0.1:1".parse().expect("an address");
         connections.open(0, CONNECT_ID, 0, peer, peer);

@@ -15,6 +15,7 @@ use crate::model::names::{DataInfoId, Incarnation, RegisterId};
 use crate::model::publisher::{Precedence, Publisher, Publishers};
 use crate::model::tombstones::Tombstones;
 use crate::session::service_side::registrations::SessionRegistrations;
+use crate::support::budget::{MemoryBudget, RemovalAllowance};
 use crate::support::tables::Seed;
 
 /// The departures of the last few minutes. They are stored apart from this session's own removals,
@@ -39,8 +40,9 @@ pub(super) struct DepartureRecorder<'a> {
 }
 
 impl DepartedPublishers {
-    pub(super) fn new(seed: Seed) -> Self {
-        Self { seen: Tombstones::new(seed), superseded: Tombstones::new(seed) }
+    pub(super) fn new(seed: Seed, memory: &Arc<MemoryBudget>) -> Self {
+        let table = || Tombstones::new(seed, RemovalAllowance::new(memory));
+        Self { seen: table(), superseded: table() }
     }
 
     /// The removals of the publishers that left this list and have not returned.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::limits;
+use crate::model::memory;
 use crate::model::names::DataInfoId;
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
@@ -17,11 +18,15 @@ pub(super) struct BodyCache {
     order: VecDeque<(DataInfoId, Projection, DatumVersion)>,
     bytes: usize,
     bytes_max: usize,
+    entries_max: usize,
 }
 
 impl BodyCache {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { order: VecDeque::new(), bytes: 0, bytes_max }
+        // An entry keeps the name of its service in memory, even if that service is gone.
+        let entries_max =
+            (bytes_max / memory::SERVICE_BYTES).clamp(1, limits::BODY_CACHE_ENTRIES_MAX);
+        Self { order: VecDeque::new(), bytes: 0, bytes_max, entries_max }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -67,7 +72,7 @@ impl BodyCache {
     #[inline]
     pub(super) fn evict(&mut self, services: &mut SeededMap<DataInfoId, WatchedService>) {
         while self.order.len() > 1 && self.bytes > self.bytes_max
-            || self.order.len() > limits::BODY_CACHE_ENTRIES_MAX
+            || self.order.len() > self.entries_max
         {
             let Some((data_info_id, projection, version)) = self.order.pop_front() else {
                 return;

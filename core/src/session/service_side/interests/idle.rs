@@ -27,13 +27,18 @@ impl IdleServices {
         Self {
             by_expiry: BTreeSet::new(),
             capacity: (options.body_cache_bytes_max / memory::WATCHED_BYTES)
-                .clamp(limits::IDLE_INTERESTS_MIN, limits::IDLE_INTERESTS_MAX),
+                .clamp(1, limits::IDLE_INTERESTS_MAX),
             memory: Arc::clone(&options.memory),
         }
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.by_expiry.len() < self.capacity
+        self.by_expiry.len() < self.capacity && !self.is_memory_needed()
+    }
+
+    /// Whether the watched lists are close to the size at which the node refuses further ones.
+    fn is_memory_needed(&self) -> bool {
+        self.memory.remote_list_bytes() > self.memory.limit() / 4 * 3 && self.memory.is_full()
     }
 
     pub(super) fn insert(&mut self, now: Instant, id: DataInfoId, watched: &mut WatchedService) {
@@ -60,7 +65,7 @@ impl IdleServices {
     /// When the next service is dropped. A full node needs the memory sooner.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let &(expires_at, _) = self.by_expiry.first()?;
-        Some(if self.by_expiry.len() > self.capacity {
+        Some(if self.by_expiry.len() > self.capacity || self.is_memory_needed() {
             Instant::default()
         } else if self.memory.is_full() {
             expires_at - limits::IDLE_INTEREST_TTL + limits::IDLE_INTEREST_TTL_WHEN_FULL

@@ -17,6 +17,7 @@ use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::protocol::instance_text::bytes_without_health;
 use crate::session::core_message::CountChange;
 use crate::session::refusal::RefusalReason;
 use crate::session::service_side::service_index::ServiceIndex;
@@ -239,7 +240,7 @@ impl ClaimLedger {
         let same_holder = registration.publisher.holder == publisher.holder;
         if same_holder {
             let active_bytes = registration.publisher.weight();
-            check_room(&mut self.share, active_bytes, bytes)?;
+            check_update(&mut self.share, &registration.publisher, publisher)?;
             self.share.replace(active_bytes, bytes);
             let previous_token = std::mem::replace(&mut registration.last_token, token);
             let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
@@ -252,7 +253,10 @@ impl ClaimLedger {
             check_count(&self.by_connection, connect_id)?;
             registration.check_claims()?;
         }
-        check_room(&mut self.share, registration.claim_bytes(connect_id), bytes)?;
+        match registration.claims().find(|it| it.holder.connect_id == connect_id) {
+            Some(own) => check_update(&mut self.share, own, publisher)?,
+            None => check_room(&mut self.share, 0, bytes)?,
+        }
         let before = registration.memory_bytes();
         let active = registration.is_refused()
             || registration.publisher.precedence.session_key()
@@ -545,6 +549,20 @@ fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<
     } else {
         Err(RefusalReason::TooManyBytes { limit: share.limit() })
     }
+}
+
+/// Checks that the budget allows a connection to replace its claim. A change of health needs no room,
+/// and the bytes that it has taken above the limit cannot be used for anything else.
+#[inline]
+fn check_update(
+    share: &mut BudgetShare,
+    old: &Publisher,
+    new: &Publisher,
+) -> Result<(), RefusalReason> {
+    if !share.is_overdrawn() && check_room(share, old.weight(), new.weight()).is_ok() {
+        return Ok(());
+    }
+    check_room(share, bytes_without_health(old), bytes_without_health(new))
 }
 
 fn service_bytes(data_info_id: &DataInfoId) -> usize {

@@ -215,13 +215,6 @@ impl RegistrationClaims {
         self.claims().map(|publisher| publisher.weight()).sum()
     }
 
-    /// The memory used by a connection's claim, or zero if it has none.
-    pub(super) fn claim_bytes(&self, connect_id: ConnectId) -> usize {
-        let mut claims = self.claims();
-        let own = claims.find(|publisher| publisher.holder.connect_id == connect_id);
-        own.map_or(0, |publisher| publisher.weight())
-    }
-
     pub(super) fn take_newest_displaced(&mut self) -> Option<Arc<Publisher>> {
         let displaced = self.displaced.iter();
         let newest = displaced.max_by_key(|other| other.precedence.session_key())?;

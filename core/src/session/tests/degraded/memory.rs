@@ -97,14 +97,48 @@ fn while_any_node_is_full_a_publisher_may_change_and_move_but_not_grow() {
 }
 
 #[test]
-fn a_full_session_node_refuses_new_services_and_serves_those_it_watches() {
-    let (mut cluster, mut charge) = limited(A);
-    let publisher = cluster.open(B);
-    charge.set(LIMIT + 1);
-    let refused = cluster.subscribe(A);
-    assert_eq!(refusal(&cluster, refused), Some(FULL));
-    drop(charge);
-    let first = cluster.subscribe(A);
+fn a_publisher_cannot_grow_in_small_steps_but_can_change_its_health() {
+    for small in [A, B, C] {
+        let (mut cluster, mut charge) = limited(small);
+        let client = cluster.open(A);
+        let mut version = 0;
+        let mut put = |bytes: usize, suffix: &str| {
+            let text = format!("a:1?k={}{suffix}", "v".repeat(bytes));
+            version += 1;
+            cluster.register(client, "p", version, Some([text.as_str()].into_iter().collect()));
+            refusal(&cluster, client).is_none()
+        };
+        assert!(put(100, ""));
+        charge.set(LIMIT + 1);
+        assert!(put(100, ""));
+
+        let refused = (100..1_000).step_by(16).find(|&bytes| !put(bytes, ""));
+
+        let largest = 100 + limits::GROWTH_WHEN_FULL_BYTES_MAX;
+        assert_eq!(refused, Some(largest + 16));
+        assert!(put(largest, "&nacos.healthy=false") && put(largest, ""));
+    }
+}
+
+#[test]
+fn a_full_node_of_any_role_accepts_a_subscriber() {
+    for small in [A, B, C] {
+        let (mut cluster, mut charge) = limited(small);
+        let publisher = cluster.open(B);
+        assert_eq!(publish(&mut cluster, publisher, "p", 1), None);
+        charge.set(LIMIT + 1);
+
+        let subscriber = cluster.subscribe(small);
+
+        assert_eq!(refusal(&cluster, subscriber), None);
+        assert_eq!(cluster.list(subscriber), ["x"]);
+    }
+}
+
+#[test]
+fn a_session_node_serves_a_list_that_outgrows_its_budget() {
+    let (mut cluster, _) = limited(A);
+    let (publisher, first) = (cluster.open(B), cluster.subscribe(A));
 
     assert_eq!(publish(&mut cluster, publisher, "large", LIMIT), None);
 
