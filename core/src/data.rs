@@ -27,6 +27,7 @@ mod persistent;
 mod previous_processes;
 mod queries;
 mod recent_changes;
+mod replacement;
 mod replication;
 mod report;
 mod retention;

@@ -7,6 +7,7 @@ pub mod listeners;
 pub(crate) mod memory;
 pub mod names;
 pub mod publisher;
+pub(crate) mod replacement;
 pub(crate) mod tombstones;
 pub mod traffic;
 pub mod version;

@@ -21,6 +21,7 @@ mod pushes;
 mod queries;
 mod queue;
 mod repeats;
+mod replacement;
 mod requests;
 mod revocation;
 mod stored;
@@ -125,7 +126,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             last_number: 0,
             pending: options.seed.map(),
             barriers: Vec::new(),
-            writes: WriteCalls::default(),
+            writes: WriteCalls::new(options.seed),
             lists: ListCalls::new(options.seed),
             lookups: options.seed.map(),
             leases: LeaseState::new(now, RemovalAllowance::new(&options.memory)),
@@ -317,9 +318,9 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// An estimate of the memory of the connections, their grants and the leases.
     pub fn memory_bytes(&self) -> usize {
-        let grants: usize = self.connections.iter().map(|it| it.grants.len()).sum();
+        let grants: usize = self.connections.iter().map(|it| it.grants.memory_bytes()).sum();
         self.connections.len() * memory::GATEWAY_CONNECTION_BYTES
-            + grants * memory::GRANT_BYTES
+            + grants
             + self.leases.memory_bytes()
     }
 

@@ -314,6 +314,11 @@ fn a_deregistration_that_reaches_only_the_next_owner_spares_a_later_lease() {
 }
 
 #[test]
+fn a_refused_call_changes_no_list() {
+    holds(8, |_| true, owners::run_refusals);
+}
+
+#[test]
 fn refusals_in_flight_count_as_no_divergence() {
     soak_seeds_hold(&[59_003_335]);
 }

@@ -64,7 +64,7 @@ use rollcall_core::support::tables::Seed;
 use nodes::SimWorld;
 
 pub(crate) use exemption_tally::Exemption;
-pub(crate) use fleet::{run_drills, run_full_budget, run_skewed_move};
+pub(crate) use fleet::{run_drills, run_full_budget, run_refusals, run_skewed_move};
 pub(crate) use graces::{run_moves_in_grace, run_silent_loss};
 pub(crate) use group_outages::run_group_outage;
 pub(crate) use lost_removals::run_lost_removal;

@@ -13,6 +13,7 @@ use crate::model::publisher::Publisher;
 use crate::protocol::instance_text::bytes_without_health;
 
 use super::Data;
+use super::replacement::frees_memory;
 use super::state::ShardState;
 use super::topology::Topology;
 
@@ -54,7 +55,9 @@ pub(super) fn check_room(
     else {
         return Ok(());
     };
-    if admit_renewal(state, service, publisher) {
+    if admit_renewal(state, service, publisher)
+        || state.datums.get(service).is_some_and(|datum| frees_memory(datum, publisher))
+    {
         Ok(())
     } else {
         Err(OwnerLimit::Memory { limit })

@@ -17,7 +17,7 @@ use super::retention::deregistration::{Deregistration, end_outdated_claims, repo
 use super::retention::restart::RestartHandler;
 use super::retention::{self, protection};
 use super::topology::Topology;
-use super::{Effect, Event, ShardState, memory};
+use super::{Effect, Event, ShardState, memory, replacement};
 
 /// Borrows a shard for one event.
 pub(super) struct ShardWriter<'a, T> {
@@ -173,6 +173,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         if check_capacity
             && let Err(bound) =
                 datum.check_capacity(&data_info_id, &publisher, &self.state.capacity)
+            && !replacement::fits(datum, &data_info_id, &publisher, &self.state.capacity, bound)
         {
             self.state.release_if_unused(now.monotonic, &data_info_id);
             return Some(Denial::NoRoom(bound));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::auth::Permission;
 use crate::limits;
+use crate::model::memory;
 use crate::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
 use crate::protocol::nacos::InstanceFilter;
 
@@ -62,6 +63,18 @@ struct GrantEntry {
     number: u32,
     /// The session has stored it.
     is_stored: bool,
+    /// The number of unanswered requests, none of which is older than request `first_number`.
+    unanswered: u32,
+    first_number: u32,
+    /// The stored text of a gRPC instance, to which a refused batch returns.
+    text: String,
+}
+
+impl GrantEntry {
+    /// Whether a request was for this entry, and not for a removed one with the same key.
+    fn has_request(&self, number: u32) -> bool {
+        number.wrapping_sub(self.first_number) <= self.number.wrapping_sub(self.first_number)
+    }
 }
 
 /// The registrations of one connection.
@@ -75,6 +88,8 @@ pub struct GrantTable {
     lost: BTreeMap<(DataInfoId, Permission), Grant>,
     /// More were denied than `lost` has.
     has_lost_more: bool,
+    /// The memory of the recorded texts.
+    text_bytes: usize,
 }
 
 impl GrantTable {
@@ -96,15 +111,28 @@ impl GrantTable {
         let key = key_of(&held.grant, id);
         self.lost.remove(&(key.0.clone(), key.1));
         self.pending.insert(number, key.clone());
-        let previous = self.entries.remove(&key);
         let is_same = |it: &GrantEntry| {
             it.held.session_id == held.session_id && it.held.format == held.format
         };
-        let is_stored = previous.as_ref().is_some_and(|it| is_same(it) && it.is_stored);
-        let replaced = previous.filter(|it| !is_same(it));
-        let entry = GrantEntry { held, number, is_stored };
+        if let Some(entry) = self.entries.get_mut(&key).filter(|it| is_same(it)) {
+            if entry.unanswered == 0 {
+                entry.first_number = number;
+            }
+            entry.unanswered += 1;
+            (entry.held, entry.number) = (held, number);
+            return None;
+        }
+        let entry = GrantEntry {
+            held,
+            number,
+            is_stored: false,
+            unanswered: 1,
+            first_number: number,
+            text: String::new(),
+        };
+        let replaced = self.remove(&key);
         self.entries.insert(key, entry);
-        replaced.map(|it| it.held)
+        replaced
     }
 
     /// Records the session's answer to request `number`. A registration that the session has never
@@ -117,9 +145,10 @@ impl GrantTable {
             // An emptied map keeps a node, and most connections make one request.
             self.pending = BTreeMap::new();
         }
-        if let Some(entry) = self.entries.get_mut(&key) {
+        if let Some(entry) = self.entries.get_mut(&key).filter(|it| it.has_request(number)) {
+            entry.unanswered -= 1;
             entry.is_stored |= is_stored;
-            if !entry.is_stored && entry.number == number {
+            if !entry.is_stored && entry.unanswered == 0 {
                 self.entries.remove(&key);
             }
         }
@@ -128,6 +157,30 @@ impl GrantTable {
     /// The publisher that the grant's caller names `id`.
     pub fn publisher(&self, grant: &Grant, id: &RegisterId) -> Option<&HeldRegistration> {
         self.entries.get(&key_of(grant, id)).map(|it| &it.held)
+    }
+
+    /// Records the text that the session has stored for request `number`.
+    pub fn set_text(&mut self, number: u32, grant: &Grant, id: &RegisterId, text: String) {
+        let entry = self.entries.get_mut(&key_of(grant, id));
+        if let Some(entry) = entry.filter(|it| it.has_request(number)) {
+            self.text_bytes = self.text_bytes + text.capacity() - entry.text.capacity();
+            entry.text = text;
+        }
+    }
+
+    /// The recorded text of a publisher.
+    pub fn text(&self, grant: &Grant, id: &RegisterId) -> Option<&str> {
+        self.entries.get(&key_of(grant, id)).map(|it| &*it.text)
+    }
+
+    /// The recorded texts of a service's publishers, under any key.
+    pub fn texts_of(&self, service: &DataInfoId) -> impl Iterator<Item = &str> {
+        self.publishers_of(service).map(|key| &*self.entries[key].text)
+    }
+
+    /// Whether the grant's service has a publisher besides the one that its caller names `id`.
+    pub fn has_others(&self, grant: &Grant, id: &RegisterId) -> bool {
+        self.publishers_of(grant.service()).any(|key| key.2 != grant.owner_tag() || key.3 != *id)
     }
 
     /// The number of the latest request for a publisher, unless it was removed since.
@@ -143,8 +196,13 @@ impl GrantTable {
 
     /// Removes the publisher that the grant's caller names `id`.
     pub fn remove_publisher(&mut self, grant: &Grant, id: &RegisterId) -> Option<HeldRegistration> {
-        let key = key_of(grant, id);
-        self.entries.remove(&key).map(|it| it.held)
+        self.remove(&key_of(grant, id))
+    }
+
+    fn remove(&mut self, key: &GrantKey) -> Option<HeldRegistration> {
+        let entry = self.entries.remove(key)?;
+        self.text_bytes -= entry.text.capacity();
+        Some(entry.held)
     }
 
     /// Removes a subscription.
@@ -167,7 +225,7 @@ impl GrantTable {
         let (keys, owner) = (self.publishers_of(grant.service()), grant.owner_tag());
         let others = keys.filter(|key| key.2 != owner || !keep(&key.3));
         let others: Vec<_> = others.cloned().collect();
-        let remove = |key: GrantKey| Some((self.entries.remove(&key)?.held, keep(&key.3)));
+        let remove = |key: GrantKey| Some((self.remove(&key)?, keep(&key.3)));
         others.into_iter().filter_map(remove).collect()
     }
 
@@ -191,6 +249,7 @@ impl GrantTable {
             if !is_allowed {
                 let grant = entry.held.grant.clone();
                 self.lost.insert((service.clone(), *permission), grant);
+                self.text_bytes -= entry.text.capacity();
                 revoked.push(entry.held.clone());
             }
             is_allowed
@@ -226,6 +285,11 @@ impl GrantTable {
     /// Whether `guard` may allow something that was revoked or denied.
     pub fn has_regained(&self, guard: &Guard) -> bool {
         self.has_lost_more || self.lost.values().any(|grant| guard.still_allows(grant))
+    }
+
+    /// An estimate of the table's memory.
+    pub fn memory_bytes(&self) -> usize {
+        self.len() * memory::GRANT_BYTES + self.text_bytes
     }
 
     /// The number of registrations.

@@ -36,7 +36,7 @@ pub enum Cause {
     HeartbeatResumed = 12,
     /// A persistent instance passed its health probes again.
     ProbePassed = 13,
-    /// The lease has ended because its node could not publish it again.
+    /// The lease has ended because its node could not publish it again, or a refused batch was undone.
     Refused = 14,
     /// A client changed an override.
     Client = 15,

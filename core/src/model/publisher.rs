@@ -16,7 +16,7 @@ use crate::support::sets::SmallSet;
 
 /// The memory of a publisher besides its strings and names: the record, and its entries in the
 /// session's, owner's and connection's tables.
-const OVERHEAD_BYTES: usize = 300;
+pub(crate) const OVERHEAD_BYTES: usize = 300;
 
 /// Decides which claim is visible when several sessions claim one registration id. Fields are
 /// compared in declaration order.

@@ -18,6 +18,7 @@ mod overrides;
 mod owners;
 mod pushes;
 mod queries;
+mod refusals;
 mod registrations;
 mod retries;
 mod revocation;

@@ -91,6 +91,8 @@ pub(super) struct Connection<P> {
     pub(super) redirect_deadline: Option<Instant>,
     /// It is a socket that was open during the core's last stall.
     pub(super) predates_stall: bool,
+    /// The timestamp of its latest gRPC registration.
+    pub(super) write_timestamp: i64,
     /// It takes no more requests.
     pub(super) is_closing: bool,
     pub(super) events: VecDeque<QueuedEvent>,
@@ -143,6 +145,7 @@ impl<P> Connections<P> {
             active_at: now.monotonic,
             probed_at: None,
             predates_stall: false,
+            write_timestamp: 0,
             redirect_deadline: None,
             is_closing: false,
             events: VecDeque::new(),

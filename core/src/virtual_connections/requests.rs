@@ -118,9 +118,21 @@ impl<H: GatewayHost> GatewayTable<H> {
         name: &RegisterId,
         text: &str,
     ) -> Submitted {
+        self.publish_at(id, grant, name, text, None)
+    }
+
+    /// Like [`Self::publish`], with this timestamp instead of the current time.
+    pub(super) fn publish_at(
+        &mut self,
+        id: ConnectId,
+        grant: &Grant,
+        name: &RegisterId,
+        text: &str,
+        timestamp: Option<i64>,
+    ) -> Submitted {
         let (number, held) = (self.next_number(), HeldRegistration::publisher(grant, name));
         self.register(id, number, name, held, |info| ClientRequest::Publisher {
-            info,
+            info: RegistrationInfo { timestamp: timestamp.unwrap_or(info.timestamp), ..info },
             boxes: Some([text].into_iter().collect()),
         })
     }
@@ -306,6 +318,6 @@ pub(super) fn closed() -> Refusal {
     Refusal::new(RefusalKind::Unavailable, "the connection is closed")
 }
 
-fn guarded(refusal: Refusal) -> RefusalReason {
+pub(super) fn guarded(refusal: Refusal) -> RefusalReason {
     RefusalReason::Guarded(Box::new(refusal))
 }

@@ -1,6 +1,7 @@
 //! Tests of a table with the engine of a single node.
 
 mod pacing;
+mod refusals;
 mod reregistration;
 mod sdks;
 
@@ -82,8 +83,12 @@ fn hosts(list: &bytes::Bytes) -> String {
 
 impl Node {
     fn new() -> Self {
+        Self::with_setup(&TestSetup::default())
+    }
+
+    fn with_setup(setup: &TestSetup) -> Self {
         let now = Now { monotonic: Instant(1), wall_ms: 1_800_000_000_000 };
-        let mut engine = TestSetup::default().engine(NodeId::default(), 0);
+        let mut engine = setup.engine(NodeId::default(), 0);
         engine.set_time(now);
         let options = TableOptions {
             core: engine.me().core,
@@ -195,7 +200,7 @@ fn a_query_gets_no_push_and_a_poll_only_the_later_lists() {
     assert_eq!(node.run(100), ["poll [x]", "query [x]"]);
 
     node.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance("y")], "set");
-    assert_eq!(node.run(100), ["push [y]", "set Done"]);
+    assert_eq!(node.run(100), ["push [xy]", "push [y]", "set Done"]);
 }
 
 #[test]

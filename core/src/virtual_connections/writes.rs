@@ -1,17 +1,23 @@
 //! The registrations of gRPC clients. Each replaces all of the connection's instances of its service.
+//!
+//! A refused call changes nothing. The session ensures that for a single instance, so such calls may
+//! overlap. A call that involves several is a [`Replacement`]. It runs alone among its connection's
+//! calls for that service, and withdraws the old instances only when all new ones are stored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use slab::Slab;
 
-use crate::gateway::{Grant, Refusal, RefusalKind, check_name};
+use crate::gateway::{Grant, GrantTable, Refusal, RefusalKind, check_name};
 use crate::history::Cause;
 use crate::limits;
-use crate::model::names::{ConnectId, RegisterId};
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::protocol::nacos::{Instance, register_id, repeated_register_id};
 use crate::session::RefusalReason;
+use crate::support::tables::{Seed, SeededMap};
 
-use super::requests::{Outcome, Pending, Submitted, closed};
+use super::replacement::Replacement;
+use super::requests::{Outcome, Pending, Submitted, closed, guarded};
 use super::{GatewayHost, GatewayTable, Reply};
 
 /// Upper bound for an encoded instance. With the names around it, it must fit in one journal record
@@ -31,28 +37,76 @@ pub(super) struct Publication {
 /// The calls whose requests the session has yet to answer.
 pub(super) struct WriteCalls<C> {
     calls: Slab<WriteCall<C>>,
-    /// The instances of those that have several. The limit on calls bounds the others.
+    /// The instances of those that have several or had to wait. The limit on calls bounds the others.
     batched: usize,
+    queues: SeededMap<(ConnectId, DataInfoId), WriteQueue>,
 }
 
-impl<C> Default for WriteCalls<C> {
-    fn default() -> Self {
-        Self { calls: Slab::new(), batched: 0 }
+impl<C> WriteCalls<C> {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self { calls: Slab::new(), batched: 0, queues: seed.map() }
+    }
+}
+
+/// The calls of one connection for one service. It exists while any of them runs.
+#[derive(Default)]
+struct WriteQueue {
+    running: usize,
+    has_replacement: bool,
+    waiting: VecDeque<(usize, InstanceWrite)>,
+}
+
+impl WriteQueue {
+    /// Counts a call as running, unless it has to wait for those that are.
+    fn try_enter(&mut self, is_replacement: bool) -> bool {
+        let may_run = self.running == 0 || !(is_replacement || self.has_replacement);
+        if may_run {
+            self.running += 1;
+            self.has_replacement = is_replacement;
+        }
+        may_run
+    }
+}
+
+/// What a call asks for.
+struct InstanceWrite {
+    texts: BTreeMap<RegisterId, String>,
+    /// The instance that a deregistration names.
+    deregistered: Option<RegisterId>,
+}
+
+impl InstanceWrite {
+    fn is_replacement(&self, held: Option<&GrantTable>, grant: &Grant) -> bool {
+        let first = self.texts.keys().next().zip(held);
+        first.is_some_and(|(name, held)| self.texts.len() > 1 || held.has_others(grant, name))
     }
 }
 
 struct WriteCall<C> {
     call: C,
+    id: ConnectId,
+    grant: Grant,
+    /// The timestamp of all its instances.
+    timestamp: i64,
+    /// Its unanswered requests, and one more while it is sending.
     unanswered: usize,
     batched: usize,
-    /// The first failure.
+    /// The first refusal, or else a timeout.
     outcome: Outcome,
+    replacement: Option<Replacement>,
     /// Earlier calls that lost against a removal, and whose instance this call publishes in their place.
     replaced: Vec<usize>,
 }
 
+impl<C> WriteCall<C> {
+    /// A timeout is no refusal, because the session keeps the registration.
+    fn is_refused(&self) -> bool {
+        !matches!(self.outcome, Ok(()) | Err(RefusalReason::Unconfirmed))
+    }
+}
+
 impl<H: GatewayHost> GatewayTable<H> {
-    /// Replaces a connection's instances of the grant's service. New ones are published before old
+    /// Replaces a connection's instances of the grant's service. New ones are stored before old
     /// ones are removed, so subscribers never see a shorter list in between.
     pub fn set_instances(
         &mut self,
@@ -61,53 +115,128 @@ impl<H: GatewayHost> GatewayTable<H> {
         instances: &[Instance],
         call: H::Call,
     ) {
-        let texts = match encode_batch(instances).and_then(|it| self.check_room(id, it)) {
-            Ok(texts) => texts,
-            Err(refusal) => return self.respond(call, Err(refusal)),
-        };
-        let batched = if texts.len() > 1 { texts.len() } else { 0 };
-        self.writes.batched += batched;
-        // One part stands for this function, so that the call outlasts it.
-        let call =
-            WriteCall { call, unanswered: 1, batched, outcome: Ok(()), replaced: Vec::new() };
-        let call = self.writes.calls.insert(call);
-        let connection = self.connections.get_mut(id);
-        let others =
-            connection.map(|it| it.grants.remove_others(grant, |name| texts.contains_key(name)));
-        for (name, text) in texts {
-            let (request, grant) = (self.publish(id, grant, &name, &text), grant.clone());
-            self.add_part(id, call, request, Some(Publication { grant, name, text }));
+        match encode_batch(instances) {
+            Ok(texts) => self.write(id, grant, InstanceWrite { texts, deregistered: None }, call),
+            Err(refusal) => self.respond(call, Err(refusal)),
         }
-        for (held, has_moved) in others.into_iter().flatten() {
-            let cause = if has_moved { Cause::Replaced } else { Cause::Deregistered };
-            let request = self.withdraw(id, held, cause);
-            self.add_part(id, call, request, None);
-        }
-        self.end_part(call, Ok(()));
     }
 
     /// Removes a connection's instances of the grant's service. If it has none, the client may have
     /// reconnected, and `instance` may still be listed from its previous connection.
     pub fn deregister(&mut self, id: ConnectId, grant: &Grant, instance: &Instance, call: H::Call) {
-        if self.connections.get(id).is_some_and(|it| it.grants.publishes(grant.service())) {
-            return self.set_instances(id, grant, &[], call);
-        }
-        let request = self.end_grace(id, grant, &register_id(instance));
-        self.await_result(id, request, Pending::Call(call, Reply::Done));
+        let deregistered = Some(register_id(instance));
+        self.write(id, grant, InstanceWrite { texts: BTreeMap::new(), deregistered }, call);
     }
 
-    fn check_room(
-        &self,
-        id: ConnectId,
-        texts: BTreeMap<RegisterId, String>,
-    ) -> Result<BTreeMap<RegisterId, String>, Refusal> {
-        if texts.len() > 1
-            && self.writes.batched + texts.len() > limits::NACOS_BATCHED_INSTANCES_MAX
-        {
-            let message = "too many batch registrations are in progress; retry";
-            return Err(Refusal::new(RefusalKind::Busy, message));
+    fn write(&mut self, id: ConnectId, grant: &Grant, write: InstanceWrite, call: H::Call) {
+        let is_replacement =
+            write.is_replacement(self.connections.get(id).map(|it| &it.grants), grant);
+        let WriteCalls { calls, batched: total, queues } = &mut self.writes;
+        let instances = write.texts.len().max(1);
+        let has_room = *total + instances <= limits::NACOS_BATCHED_INSTANCES_MAX;
+        if instances > 1 && !has_room {
+            return self.respond(call, Err(too_many_batches()));
         }
-        self.is_open(id).then_some(texts).ok_or_else(closed)
+        let queue = queues.entry((id, grant.service().clone())).or_default();
+        let waits = !(queue.waiting.is_empty() && queue.try_enter(is_replacement));
+        if waits && !has_room {
+            return self.respond(call, Err(too_many_batches()));
+        }
+        let batched = if waits || instances > 1 { instances } else { 0 };
+        *total += batched;
+        let key = calls.insert(WriteCall {
+            call,
+            id,
+            grant: grant.clone(),
+            timestamp: 0,
+            unanswered: 1,
+            batched,
+            outcome: Ok(()),
+            replacement: None,
+            replaced: Vec::new(),
+        });
+        if waits {
+            // Bounded by `NACOS_BATCHED_INSTANCES_MAX`.
+            return queue.waiting.push_back((key, write));
+        }
+        let outcome = self.start_write(key, write, is_replacement);
+        self.end_part(key, outcome);
+    }
+
+    fn start_write(&mut self, key: usize, write: InstanceWrite, is_replacement: bool) -> Outcome {
+        let call = &mut self.writes.calls[key];
+        let (id, grant) = (call.id, call.grant.clone());
+        let connection = self.connections.open_mut(id).ok_or_else(|| guarded(closed()))?;
+        call.timestamp = self.condition.date_request(self.now, connection.predates_stall);
+        // The timestamp distinguishes the new instances from the old ones.
+        call.timestamp += i64::from(is_replacement && call.timestamp == connection.write_timestamp);
+        connection.write_timestamp = call.timestamp;
+        if is_replacement {
+            call.replacement = Some(Replacement::plan(&connection.grants, &grant, write.texts));
+        } else if !write.texts.is_empty() {
+            self.publish_parts(key, write.texts);
+        } else if connection.grants.publishes(grant.service()) {
+            self.withdraw_others(key, |_| false);
+        } else if let Some(name) = write.deregistered {
+            let request = self.end_grace(id, &grant, &name);
+            self.add_part(id, key, request, None);
+        }
+        Ok(())
+    }
+
+    /// Takes the next step of a replacement whose requests are all answered.
+    fn advance(&mut self, key: usize, mut replacement: Replacement) {
+        let call = &self.writes.calls[key];
+        if call.is_refused() {
+            return self.undo(key, replacement);
+        }
+        if replacement.steps.is_empty() {
+            return self.withdraw_others(key, |name| replacement.previous.contains_key(name));
+        }
+        // After a timeout, each further step would wait as long.
+        let count = if call.outcome.is_ok() { 1 } else { replacement.steps.len() };
+        self.publish_parts(key, replacement.steps.drain(..count).flatten());
+        self.writes.calls[key].replacement = Some(replacement);
+    }
+
+    /// Removes or restores the instances that a refused call has stored.
+    fn undo(&mut self, key: usize, replacement: Replacement) {
+        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
+        for (name, previous) in replacement.previous {
+            let stored = self.connections.get(id).and_then(|it| it.grants.text(&grant, &name));
+            if stored == previous.as_deref() {
+                continue;
+            }
+            if let Some(text) = previous {
+                self.publish_parts(key, [(name, text)]);
+            } else if let Some(request) = self.remove(id, &grant, &name, Cause::Refused) {
+                self.add_part(id, key, Ok(request), None);
+            }
+        }
+    }
+
+    fn publish_parts(&mut self, key: usize, texts: impl IntoIterator<Item = (RegisterId, String)>) {
+        for (name, text) in texts {
+            let WriteCall { id, timestamp, ref grant, .. } = self.writes.calls[key];
+            let grant = grant.clone();
+            let request = self.publish_at(id, &grant, &name, &text, Some(timestamp));
+            self.add_part(id, key, request, Some(Publication { grant, name, text }));
+        }
+    }
+
+    /// Withdraws the instances that a call does not keep. Those of a closed connection end with it.
+    fn withdraw_others(&mut self, key: usize, keep: impl Fn(&RegisterId) -> bool) {
+        let call = &self.writes.calls[key];
+        let (id, has_timed_out) = (call.id, call.outcome.is_err());
+        let others =
+            self.connections.open_mut(id).map(|it| it.grants.remove_others(&call.grant, keep));
+        for (held, has_moved) in others.into_iter().flatten() {
+            let cause = if has_moved { Cause::Replaced } else { Cause::Deregistered };
+            let request = self.withdraw(id, held, cause);
+            if !has_timed_out {
+                self.add_part(id, key, request, None);
+            }
+        }
     }
 
     fn add_part(
@@ -129,9 +258,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         publication: Option<Publication>,
         outcome: Outcome,
     ) {
-        let (Err(RefusalReason::Superseded { .. }), Some(Publication { grant, name, text })) =
-            (&outcome, publication)
-        else {
+        let is_stored = outcome.as_ref().err().is_none_or(RefusalReason::is_stored);
+        let Some(Publication { grant, name, text }) = publication.filter(|_| is_stored) else {
+            return self.end_part(call, outcome);
+        };
+        let lost = matches!(outcome, Err(RefusalReason::Superseded { .. })).then(|| text.clone());
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.grants.set_text(number, &grant, &name, text);
+        }
+        let Some(text) = lost else {
             return self.end_part(call, outcome);
         };
         // A removal stamped by a clock that runs ahead won, and a new request is stamped later. But
@@ -148,6 +283,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             let request = self.publish(id, &grant, &name, &text);
             self.add_part(id, call, request, None);
         } else if let Some(&Pending::Write(later, _)) = latest.and_then(|it| self.pending.get(&it))
+            && later != call
         {
             // Nothing is stored yet, so this part ends with the overlapping call.
             return self.writes.calls[later].replaced.push(call);
@@ -155,25 +291,59 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.end_part(call, Ok(()));
     }
 
-    /// Answers the call if this was its last part, and then the calls that it has replaced.
+    /// Continues or answers the call if this was its last part, and then the calls that wait for it.
     fn end_part(&mut self, key: usize, outcome: Outcome) {
-        let (mut next, mut waiting) = (Some((key, outcome)), Vec::new());
-        while let Some((key, outcome)) = next {
+        let (mut next, mut ended) = (Some((key, outcome)), Vec::new());
+        while let Some((key, outcome)) = next.take().or_else(|| ended.pop()) {
             let call = &mut self.writes.calls[key];
-            call.unanswered -= 1;
-            if call.outcome.is_ok() {
+            if outcome.is_err() && !call.is_refused() {
                 call.outcome = outcome;
             }
-            if call.unanswered == 0 {
-                let WriteCall { call, batched, outcome, replaced, .. } =
-                    self.writes.calls.remove(key);
-                self.writes.batched -= batched;
-                waiting.extend(replaced.into_iter().map(|it| (it, outcome.clone())));
-                self.respond(call, outcome.map(|()| Reply::Done).map_err(Refusal::from));
+            if call.unanswered > 1 {
+                call.unanswered -= 1;
+            } else if let Some(replacement) = call.replacement.take() {
+                self.advance(key, replacement);
+                next = Some((key, Ok(())));
+            } else {
+                self.finish_write(key, &mut ended);
             }
-            next = waiting.pop();
         }
     }
+
+    /// Answers a call, and starts those that may follow it. Adds the parts that this ends to `ended`.
+    fn finish_write(&mut self, key: usize, ended: &mut Vec<(usize, Outcome)>) {
+        let WriteCall { call, id, grant, batched, outcome, replaced, .. } =
+            self.writes.calls.remove(key);
+        self.writes.batched -= batched;
+        ended.extend(replaced.into_iter().map(|it| (it, outcome.clone())));
+        let has_timed_out = outcome == Err(RefusalReason::Unconfirmed);
+        self.respond(call, outcome.map(|()| Reply::Done).map_err(Refusal::from));
+        let queue_key = (id, grant.service().clone());
+        let mut queue = self.writes.queues.remove(&queue_key).expect("a running call has a queue");
+        queue.running -= 1;
+        while let Some((key, write)) = queue.waiting.pop_front() {
+            let held = self.connections.get(id).map(|it| &it.grants);
+            let is_replacement = write.is_replacement(held, &self.writes.calls[key].grant);
+            if has_timed_out && !queue.waiting.is_empty() {
+                // A client retries faster than its calls time out, and its last call overrides the others.
+                let skipped = self.writes.calls.remove(key);
+                self.writes.batched -= skipped.batched;
+                self.respond(skipped.call, Err(RefusalReason::Unconfirmed.into()));
+            } else if queue.try_enter(is_replacement) {
+                ended.push((key, self.start_write(key, write, is_replacement)));
+            } else {
+                queue.waiting.push_front((key, write));
+                break;
+            }
+        }
+        if queue.running > 0 {
+            self.writes.queues.insert(queue_key, queue);
+        }
+    }
+}
+
+fn too_many_batches() -> Refusal {
+    Refusal::new(RefusalKind::Busy, "too many batch registrations are in progress; retry")
 }
 
 /// The published text of each distinct instance, by its registration id.

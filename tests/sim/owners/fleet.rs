@@ -16,6 +16,7 @@ mod lists;
 mod persistent;
 mod provider;
 mod python;
+mod refusals;
 mod releases;
 mod settings;
 mod skewed_move;
@@ -47,6 +48,7 @@ use settings::SettingsWriter;
 pub(crate) use drills::run_drills;
 pub(crate) use full_budget::run_full_budget;
 pub(super) use gateway::{GatewayInput, GatewaySockets, SimGateway};
+pub(crate) use refusals::run_refusals;
 pub(super) use releases::config_key;
 pub(crate) use skewed_move::run_skewed_move;
 

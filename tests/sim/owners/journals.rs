@@ -128,7 +128,7 @@ impl SimWorld {
             Journal::new(options, log, floor)
         };
         let mut data = Data::new(self.hash_seed, floor, journal)
-            .with_limits(usize::MAX, Arc::clone(memory))
+            .with_limits(self.list_bytes_max, Arc::clone(memory))
             .with_protection(limits::LIST_PROTECTION_PERIOD);
         // As with and without a Nacos port.
         let number = if is_churning { core.index() } else { node };

@@ -105,6 +105,8 @@ pub(super) struct SimWorld {
     pub(super) skews_ms: Vec<u64>,
     /// The skews of a world that does not draw them.
     pub(super) fixed_skews_ms: Option<Vec<u64>>,
+    /// The size limit of a list at its owner.
+    pub(super) list_bytes_max: usize,
     pub(super) omitted: Option<OmittedRule>,
     pub(super) planted: Option<PlantedBug>,
     pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,
@@ -179,6 +181,7 @@ impl SimWorld {
 
             skews_ms: vec![0; nodes],
             fixed_skews_ms: None,
+            list_bytes_max: usize::MAX,
             omitted: None,
             planted: None,
             interests_sent: BTreeMap::new(),

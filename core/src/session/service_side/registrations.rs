@@ -7,6 +7,7 @@
 //!
 //! A client gets a success only when the owner has its change, or a degraded list shows it.
 
+mod answers;
 mod checks;
 mod ending;
 mod graces;
@@ -24,7 +25,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
+use crate::cluster::exchange::{Removal, ToData, Token};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -37,7 +38,6 @@ use crate::support::tables::Seed;
 
 use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
-use crate::session::refusal::RefusalReason;
 use checks::RejoinCheck;
 use ending::ClaimEnding;
 use graces::Graces;
@@ -46,7 +46,7 @@ pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
 use sent_away::SentAway;
 use service::ServiceRegistrations;
-use unconfirmed::{ChangeKind, UnconfirmedChange, UnconfirmedChanges};
+use unconfirmed::{ChangeKind, UnconfirmedChanges};
 
 /// The registrations of the services whose home is this core.
 #[derive(Debug)]
@@ -179,26 +179,8 @@ impl SessionRegistrations {
                 return None;
             }
         };
-        let ClaimOutcome { is_active, count_change, previous } = outcome;
+        let ClaimOutcome { is_active, count_change, is_contested, previous } = outcome;
         pending.count_change = count_change;
-        if !is_active {
-            stats.registrations_stale += 1;
-            let active = self.ledger.find(data_info_id, &publisher.register_id);
-            // If the active claim is unconfirmed, this request waits for it.
-            match active.and_then(|it| self.changes.find(it.last_token)) {
-                Some(change) if change.pending.is_none() => change.pending = Some(pending),
-                Some(_) => {
-                    // This change is never sent, like one that a later change has overtaken.
-                    let (id, change) = (publisher.register_id.clone(), ChangeKind::Put(None));
-                    self.changes.insert(token, data_info_id, id, change, Some(pending));
-                }
-                None => actions.push(pending.accepted()),
-            }
-            return None;
-        }
-        if let Some(sent_away) = &self.sent_away {
-            sent_away.on_registered(&mut self.ledger, data_info_id, &publisher.register_id);
-        }
         let mut predecessor = None;
         let previous = previous.map(|(previous, sent)| {
             if let Some(before) = self.changes.find(sent) {
@@ -215,10 +197,23 @@ impl SessionRegistrations {
             ChangeKind::Put(previous),
             Some(pending),
         );
-        if predecessor.is_some()
+        if (predecessor.is_some() || is_contested)
             && let Some(change) = self.changes.find(token)
         {
-            change.predecessor = predecessor;
+            (change.predecessor, change.needs_repair) = (predecessor, is_contested);
+        }
+        if !is_active {
+            stats.registrations_stale += 1;
+            // The change is sent only if its claim becomes active. It waits for an unconfirmed active claim.
+            let active = self.ledger.find(data_info_id, &publisher.register_id);
+            if active.is_none_or(|it| !self.changes.contains(it.last_token)) {
+                let pending = self.changes.take(token).and_then(|it| it.pending);
+                actions.extend(pending.map(PendingResponse::accepted));
+            }
+            return None;
+        }
+        if let Some(sent_away) = &self.sent_away {
+            sent_away.on_registered(&mut self.ledger, data_info_id, &publisher.register_id);
         }
         Some(token)
     }
@@ -260,36 +255,6 @@ impl SessionRegistrations {
         self.send_removal(data_info_id, register_id, removal, Some(pending), actions);
     }
 
-    /// Handles the owner's confirmation or rejection of a change.
-    pub(super) fn on_done(
-        &mut self,
-        token: Token,
-        refused: Option<Denial>,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        self.has_confirmed = true;
-        // A rejected predecessor passes its rollback target to this change, so that must still exist.
-        if refused.is_some()
-            && let Some(last) = self.changes.find(token).and_then(|it| it.predecessor.take())
-        {
-            self.on_merged(last, refused, actions);
-        }
-        if matches!(refused, Some(Denial::NoRoom(_))) && self.ask_again(token, actions) {
-            return;
-        }
-        let Some(change) = self.changes.take(token) else {
-            return;
-        };
-        if let Some(last) = change.predecessor.filter(|&it| self.changes.contains(it)) {
-            self.on_merged(last, refused, actions);
-        }
-        match refused {
-            None => actions.extend(change.pending.map(PendingResponse::accepted)),
-            Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
-            Some(Denial::NoRoom(bound)) => self.on_limit_reached(token, change, bound, actions),
-        }
-    }
-
     /// Answers the client of a change after a degraded list was built, unless the list omits its
     /// registration. The change stays unconfirmed.
     pub(super) fn answer_unless(
@@ -301,94 +266,6 @@ impl SessionRegistrations {
         let change = self.changes.find(token);
         if let Some(change) = change.filter(|it| !omitted.contains(&it.register_id)) {
             actions.extend(change.pending.take().map(PendingResponse::accepted));
-        }
-    }
-
-    /// The owner hit a limit. The change is rolled back, and the client may retry.
-    fn on_limit_reached(
-        &mut self,
-        token: Token,
-        change: UnconfirmedChange,
-        bound: OwnerLimit,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
-            match change.next.and_then(|next| self.changes.find(next)) {
-                Some(next) => next.inherit(previous, pending.count_change),
-                None => {
-                    if self.ledger.roll_back(&data_info_id, &register_id, token, previous) {
-                        self.resend_confirmed(&data_info_id, &register_id, actions);
-                    }
-                }
-            }
-            actions.push(pending.refused(data_info_id, bound.into()));
-            return;
-        }
-        // The client was already answered and will not retry. So the change is resent as after a
-        // timeout, until the owner has room.
-        let retry_token = self.changes.next_token();
-        if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
-            let change = ChangeKind::Put(None);
-            self.changes.insert(retry_token, &data_info_id, register_id, change, None);
-            if let Some(retry) = self.changes.find(retry_token) {
-                retry.is_retry = true;
-            }
-        }
-    }
-
-    /// The owner rejected the registration because of a tombstone.
-    fn on_superseded(
-        &mut self,
-        token: Token,
-        change: UnconfirmedChange,
-        removed: Precedence,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        let is_active = self.ledger.record_refused(&data_info_id, &register_id, token);
-        match change.pending {
-            Some(pending) => {
-                let refusal = RefusalReason::Superseded { by: removed };
-                actions.push(pending.refused(data_info_id, refusal));
-            }
-            None if is_active
-                && (change.is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
-            {
-                self.unlisted_leases += u64::from(change.is_check);
-                self.resend_above(data_info_id, register_id, removed, actions);
-            }
-            None => {}
-        }
-    }
-
-    /// Whether the client of the active claim may have deregistered at another node. A gRPC client was sent
-    /// away for that. The renewals of a lease lead to a check if its client is still there.
-    fn may_have_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
-        self.find(service, id).is_some_and(|claim| {
-            let connection = claim.holder.connect_id;
-            is_lease(claim) || connection.is_grpc() && self.graces.contains(connection)
-        })
-    }
-
-    /// Resends the active claim with a precedence above the tombstone. The client was already
-    /// answered, so it will not retry.
-    fn resend_above(
-        &mut self,
-        data_info_id: DataInfoId,
-        register_id: RegisterId,
-        removed: Precedence,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let token = self.changes.next_token();
-        let raised = self.ledger.raise_above(&data_info_id, &register_id, removed, token);
-        if let Some(publisher) = raised {
-            self.changes.insert(token, &data_info_id, register_id, ChangeKind::Put(None), None);
-            actions.push(RegistrationAction::ToOwner(ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            }));
         }
     }
 
@@ -551,6 +428,7 @@ impl SessionRegistrations {
     ) -> Option<Token> {
         let WithdrawnClaim { holder, precedence, successor } =
             self.ledger.withdraw(connect_id, &data_info_id, &register_id)?;
+        let (successor, promoted) = successor.unzip();
         actions.extend(ending.explain(&data_info_id, &register_id));
         let removal = Removal {
             holder,
@@ -561,6 +439,9 @@ impl SessionRegistrations {
         let token = self.changes.next_token();
         self.send_removal(data_info_id, register_id, removal, None, actions);
         self.changes.find(token)?.ending = Some(ending);
+        if let Some(promoted) = promoted {
+            self.ask_again(promoted, actions);
+        }
         Some(token)
     }
 

@@ -24,8 +24,8 @@ impl Node {
 #[test]
 fn the_first_change_is_pushed_at_once_and_the_next_ones_together() {
     let (mut node, id) = Node::with_subscriber();
-    node.deploy(id, "first");
-    assert_eq!(node.run(30), ["push [first]", "set Done"]);
+    node.deploy(id, "x");
+    assert_eq!(node.run(30), ["push [x]", "set Done"]);
     let encoded = node.engine.session().refresh_stats().bodies_encoded;
 
     for host in 0..10 {

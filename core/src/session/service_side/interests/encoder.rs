@@ -53,7 +53,7 @@ impl<'a> ListEncoder<'a> {
 
     /// Encodes the uncompressed body of a projection.
     ///
-    /// A JSON or Nacos list above the limit is not built, and its body has no bytes at all. Owners
+    /// A JSON or Nacos list above the limit is not served, and its body has no bytes at all. Owners
     /// refuse such a list, but may have stored it under a higher limit.
     pub(super) fn encode(
         &self,
@@ -104,16 +104,12 @@ impl<'a> ListEncoder<'a> {
                         });
                     return Ok(received_data::encode_body(zones));
                 }
-                if !self.fits(&forms, encoding, slice)? {
+                if !self.may_fit(&forms, encoding, slice)? {
                     return Ok(Vec::new());
                 }
-                self.encode_json(
-                    &forms,
-                    view.version,
-                    projection,
-                    slice,
-                    &mut stats.instances_encoded,
-                )
+                let encoded = &mut stats.instances_encoded;
+                let body = self.encode_json(&forms, view.version, projection, slice, encoded)?;
+                Ok(if body.len() <= self.bytes_max { body } else { Vec::new() })
             },
         )
     }
@@ -165,7 +161,7 @@ impl<'a> ListEncoder<'a> {
             // multiply it beyond the limit, the states and weights still apply.
             if let Some(forms) =
                 edited_forms(entries.clone(), overrides, true, self.bytes_max, slice)?
-                && self.fits(&forms, encoding, slice)?
+                && self.may_fit(&forms, encoding, slice)?
             {
                 return Ok(forms);
             }
@@ -177,9 +173,16 @@ impl<'a> ListEncoder<'a> {
         Ok(entries.map(|it| &*it.published).collect())
     }
 
-    fn fits(&self, forms: &[&Form], encoding: Encoding, slice: &Slice) -> Result<bool, Unfinished> {
+    fn may_fit(
+        &self,
+        forms: &[&Form],
+        encoding: Encoding,
+        slice: &Slice,
+    ) -> Result<bool, Unfinished> {
+        // Sizes are upper bounds, so a list with both sides of a replacement may still fit when it is built.
+        let bytes_max = self.bytes_max.saturating_add(self.bytes_max / 8);
         let scale = ListScale::new(self.service);
-        let room = scale.room(self.bytes_max);
+        let room = scale.room(bytes_max);
         if forms.iter().map(|it| scale.estimate(&it.publisher)).sum::<usize>() <= room {
             return Ok(true);
         }

@@ -84,16 +84,24 @@ impl SessionRegistrations {
     }
 
     /// Sends the active claim again, unless it was refused or is on its way.
-    pub(super) fn resend_confirmed(
+    fn resend_confirmed(
         &mut self,
         service: &DataInfoId,
         id: &RegisterId,
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
-        let claims = self
-            .ledger
-            .find(service, id)
-            .filter(|it| !it.is_refused() && !self.changes.contains(it.last_token))?;
+        self.ledger.find(service, id).filter(|it| !self.changes.contains(it.last_token))?;
+        self.resend_active(service, id, actions)
+    }
+
+    /// Sends the active claim again, unless it was refused.
+    pub(super) fn resend_active(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> Option<Token> {
+        let claims = self.ledger.find(service, id).filter(|it| !it.is_refused())?;
         let (publisher, token) = (Arc::clone(&claims.publisher), self.changes.next_token());
         self.ledger.record_sent(service, id, token);
         self.changes.insert(token, service, id.clone(), ChangeKind::Put(None), None);

@@ -19,12 +19,12 @@ impl ClaimEnding {
     /// The connection was idle for too long.
     pub(super) const SILENT: Self = Self { cause: Cause::HeartbeatTimeout, may_return: true };
 
-    /// The tombstone that the removal of a claim leaves. A node that hands a registration over, or
+    /// The tombstone that the removal of a claim leaves. A node that hands a registration over, undoes it, or
     /// misses its renewals, does not know that the provider is gone. Its tombstone must not hide
     /// the older claim that another node resyncs later.
     pub(super) fn tombstone(self, claim: Precedence) -> Precedence {
         match self.cause {
-            Cause::Moved | Cause::HeartbeatTimeout if !self.may_return => {
+            Cause::Moved | Cause::Refused | Cause::HeartbeatTimeout if !self.may_return => {
                 Precedence { version: claim.version, ..Precedence::LOWEST }
             }
             _ => claim,

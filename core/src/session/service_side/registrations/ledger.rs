@@ -17,6 +17,7 @@ use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::model::replacement::ReplacedRoom;
 use crate::protocol::instance_text::bytes_without_health;
 use crate::session::core_message::CountChange;
 use crate::session::refusal::RefusalReason;
@@ -25,7 +26,7 @@ use crate::support::budget::BudgetShare;
 use crate::support::sets::SmallSet;
 use crate::support::tables::{Seed, SeededMap};
 
-use super::service::{RegistrationClaims, ServiceRegistrations};
+use super::service::{CONFIRMED, RegistrationClaims, ServiceRegistrations};
 
 /// The number of registrations that are prefetched together.
 pub(in crate::session) const PREFETCH_BATCH: usize = 16;
@@ -66,7 +67,9 @@ pub(super) struct ClaimOutcome {
     pub(super) is_active: bool,
     /// Whether the connection has one more publisher.
     pub(super) count_change: CountChange,
-    /// The connection's previous active claim, and the token that it was sent with.
+    /// Whether another connection had the active claim.
+    pub(super) is_contested: bool,
+    /// The connection's previous claim, and the token that it was sent with.
     pub(super) previous: Option<(Arc<Publisher>, Token)>,
 }
 
@@ -75,8 +78,26 @@ pub(super) struct ClaimOutcome {
 pub(super) struct WithdrawnClaim {
     pub(super) holder: Holder,
     pub(super) precedence: Precedence,
-    /// The claim that takes over.
-    pub(super) successor: Option<Arc<Publisher>>,
+    /// The claim that takes over, and the token of its latest change.
+    pub(super) successor: Option<(Arc<Publisher>, Token)>,
+}
+
+/// What has become of an id whose active claim was rolled back.
+#[derive(Debug)]
+pub(super) enum Rollback {
+    /// The connection's previous claim is active again.
+    Restored,
+    /// The claim of another connection is active. Its latest change has this token.
+    Promoted(Token),
+    /// No claim is left. This was the refused one.
+    Dropped(Arc<Publisher>),
+}
+
+/// The room that a claim may take over from its connection's other claims.
+#[derive(Clone, Copy, Debug, Default)]
+struct Allowance {
+    claims: usize,
+    bytes: usize,
 }
 
 /// The claims on the services whose home is this core.
@@ -221,6 +242,24 @@ impl ClaimLedger {
         publisher: &Arc<Publisher>,
         token: Token,
     ) -> Result<ClaimOutcome, RefusalReason> {
+        self.try_claim(data_info_id, publisher, token, Allowance::default()).or_else(|refusal| {
+            let service = self.services.get(data_info_id).ok_or(refusal)?;
+            let unused = |size: fn(&Publisher) -> usize| {
+                ReplacedRoom::measure(publisher, service.claims(), size).unused()
+            };
+            let allowance = Allowance { claims: unused(|_| 1), bytes: unused(Publisher::weight) };
+            self.try_claim(data_info_id, publisher, token, allowance)
+        })
+    }
+
+    #[inline]
+    fn try_claim(
+        &mut self,
+        data_info_id: &mut DataInfoId,
+        publisher: &Arc<Publisher>,
+        token: Token,
+        allowance: Allowance,
+    ) -> Result<ClaimOutcome, RefusalReason> {
         let connect_id = publisher.holder.connect_id;
         let service = self.services.get_mut(data_info_id);
         if let Some(service) = &service
@@ -231,8 +270,8 @@ impl ClaimLedger {
         let Some(registration) =
             service.and_then(|service| service.find_mut(&self.hasher, &publisher.register_id))
         else {
-            check_count(&self.by_connection, connect_id)?;
-            self.add(data_info_id, publisher, token)?;
+            check_count(&self.by_connection, connect_id, allowance)?;
+            self.add(data_info_id, publisher, token, allowance)?;
             let count_change = self.index_claim(connect_id, data_info_id, &publisher.register_id);
             return Ok(ClaimOutcome::active(count_change, None));
         };
@@ -240,7 +279,7 @@ impl ClaimLedger {
         let same_holder = registration.publisher.holder == publisher.holder;
         if same_holder {
             let active_bytes = registration.publisher.weight();
-            check_update(&mut self.share, &registration.publisher, publisher)?;
+            check_update(&mut self.share, &registration.publisher, publisher, allowance)?;
             self.share.replace(active_bytes, bytes);
             let previous_token = std::mem::replace(&mut registration.last_token, token);
             let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
@@ -250,28 +289,28 @@ impl ClaimLedger {
             ));
         }
         if !registration.is_claimed_by(connect_id) {
-            check_count(&self.by_connection, connect_id)?;
+            check_count(&self.by_connection, connect_id, allowance)?;
             registration.check_claims()?;
         }
         match registration.claims().find(|it| it.holder.connect_id == connect_id) {
-            Some(own) => check_update(&mut self.share, own, publisher)?,
-            None => check_room(&mut self.share, 0, bytes)?,
+            Some(own) => check_update(&mut self.share, own, publisher, allowance)?,
+            None => check_room(&mut self.share, allowance.bytes, bytes)?,
         }
         let before = registration.memory_bytes();
         let active = registration.is_refused()
             || registration.publisher.precedence.session_key()
                 <= publisher.precedence.session_key();
+        let previous = registration.take_displaced(connect_id);
         if active {
-            registration.last_token = token;
-            let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
-            registration.forget_displaced(connect_id);
-            registration.displace(previous);
+            let other_token = std::mem::replace(&mut registration.last_token, token);
+            let other = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
+            registration.displace(other, other_token);
         } else {
-            registration.displace(Arc::clone(publisher));
+            registration.displace(Arc::clone(publisher), token);
         }
         self.share.replace(before, registration.memory_bytes());
         let count_change = self.index_claim(connect_id, data_info_id, &publisher.register_id);
-        Ok(ClaimOutcome { is_active: active, count_change, previous: None })
+        Ok(ClaimOutcome { is_active: active, count_change, is_contested: true, previous })
     }
 
     /// Removes a connection's claim on an id. Returns `None` unless it was the active claim.
@@ -284,14 +323,14 @@ impl ClaimLedger {
         let registration =
             self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
         let before = registration.memory_bytes();
-        registration.forget_displaced(connect_id);
+        registration.take_displaced(connect_id);
         if registration.publisher.holder.connect_id != connect_id {
             self.share.replace(before, registration.memory_bytes());
             return None;
         }
         let Publisher { holder, precedence, .. } = *registration.publisher;
         let successor = registration.take_newest_displaced();
-        if let Some(successor) = &successor {
+        if let Some((successor, _)) = &successor {
             registration.publisher = Arc::clone(successor);
         }
         self.share.replace(before, registration.memory_bytes());
@@ -329,38 +368,40 @@ impl ClaimLedger {
         true
     }
 
-    /// Rolls back the claim sent with `token`, for which the owner had no room. The connection's
-    /// previous claim becomes active again, or else the highest claim of another connection. Returns
-    /// true if another connection's claim becomes active, which the owner may never have stored.
+    /// Replaces the claim sent with `token`, for which the owner had no room, by its connection's
+    /// previous one. Returns `None` unless it was the active claim.
     pub(super) fn roll_back(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
         previous: Option<Arc<Publisher>>,
-    ) -> bool {
-        let service = self.services.get_mut(data_info_id);
-        let registration = service.and_then(|service| service.find_mut(&self.hasher, register_id));
-        let Some(registration) = registration.filter(|it| it.last_token == token) else {
-            return false;
-        };
-        let connect_id = registration.publisher.holder.connect_id;
-        let before = registration.memory_bytes();
-        let had_claim = previous.is_some();
-        let active = previous.or_else(|| registration.take_newest_displaced());
-        let has_successor = active.is_some();
-        if let Some(publisher) = active {
-            registration.publisher = publisher;
-            registration.confirm();
-            self.share.replace(before, registration.memory_bytes());
+    ) -> Option<Rollback> {
+        let registration =
+            self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
+        let refused = Arc::clone(registration.claim_with(token)?);
+        let (holder, before) = (refused.holder, registration.memory_bytes());
+        let was_active = registration.take_displaced(holder.connect_id).is_none();
+        if let Some(mut previous) = previous {
+            Publisher::set_incarnation(&mut previous, holder.incarnation);
+            registration.displace(previous, CONFIRMED);
+        } else {
+            let key = (register_id.clone(), data_info_id.clone());
+            remove_from_index(&mut self.by_connection, holder.connect_id, &key);
         }
-        if !had_claim {
-            self.unindex_claim(connect_id, data_info_id, register_id);
-        }
-        if !has_successor {
+        let rollback = was_active.then(|| {
+            let Some((active, token)) = registration.take_newest_displaced() else {
+                return Rollback::Dropped(refused);
+            };
+            let is_own = active.holder == holder;
+            (registration.publisher, registration.last_token) = (active, token);
+            if is_own { Rollback::Restored } else { Rollback::Promoted(token) }
+        });
+        self.share.replace(before, registration.memory_bytes());
+        if let Some(Rollback::Dropped(_)) = rollback {
             self.drop_registration(data_info_id, register_id);
         }
-        has_successor && !had_claim
+        rollback
     }
 
     /// Gives the claim sent with `token` a new token for resending. Returns false if another claim
@@ -459,12 +500,13 @@ impl ClaimLedger {
         data_info_id: &DataInfoId,
         publisher: &Arc<Publisher>,
         token: Token,
+        allowance: Allowance,
     ) -> Result<(), RefusalReason> {
         let services = self.services.len();
         let bytes = publisher.weight();
         let service = match self.services.entry(data_info_id.clone()) {
             Entry::Occupied(service) => {
-                check_room(&mut self.share, 0, bytes)?;
+                check_room(&mut self.share, allowance.bytes, bytes)?;
                 service.into_mut()
             }
             Entry::Vacant(_) if services >= limits::SERVICES_PER_CORE_MAX => {
@@ -532,10 +574,11 @@ fn remove_from_index(
 fn check_count(
     claims: &SeededMap<ConnectId, ClaimSet>,
     connect_id: ConnectId,
+    allowance: Allowance,
 ) -> Result<(), RefusalReason> {
     let claims = claims.get(&connect_id);
     let count = claims.map_or(0, ClaimSet::len);
-    if count < limits::REGISTRATIONS_PER_CONNECTION_MAX {
+    if count < limits::REGISTRATIONS_PER_CONNECTION_MAX || allowance.claims > 0 {
         Ok(())
     } else {
         Err(RefusalReason::TooManyRegistrations)
@@ -558,7 +601,11 @@ fn check_update(
     share: &mut BudgetShare,
     old: &Publisher,
     new: &Publisher,
+    allowance: Allowance,
 ) -> Result<(), RefusalReason> {
+    if allowance.bytes > old.weight() {
+        return check_room(share, allowance.bytes, new.weight());
+    }
     if !share.is_overdrawn() && check_room(share, old.weight(), new.weight()).is_ok() {
         return Ok(());
     }
@@ -571,6 +618,6 @@ fn service_bytes(data_info_id: &DataInfoId) -> usize {
 
 impl ClaimOutcome {
     fn active(count_change: CountChange, previous: Option<(Arc<Publisher>, Token)>) -> Self {
-        Self { is_active: true, count_change, previous }
+        Self { is_active: true, count_change, is_contested: false, previous }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Denial, ToData, Token};
+use crate::cluster::exchange::{ToData, Token};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
@@ -78,50 +78,6 @@ impl SessionRegistrations {
         self.changes.retry_at(now + limits::RESEND_AFTER, token);
     }
 
-    /// Sends a repeated registration under a new token instead of rolling it back, and returns
-    /// whether it did. The owner had no room for one copy, but may have listed a later one.
-    #[cold]
-    pub(super) fn ask_again(
-        &mut self,
-        token: Token,
-        actions: &mut Vec<RegistrationAction>,
-    ) -> bool {
-        let is_in_doubt = self.changes.find(token).is_some_and(|it| {
-            it.is_repeated && it.pending.is_some() && matches!(it.change, ChangeKind::Put(_))
-        });
-        let is_active = is_in_doubt && self.rebuild_message(token).is_some();
-        let Some(change) = is_active.then(|| self.changes.take(token)).flatten() else {
-            return false;
-        };
-        let (id, retry) = (&change.data_info_id, self.changes.next_token());
-        self.ledger.record_sent(id, &change.register_id, retry);
-        self.changes.insert(retry, id, change.register_id, change.change, change.pending);
-        actions.extend(self.rebuild_message(retry).map(RegistrationAction::ToOwner));
-        true
-    }
-
-    /// Gives a registration and its unconfirmed predecessors the result of the change that replaced
-    /// it. An owner answers in order, so the send queue has merged them into that change.
-    #[cold]
-    pub(super) fn on_merged(
-        &mut self,
-        last: Token,
-        refused: Option<Denial>,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let (mut merged, mut next) = (Vec::new(), Some(last));
-        while let Some(token) = next
-            && let Some(change) = self.changes.find(token)
-            && matches!(change.change, ChangeKind::Put(_))
-        {
-            next = change.predecessor.take();
-            merged.push(token);
-        }
-        for token in merged.into_iter().rev() {
-            self.on_done(token, refused, actions);
-        }
-    }
-
     /// Answers the client of an overdue change if the owner has confirmed a later registration of
     /// the id, or if it has waited too long. The change stays in either case.
     fn answer_overdue(
@@ -159,7 +115,7 @@ impl SessionRegistrations {
 
     /// Rebuilds the message of an unconfirmed change from the current state. Returns `None` if the
     /// registration was removed or resent meanwhile, which is a pending change of its own.
-    fn rebuild_message(&mut self, token: Token) -> Option<ToData> {
+    pub(super) fn rebuild_message(&mut self, token: Token) -> Option<ToData> {
         let unconfirmed = self.changes.find(token)?;
         let data_info_id = unconfirmed.data_info_id.clone();
         let register_id = unconfirmed.register_id.clone();

@@ -21,9 +21,16 @@ pub(super) struct RegistrationClaims {
     pub(super) publisher: Arc<Publisher>,
     /// Older claims of other open connections. The highest takes over if the active claim's
     /// connection closes.
-    displaced: ThinVec<Arc<Publisher>>,
+    displaced: ThinVec<DisplacedClaim>,
     /// The token of the latest change sent to the owner. Earlier changes need no resend.
     pub(super) last_token: Token,
+}
+
+/// A claim that is not active, and the token of its latest change.
+#[derive(Debug)]
+struct DisplacedClaim {
+    publisher: Arc<Publisher>,
+    token: Token,
 }
 
 /// Marks a claim that the owner rejected. No change has this token.
@@ -31,7 +38,7 @@ const REFUSED: Token = Token(u64::MAX);
 
 /// Marks a claim that the owner confirmed, possibly to an earlier incarnation of this session. No
 /// change has this token.
-const CONFIRMED: Token = Token(0);
+pub(super) const CONFIRMED: Token = Token(0);
 
 /// The registrations of one service, unordered. The ledger passes in one hasher for all services.
 #[derive(Debug)]
@@ -98,7 +105,7 @@ impl ServiceRegistrations {
                 registration.confirm();
             }
             rejoin(&mut registration.publisher);
-            registration.displaced.iter_mut().for_each(&rejoin);
+            registration.displaced.iter_mut().for_each(|it| rejoin(&mut it.publisher));
         }
     }
 
@@ -147,6 +154,11 @@ impl ServiceRegistrations {
         listable.map(|registration| &registration.publisher)
     }
 
+    /// All claims, active or not.
+    pub(super) fn claims(&self) -> impl Iterator<Item = &Publisher> {
+        self.registrations.iter().flat_map(RegistrationClaims::claims).map(Arc::as_ref)
+    }
+
     pub(super) fn publishers(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.registrations.iter().map(|registration| &registration.publisher)
     }
@@ -184,21 +196,37 @@ impl RegistrationClaims {
 
     /// All claims, the active one last.
     pub(super) fn claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        self.displaced.iter().chain([&self.publisher])
+        self.displaced.iter().map(|it| &it.publisher).chain([&self.publisher])
     }
 
     pub(super) fn is_claimed_by(&self, connect_id: ConnectId) -> bool {
         self.claims().any(|publisher| publisher.holder.connect_id == connect_id)
     }
 
-    pub(super) fn forget_displaced(&mut self, connect_id: ConnectId) {
-        self.retain_displaced(|other| other.holder.connect_id != connect_id);
+    /// Removes a connection's inactive claim, and returns it with its token.
+    pub(super) fn take_displaced(
+        &mut self,
+        connect_id: ConnectId,
+    ) -> Option<(Arc<Publisher>, Token)> {
+        let index =
+            self.displaced.iter().position(|it| it.publisher.holder.connect_id == connect_id)?;
+        let DisplacedClaim { publisher, token } = self.displaced.remove(index);
+        if self.displaced.is_empty() {
+            // An emptied vector keeps its allocation.
+            self.displaced = ThinVec::new();
+        }
+        Some((publisher, token))
     }
 
-    /// Stores an inactive claim, replacing any earlier one of its connection.
-    pub(super) fn displace(&mut self, publisher: Arc<Publisher>) {
-        self.displaced.retain(|other| other.holder != publisher.holder);
-        self.displaced.push(publisher);
+    /// Stores an inactive claim of a connection that has no other.
+    pub(super) fn displace(&mut self, publisher: Arc<Publisher>, token: Token) {
+        self.displaced.push(DisplacedClaim { publisher, token });
+    }
+
+    /// The claim whose latest change has this token.
+    pub(super) fn claim_with(&self, token: Token) -> Option<&Arc<Publisher>> {
+        let displaced = self.displaced.iter().find(|it| it.token == token).map(|it| &it.publisher);
+        displaced.or((self.last_token == token).then_some(&self.publisher))
     }
 
     /// Checks that one more connection may claim this id.
@@ -215,19 +243,9 @@ impl RegistrationClaims {
         self.claims().map(|publisher| publisher.weight()).sum()
     }
 
-    pub(super) fn take_newest_displaced(&mut self) -> Option<Arc<Publisher>> {
-        let displaced = self.displaced.iter();
-        let newest = displaced.max_by_key(|other| other.precedence.session_key())?;
-        let newest = Arc::clone(newest);
-        self.retain_displaced(|other| !Arc::ptr_eq(other, &newest));
-        Some(newest)
-    }
-
-    fn retain_displaced(&mut self, keep: impl Fn(&Arc<Publisher>) -> bool) {
-        self.displaced.retain(keep);
-        if self.displaced.is_empty() {
-            // An emptied vector keeps its allocation.
-            self.displaced = ThinVec::new();
-        }
+    pub(super) fn take_newest_displaced(&mut self) -> Option<(Arc<Publisher>, Token)> {
+        let newest =
+            self.displaced.iter().max_by_key(|it| it.publisher.precedence.session_key())?;
+        self.take_displaced(newest.publisher.holder.connect_id)
     }
 }

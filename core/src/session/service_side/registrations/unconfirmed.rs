@@ -35,6 +35,8 @@ pub(super) struct UnconfirmedChange {
     pub(super) is_retry: bool,
     /// The change was sent more than once, or may be part of a resync.
     pub(super) is_repeated: bool,
+    /// The owner may hold something other than the claim that a rollback restores.
+    pub(super) needs_repair: bool,
     /// The change repeats a confirmed claim, to learn whether the owner still lists it.
     pub(super) is_check: bool,
     /// The removal is a deregistration without a claim, and its precedence is the time of the request.
@@ -113,6 +115,7 @@ impl UnconfirmedChanges {
             timeouts: 0,
             is_retry: false,
             is_repeated: false,
+            needs_repair: false,
             is_check: false,
             is_unclaimed: false,
             ending: None,

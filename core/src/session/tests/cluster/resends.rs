@@ -123,7 +123,7 @@ fn the_refusal_of_a_merged_registration_restores_the_last_confirmed_one() {
 }
 
 #[test]
-fn a_claim_that_replaces_a_refused_one_is_sent_to_the_owner() {
+fn neither_of_two_refused_claims_to_one_id_is_sent_again() {
     let mut fixture = ClusterFixture::publishing();
     let (first_token, first) = fixture.put();
     let connect_id = ConnectId { slot: fixture.client.slot + 1, ..fixture.client };
@@ -139,5 +139,6 @@ fn a_claim_that_replaces_a_refused_one_is_sent_to_the_owner() {
         fixture.reply(ToSession::Done { token, refused });
     }
 
-    assert_eq!(fixture.put().1, first, "the owner has stored neither claim");
+    assert!(!fixture.stream_to(OWNER).contains(&"put"));
+    assert_eq!(fixture.session.refresh_stats().publishers, 0);
 }

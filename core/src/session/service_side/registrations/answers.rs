@@ -1,0 +1,223 @@
+//! Handles an owner's answers to changes.
+//!
+//! A registration for which the owner has no room leaves no trace: its connection gets its previous
+//! claim back, whether or not another connection has claimed the id since.
+
+use crate::cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Precedence;
+use crate::protocol::instance_text::is_lease;
+use crate::session::refusal::RefusalReason;
+
+use super::SessionRegistrations;
+use super::ledger::Rollback;
+use super::pending::{PendingResponse, RegistrationAction};
+use super::unconfirmed::{ChangeKind, UnconfirmedChange};
+
+impl SessionRegistrations {
+    /// Handles the owner's confirmation or rejection of a change.
+    pub(in crate::session::service_side) fn on_done(
+        &mut self,
+        token: Token,
+        refused: Option<Denial>,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        self.has_confirmed = true;
+        // A rejected predecessor passes its rollback target to this change, so that must still exist.
+        if refused.is_some()
+            && let Some(last) = self.changes.find(token).and_then(|it| it.predecessor.take())
+        {
+            self.on_merged(last, refused, actions);
+        }
+        // The owner had no room for one copy of a repeated registration, but may have listed a later one.
+        if matches!(refused, Some(Denial::NoRoom(_)))
+            && self.changes.find(token).is_some_and(|it| it.is_repeated)
+            && self.rebuild_message(token).is_some()
+            && self.ask_again(token, actions)
+        {
+            return;
+        }
+        let Some(change) = self.changes.take(token) else {
+            return;
+        };
+        if let Some(last) = change.predecessor.filter(|&it| self.changes.contains(it)) {
+            self.on_merged(last, refused, actions);
+        }
+        match refused {
+            None => actions.extend(change.pending.map(PendingResponse::accepted)),
+            Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
+            Some(Denial::NoRoom(bound)) => self.on_limit_reached(token, change, bound, actions),
+        }
+    }
+
+    /// Gives a registration and its unconfirmed predecessors the result of the change that replaced
+    /// it. An owner answers in order, so the send queue has merged them into that change.
+    #[cold]
+    fn on_merged(
+        &mut self,
+        last: Token,
+        refused: Option<Denial>,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let (mut merged, mut next) = (Vec::new(), Some(last));
+        while let Some(token) = next
+            && let Some(change) = self.changes.find(token)
+            && matches!(change.change, ChangeKind::Put(_))
+        {
+            next = change.predecessor.take();
+            merged.push(token);
+        }
+        for token in merged.into_iter().rev() {
+            self.on_done(token, refused, actions);
+        }
+    }
+
+    /// Sends an active claim under a new token, so that earlier answers to it are ignored. Returns
+    /// false, and does nothing, unless a request waits for the claim.
+    #[cold]
+    pub(super) fn ask_again(
+        &mut self,
+        token: Token,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> bool {
+        let is_awaited = self
+            .changes
+            .find(token)
+            .is_some_and(|it| it.pending.is_some() && matches!(it.change, ChangeKind::Put(_)));
+        let Some(change) = is_awaited.then(|| self.changes.take(token)).flatten() else {
+            return false;
+        };
+        let (id, retry) = (&change.data_info_id, self.changes.next_token());
+        self.ledger.record_sent(id, &change.register_id, retry);
+        self.changes.insert(retry, id, change.register_id, change.change, change.pending);
+        if let Some(moved) = self.changes.find(retry) {
+            (moved.predecessor, moved.needs_repair) = (change.predecessor, true);
+        }
+        if let Some(predecessor) = change.predecessor.and_then(|it| self.changes.find(it)) {
+            predecessor.next = Some(retry);
+        }
+        actions.extend(self.rebuild_message(retry).map(RegistrationAction::ToOwner));
+        true
+    }
+
+    /// The owner hit a limit. The change is rolled back, and the client may retry.
+    fn on_limit_reached(
+        &mut self,
+        token: Token,
+        change: UnconfirmedChange,
+        bound: OwnerLimit,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let (data_info_id, register_id) = (change.data_info_id, change.register_id);
+        let needs_repair = change.needs_repair || change.is_repeated || change.pending.is_none();
+        let mut next = change.next.and_then(|next| self.changes.find(next));
+        if let Some(next) = &mut next {
+            next.needs_repair |= needs_repair;
+        }
+        if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
+            if let Some(next) = next {
+                next.inherit(previous, pending.count_change);
+            } else if let Some(rollback) =
+                self.ledger.roll_back(&data_info_id, &register_id, token, previous)
+                && (needs_repair || matches!(rollback, Rollback::Promoted(_)))
+            {
+                self.repair(&data_info_id, register_id, rollback, actions);
+            }
+            actions.push(pending.refused(data_info_id, bound.into()));
+            return;
+        }
+        // The client was already answered and will not retry. So the change is resent as after a
+        // timeout, until the owner has room.
+        let retry_token = self.changes.next_token();
+        if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
+            let change = ChangeKind::Put(None);
+            self.changes.insert(retry_token, &data_info_id, register_id, change, None);
+            if let Some(retry) = self.changes.find(retry_token) {
+                retry.is_retry = true;
+            }
+        }
+    }
+
+    /// Sends the result of a rollback to the owner, which may hold another of this session's claims.
+    fn repair(
+        &mut self,
+        service: &DataInfoId,
+        id: RegisterId,
+        rollback: Rollback,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        match rollback {
+            Rollback::Promoted(token) if self.ask_again(token, actions) => {}
+            Rollback::Promoted(_) | Rollback::Restored => {
+                self.resend_active(service, &id, actions);
+            }
+            Rollback::Dropped(refused) => {
+                // This removal affects neither the claims of other nodes nor a restored publisher.
+                let version = refused.precedence.version.min(Precedence::LOWEST.version);
+                let precedence = Precedence { version, ..Precedence::LOWEST };
+                let removal = Removal {
+                    holder: refused.holder,
+                    precedence,
+                    may_return: true,
+                    successor: None,
+                };
+                self.send_removal(service.clone(), id, removal, None, actions);
+            }
+        }
+    }
+
+    /// The owner rejected the registration because of a tombstone.
+    fn on_superseded(
+        &mut self,
+        token: Token,
+        change: UnconfirmedChange,
+        removed: Precedence,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let (data_info_id, register_id) = (change.data_info_id, change.register_id);
+        let is_active = self.ledger.record_refused(&data_info_id, &register_id, token);
+        match change.pending {
+            Some(pending) => {
+                let refusal = RefusalReason::Superseded { by: removed };
+                actions.push(pending.refused(data_info_id, refusal));
+            }
+            None if is_active
+                && (change.is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
+            {
+                self.unlisted_leases += u64::from(change.is_check);
+                self.resend_above(data_info_id, register_id, removed, actions);
+            }
+            None => {}
+        }
+    }
+
+    /// Whether the client of the active claim may have deregistered at another node. A gRPC client was sent
+    /// away for that. The renewals of a lease lead to a check if its client is still there.
+    fn may_have_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
+        self.find(service, id).is_some_and(|claim| {
+            let connection = claim.holder.connect_id;
+            is_lease(claim) || connection.is_grpc() && self.graces.contains(connection)
+        })
+    }
+
+    /// Resends the active claim with a precedence above the tombstone. The client was already
+    /// answered, so it will not retry.
+    fn resend_above(
+        &mut self,
+        data_info_id: DataInfoId,
+        register_id: RegisterId,
+        removed: Precedence,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let token = self.changes.next_token();
+        let raised = self.ledger.raise_above(&data_info_id, &register_id, removed, token);
+        if let Some(publisher) = raised {
+            self.changes.insert(token, &data_info_id, register_id, ChangeKind::Put(None), None);
+            actions.push(RegistrationAction::ToOwner(ToData::Put {
+                data_info_id,
+                publisher,
+                token,
+            }));
+        }
+    }
+}

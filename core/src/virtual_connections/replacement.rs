@@ -1,0 +1,91 @@
+//! The order in which a gRPC call that involves several instances publishes them.
+//!
+//! An owner decides on each instance separately, so a refused call must be undone, and that must need
+//! no room. Instances that are new or grow therefore go first, and those that shrink go last.
+//!
+//! An instance may use the room of all that its call has not published yet (see
+//! [`crate::model::replacement`]). So a call that grows as a whole first repeats the instances that
+//! it keeps, which leaves it only the room of those that it drops.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::gateway::{Grant, GrantTable};
+use crate::limits;
+use crate::model::names::RegisterId;
+use crate::model::publisher::OVERHEAD_BYTES;
+use crate::protocol::list_size::ListScale;
+
+/// Instances that are published together, with their texts.
+type Step = Vec<(RegisterId, String)>;
+
+/// The remaining work of a call.
+pub(super) struct Replacement {
+    /// Each step starts when the session has stored the one before it.
+    pub(super) steps: VecDeque<Step>,
+    /// The instances of the call, each with its text before the call if it had one.
+    pub(super) previous: BTreeMap<RegisterId, Option<String>>,
+}
+
+impl Replacement {
+    pub(super) fn plan(
+        held: &GrantTable,
+        grant: &Grant,
+        texts: BTreeMap<RegisterId, String>,
+    ) -> Self {
+        let scale = ListScale::new(grant.service());
+        let before = Footprint::of(scale, held.texts_of(grant.service()));
+        let repeats_kept = before.instances > 0
+            && Footprint::of(scale, texts.values().map(String::as_str)).exceeds(&before);
+        let grows = |old: &str, new: &str| {
+            old != new && Footprint::of(scale, [new]).exceeds(&Footprint::of(scale, [old]))
+        };
+        let (mut repeated, mut growing, mut others) = (Step::new(), Step::new(), Step::new());
+        let mut previous = BTreeMap::new();
+        for (name, text) in texts {
+            let old = held.text(grant, &name);
+            previous.insert(name.clone(), old.map(str::to_owned));
+            repeated.extend(old.filter(|_| repeats_kept).map(|it| (name.clone(), it.to_owned())));
+            match old {
+                Some(old) if repeats_kept && old == text => {}
+                Some(old) if !grows(old, &text) => others.push((name, text)),
+                _ => growing.push((name, text)),
+            }
+        }
+        let mut steps = VecDeque::new();
+        for mut rest in [repeated, growing, others].map(Step::into_iter) {
+            while !rest.as_slice().is_empty() {
+                // Bounded by the instances of the call.
+                steps.push_back(
+                    rest.by_ref().take(limits::NACOS_BATCH_STEP_INSTANCES_MAX).collect(),
+                );
+            }
+        }
+        Self { steps, previous }
+    }
+}
+
+/// What some instances count toward each limit.
+#[derive(Default)]
+struct Footprint {
+    instances: usize,
+    text_bytes: usize,
+    list_bytes: usize,
+}
+
+impl Footprint {
+    fn of<'a>(scale: ListScale, texts: impl IntoIterator<Item = &'a str>) -> Self {
+        texts.into_iter().fold(Self::default(), |sum, text| Self {
+            instances: sum.instances + 1,
+            text_bytes: sum.text_bytes + text.len(),
+            list_bytes: sum.list_bytes + scale.instance_size(text),
+        })
+    }
+
+    fn exceeds(&self, other: &Self) -> bool {
+        // An instance takes more memory than its text.
+        let memory = |it: &Self| it.text_bytes + it.instances * OVERHEAD_BYTES;
+        self.instances > other.instances
+            || memory(self) > memory(other)
+            || self.list_bytes > other.list_bytes
+    }
+}

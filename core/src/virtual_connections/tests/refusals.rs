@@ -1,0 +1,144 @@
+//! A refused registration changes nothing, and a replacement may use the room of what it replaces.
+
+use super::*;
+use crate::support::budget::MemoryBudget;
+
+const LIMIT_BYTES: usize = 20_000;
+
+/// Hosts, each with the length of its metadata.
+type Batch<'a> = &'a [(&'a str, usize)];
+
+fn sized(&(host, bytes): &(&str, usize)) -> Instance {
+    Instance::parse(&format!("{host}:1?k={}", "v".repeat(bytes))).unwrap()
+}
+
+/// A node with a small list, and one with little memory.
+fn small_nodes() -> [Node; 2] {
+    let mut short = TestSetup { list_bytes_max: LIMIT_BYTES, ..TestSetup::default() };
+    short.session.list_bytes_max = LIMIT_BYTES;
+    let mut small = TestSetup::default();
+    small.session.memory = MemoryBudget::new(LIMIT_BYTES);
+    [Node::with_setup(&short), Node::with_setup(&small)]
+}
+
+impl Node {
+    fn client(&mut self) -> ConnectId {
+        self.table.open_grpc(PEER, PEER)
+    }
+
+    fn send(&mut self, id: ConnectId, batch: Batch<'_>) {
+        let instances = Vec::from_iter(batch.iter().map(sized));
+        self.table.set_instances(id, &grant(Permission::Publish, "a"), &instances, "set");
+    }
+
+    fn accepts(&mut self, id: ConnectId, batch: Batch<'_>) -> bool {
+        self.send(id, batch);
+        let responses = self.run(80);
+        assert_eq!(responses.len(), 1);
+        responses == ["set Done"]
+    }
+
+    /// Registers instances until one is refused, and returns their connections.
+    fn fill(&mut self) -> Vec<ConnectId> {
+        let fillers = (0..100).map_while(|number| {
+            let id = self.client();
+            self.accepts(id, &[(&format!("filler{number}"), 1)]).then_some(id)
+        });
+        fillers.collect()
+    }
+
+    #[track_caller]
+    fn assert_lists(&self, batch: Batch<'_>) {
+        let datum = self.engine.data().datum(read("a").service()).unwrap();
+        let texts = datum.publishers().iter().flat_map(|it| it.boxes.texts().flatten());
+        let texts = texts.map(|it| it.to_string_lossy().to_string());
+        let mut listed = Vec::from_iter(texts.filter(|it| !it.contains("filler")));
+        listed.sort();
+        assert_eq!(listed, Vec::from_iter(batch.iter().map(|it| sized(it).to_string())));
+    }
+}
+
+#[test]
+fn a_refused_call_leaves_the_previous_instances_also_when_there_is_room_again() {
+    let previous = [("a", 100), ("b", 100)];
+    let refused: [Batch<'_>; 5] = [
+        &[("c", 3_000)],
+        &[("a", 3_000)],
+        &[("c", 100), ("d", 100), ("e", 100)],
+        &[("a", 100), ("b", 100), ("c", 100)],
+        &[("a", 1), ("b", 101), ("c", 3_000)],
+    ];
+    for mut node in small_nodes() {
+        let id = node.client();
+        assert!(node.accepts(id, &previous));
+        let fillers = node.fill();
+
+        for batch in refused {
+            assert!(!node.accepts(id, batch), "{batch:?}");
+            node.assert_lists(&previous);
+        }
+
+        fillers.into_iter().for_each(|it| node.table.on_closed(it, SocketEndedBy::Peer));
+        node.run(3_000);
+        node.assert_lists(&previous);
+    }
+}
+
+#[test]
+fn a_replacement_uses_the_room_of_what_it_replaces() {
+    let batches: [Batch<'_>; 5] = [
+        &[("c", 900), ("d", 900)],
+        &[("b", 900), ("d", 900)],
+        &[("b", 1_700), ("d", 100)],
+        &[("d", 2_000)],
+        &[("e", 2_010)],
+    ];
+    for mut node in small_nodes() {
+        let id = node.client();
+        assert!(node.accepts(id, &[("a", 900), ("b", 900)]));
+        node.fill();
+
+        for batch in batches {
+            assert!(node.accepts(id, batch), "{batch:?}");
+            node.assert_lists(batch);
+        }
+    }
+}
+
+#[test]
+fn of_overlapping_calls_the_last_accepted_one_counts() {
+    let (small, large) = (1, 2 * LIMIT_BYTES);
+    let calls: [Batch<'_>; 6] = [
+        &[],
+        &[("a", small)],
+        &[("a", large)],
+        &[("b", small)],
+        &[("a", 2), ("b", 2)],
+        &[("a", 3), ("c", large)],
+    ];
+    for mut node in small_nodes() {
+        let id = node.client();
+        for number in 0..calls.len().pow(3) {
+            let series = [calls[1], calls[number % 6], calls[number / 6 % 6], calls[number / 36]];
+            node.table.mark_active(id);
+            series.iter().for_each(|batch| node.send(id, batch));
+
+            assert_eq!(node.run(200).len(), series.len());
+            let fits = |batch: &Batch<'_>| batch.iter().all(|it| it.1 < large);
+            node.assert_lists(series.into_iter().rfind(fits).unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_full_list_is_served_although_another_connection_keeps_the_replaced_instance() {
+    let [mut node, _] = small_nodes();
+    let (keeper, mover) = (node.client(), node.client());
+    assert!(node.accepts(keeper, &[("a", 20)]) && node.accepts(mover, &[("a", 20)]));
+    node.fill();
+
+    node.accepts(mover, &[("b", 20)]);
+
+    node.table.query(keeper, &read("a"), all(), "query");
+    assert!(node.run(50)[0].starts_with("query ["));
+}
