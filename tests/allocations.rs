@@ -11,6 +11,7 @@ use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
+use rollcall_core::model::lifetime::Lifetime;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, RegisterId, Scope};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::Protocol;
@@ -186,6 +187,7 @@ fn declared(register_id: &str, version: i64) -> RegistrationInfo {
         timestamp: 1,
         zone: "zone".into(),
         app: "app".into(),
+        lifetime: Lifetime::Default,
     }
 }
 

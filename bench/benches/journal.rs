@@ -13,6 +13,7 @@ use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
     BLOCK_BYTES, ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
 };
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
@@ -46,7 +47,7 @@ fn publisher(number: usize, names: &mut Interner) -> Publisher {
         zone: names.intern("DEFAULT_ZONE"),
         app: names.intern("bench"),
         address: SocketAddr::from((address, 12_200)).into(),
-        registered_ms: 1_795_322_736_990,
+        registered: Registered(1_795_322_736_990),
         boxes: [text.as_str()].into_iter().collect(),
     }
 }

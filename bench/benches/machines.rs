@@ -17,6 +17,8 @@ use rollcall_core::data::{self, Data};
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::machine::{Instant, Machine, Now};
+use rollcall_core::model::lifetime::Lifetime;
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{
     ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
 };
@@ -98,7 +100,7 @@ fn event(number: usize, version: u64) -> data::Event {
         zone: Name::from("DEFAULT_ZONE"),
         app: Name::from("bench"),
         address: address().into(),
-        registered_ms: 1,
+        registered: Registered(1),
         boxes: boxes(version),
     };
     let message = ToData::Put {
@@ -276,6 +278,7 @@ fn registration(kind: u16, number: usize, version: i64) -> RegistrationInfo {
         timestamp: version,
         zone: Name::from("DEFAULT_ZONE"),
         app: Name::from("bench"),
+        lifetime: Lifetime::Default,
     }
 }
 

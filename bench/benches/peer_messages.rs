@@ -8,6 +8,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
@@ -37,7 +38,7 @@ fn publisher(number: u64) -> Arc<Publisher> {
             stamp: (1_800_000_000_000 + number) << 16,
         },
         address: SocketAddr::from(([10, 0, 0, 7], 12_200)).into(),
-        registered_ms: 1_800_000_000_000 + number,
+        registered: Registered(1_800_000_000_000 + number),
         zone: "DEFAULT_ZONE".into(),
         app: "orders".into(),
         boxes: [&*format!("{text:x<TEXT_BYTES$}")].into_iter().collect(),

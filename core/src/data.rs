@@ -152,9 +152,9 @@ impl Data {
         self.state.retention.set_session_grace(grace);
     }
 
-    /// Lengthens all grace periods, including those that have begun.
-    pub(crate) fn set_grace_extension(&mut self, extension: Duration) {
-        self.state.retention.set_grace_extension(extension);
+    /// Sets whether an obstacle postpones the ends of grace periods.
+    pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
+        self.state.retention.obstacles.set_ongoing(now, is_ongoing);
     }
 
     /// Sets the session nodes that were lost without closing their connections.
@@ -194,7 +194,7 @@ impl Data {
     /// Starts the restart grace period: clients can reach the shard. This is separate from
     /// recovery because cores get ready one after another, and some disks are slow.
     pub fn serve(&mut self, now: Instant) {
-        self.state.retention.start_restart_grace(now);
+        self.state.retention.start_restart_grace(now, &self.state.datums);
     }
 
     /// Switches to cluster mode, and takes the roles that `table` assigns to this shard.
@@ -208,7 +208,7 @@ impl Data {
         self.state.datums.index_by_slot(table.count());
         self.state.count_names();
         self.frozen_at = None;
-        self.state.retention.enter_cluster(now.monotonic);
+        self.state.retention.enter_cluster(now.monotonic, &table);
         self.state.journal.enter_cluster();
         let cluster = Box::new(ShardCluster::new(identity, table, self.state.capacity.memory()));
         Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
@@ -252,7 +252,7 @@ impl Data {
 
     /// Why this shard is degraded, for health checks.
     pub fn degraded_reason(&self) -> Option<String> {
-        let missing = self.state.retention.degraded_reason();
+        let missing = self.state.retention.degraded_reason().filter(|_| self.cluster.is_none());
         self.state.journal.degraded_reason().or(missing)
     }
 

@@ -305,8 +305,8 @@ impl<O: Observer> Engine<O> {
 
     /// Takes the signs of overload of all nodes. Grace periods last longer while clients may be unable to register.
     pub fn set_cluster_load(&mut self, load: LoadSigns) {
-        self.session.set_grace_extension(load.grace_extension());
-        self.data.set_grace_extension(load.grace_extension());
+        self.session.set_obstacle(self.now.monotonic, load.is_obstacle());
+        self.data.set_obstacle(self.now.monotonic, load.is_obstacle());
     }
 
     /// Routes the shard's effects to the session and to the output.

@@ -59,6 +59,9 @@ pub mod protocol;
 
 pub mod model;
 
+// When a silent provider leaves its list.
+mod expiry;
+
 pub mod encoding;
 pub mod support;
 

@@ -3,6 +3,7 @@
 pub mod boxes;
 pub mod clients;
 pub mod closing;
+pub mod lifetime;
 pub mod listeners;
 pub(crate) mod memory;
 pub mod names;

@@ -409,7 +409,7 @@ impl From<SharedPublisher> for PublisherRow {
                 address: publisher.address.into(),
                 version: publisher.precedence.version,
                 client_ms: publisher.precedence.timestamp,
-                registered_ms: i64::try_from(publisher.registered_ms).unwrap_or(i64::MAX),
+                registered_ms: i64::try_from(publisher.registered.wall_ms()).unwrap_or(i64::MAX),
             },
             boxes: texts.map(|text| text.to_string_lossy().into_owned()).collect(),
         }

@@ -24,7 +24,6 @@ mod service_side;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::admission::WorkProgress;
 use crate::cluster::lagging_peer::LaggingPeer;
@@ -108,9 +107,9 @@ impl Session {
         self.service_side.set_incarnation(incarnation.0);
     }
 
-    /// Lengthens all grace periods, including those that have begun.
-    pub(crate) fn set_grace_extension(&mut self, extension: Duration) {
-        self.service_side.set_grace_extension(extension);
+    /// Sets whether an obstacle postpones the ends of grace periods.
+    pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
+        self.service_side.set_obstacle(now, is_ongoing);
     }
 
     /// Records the protocol version of the link to a peer.

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_tests::access::{Key, run_access_ok};
+use rollcall_tests::cluster::restart_all;
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{
     Cluster, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually, http,
@@ -175,6 +176,37 @@ fn providers_follow_a_node_that_stops_and_returns_and_are_deleted_at_any_node() 
     balancer.send_for_providers("DELETE");
 
     watcher.list_of(&[]);
+}
+
+#[test]
+fn providers_keep_their_latest_ttl_when_all_nodes_are_killed_and_can_be_renewed_and_deleted() {
+    let single = Options::cores(2).with_nacos().set("data.return_grace_ms", 1_000);
+    let cluster = Cluster::new().set("data.return_grace_ms", 1_000);
+    for mut nodes in [vec![Rollcall::with(single)], cluster.start_all_with_nacos()] {
+        let balancer = Balancer::of(&nodes);
+        let send = |method, rest: &str| {
+            balancer.send(method, &format!("/v1/services/shop/10.0.0.1:{rest}")).status
+        };
+        for port in 1..=6 {
+            assert_eq!(send("PUT", &format!("{port}?ttl=3")), 200);
+            assert_eq!(send("PUT", &format!("{port}?ttl=3600")), 200);
+        }
+        assert_eq!(send("PUT", "7?ttl=5"), 200);
+        let count = || {
+            balancer.send("GET", "/v1/services/shop").json()["providers"].as_array().map(Vec::len)
+        };
+        eventually("the list is in the journal", || count() == Some(7));
+
+        nodes.iter_mut().for_each(Rollcall::kill_now);
+        restart_all(&mut nodes);
+
+        eventually("only the short lease expires", || count() == Some(6));
+        assert_eq!(send("PUT", "1?ttl=3600"), 200);
+        for port in 1..=6 {
+            assert_eq!([(); 2].map(|()| send("DELETE", &port.to_string())), [200, 404]);
+        }
+        eventually("the list is empty", || count() == Some(0));
+    }
 }
 
 #[test]

@@ -154,11 +154,6 @@ impl Fleet {
         }
     }
 
-    /// Lets applications see the dead persistent instances as healthy.
-    pub(crate) fn excuse_persistent_health(&mut self) {
-        self.expected.excuse_persistent_health();
-    }
-
     /// Checks that the excused listeners also end with the newest content.
     fn finish(&mut self) {
         self.report.begin("end");

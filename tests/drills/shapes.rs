@@ -6,6 +6,7 @@ use rollcall_tests::ClientKind;
 use rollcall_tests::cluster::leader;
 use rollcall_tests::health::{has_leader, is_ready};
 
+use crate::fleet::catalog::VICTIM;
 use crate::fleet::checks::check_allowed_call;
 use crate::fleet::sdk_sockets::SdkSockets;
 use crate::fleet::shape::{FIVE_NODES, TIERS};
@@ -37,6 +38,7 @@ fn tiers_in_three_zones_keep_their_lists() {
             ("cut-c", |fleet| cut_off(fleet, &fleet.site.in_zone("c"))),
             ("kill-meta", kill_the_meta_tier),
             ("kill-data", kill_the_data_tier),
+            ("kill-session", kill_the_session_tier),
         ],
     );
 }
@@ -122,6 +124,21 @@ fn kill_the_data_tier(fleet: &mut Fleet) {
 
     restart(fleet, &victims);
     // The publishers from the journals hide a lost registration until they expire.
+    fleet.watch(LONG_RECOVERY);
+    fleet.verify();
+}
+
+fn kill_the_session_tier(fleet: &mut Fleet) {
+    let victims = fleet.site.with_role("session");
+    fleet.launch([&VICTIM]);
+    kill_and_watch(fleet, &victims);
+    fleet.kill(VICTIM.name);
+    // The outage outlasts the longest grace period.
+    fleet.watch(LONG_RECOVERY - OUTAGE);
+
+    restart(fleet, &victims);
+    fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
+    fleet.expect_removal(&VICTIM, LONG_RECOVERY);
     fleet.watch(LONG_RECOVERY);
     fleet.verify();
 }

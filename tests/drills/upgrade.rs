@@ -1,34 +1,25 @@
-//! A rolling upgrade from 0.5.0 and a rollback to it, under real SDKs and clients that check versions.
+//! A rolling upgrade from 0.6.0 and a rollback to it, under real SDKs and clients that check versions.
 
 mod versions;
 
 use std::path::Path;
 
-use rollcall_tests::{ClientKind, previous_release, program};
+use rollcall_tests::{previous_release, program};
 
-use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY};
+use crate::fleet::{self, Fleet, LONG_RECOVERY};
 
 use versions::VersionCheck;
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_break_no_application_and_lower_no_version() {
     fleet::run_from(
-        previous_release::binary(),
+        previous_release::binary_0_6(),
         &[],
         &[
-            ("prepare", excuse_faults_of_previous_release),
             ("upgrade", |fleet| roll(fleet, program::binary())),
-            ("rollback", |fleet| roll(fleet, previous_release::binary())),
+            ("rollback", |fleet| roll(fleet, previous_release::binary_0_6())),
         ],
     );
-}
-
-/// A restart of 0.5.0 has these effects even without an upgrade.
-fn excuse_faults_of_previous_release(fleet: &mut Fleet) {
-    // It forgets the results of its health probes.
-    fleet.excuse_persistent_health();
-    // This SDK can miss that its stream has ended. The Python SDK 3 stays in the fleet.
-    fleet.kill("python-2");
 }
 
 /// Restarts each node with another server, and verifies each mix of the two releases.
@@ -38,8 +29,6 @@ fn roll(fleet: &mut Fleet, binary: &Path) {
         fleet.report.note(&format!("replacing n{index}"));
         assert!(fleet.site.nodes[index].stop().success());
         fleet.site.nodes[index].restart_with_binary(binary);
-        // Release 0.5.0 does not make this SDK repeat its listeners after a restart.
-        fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
         fleet.site.wait_until_healthy();
         fleet.verify();
     }

@@ -10,6 +10,7 @@ use rollcall_core::data::journal::JournalFile;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest};
 use rollcall_core::data::journal::record::JournalEntry;
 use rollcall_core::data::journal::segment::{SegmentHeader, SegmentWriter};
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{
     DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DEFAULT_ZONE, DataInfoId, RegisterId,
 };
@@ -58,7 +59,7 @@ pub fn write_journal(
         zone: DEFAULT_ZONE.into(),
         app: "raw".into(),
         address: SocketAddr::from(([127, 0, 0, 1], 1)).into(),
-        registered_ms: 1_790_000_000_000,
+        registered: Registered(1_790_000_000_000),
         boxes: ["before"].into_iter().collect(),
     };
     let service = DataInfoId::new("old", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);

@@ -1,4 +1,4 @@
-//! Builds the server of the previous release from the repository's history, for tests of upgrades and rollbacks.
+//! Builds the servers of earlier releases from the repository's history, for tests of upgrades and rollbacks.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -7,22 +7,30 @@ use std::sync::OnceLock;
 
 use crate::drivers::run;
 
-/// Release 0.5.0.
-const COMMIT: &str = "6038967edbfc6149d7673762a21d513babccbbf2";
-
 /// The binary of 0.5.0: `ROLLCALL_PREVIOUS_BINARY`, or a release build that is kept in `target/releases`.
 ///
 /// The build may download crates, so call this before entering a virtual network.
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
-        std::env::var_os("ROLLCALL_PREVIOUS_BINARY").map_or_else(build_once, PathBuf::from)
+        find_or_build("ROLLCALL_PREVIOUS_BINARY", "6038967edbfc6149d7673762a21d513babccbbf2")
     })
 }
 
-fn build_once() -> PathBuf {
+/// The same for 0.6.0, with `ROLLCALL_0_6_BINARY`.
+pub fn binary_0_6() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| {
+        find_or_build("ROLLCALL_0_6_BINARY", "2f23923a322d88e0415b2756b47c74d3d352cb10")
+    })
+}
+
+fn find_or_build(variable: &str, commit: &str) -> PathBuf {
+    if let Some(binary) = std::env::var_os(variable) {
+        return binary.into();
+    }
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folder = repository.join("target/releases").join(COMMIT);
+    let folder = repository.join("target/releases").join(commit);
     fs::create_dir_all(&folder).expect("a writable folder");
     let lock = File::create(folder.join("lock")).expect("a writable folder");
     lock.lock().expect("a file can be locked");
@@ -33,7 +41,7 @@ fn build_once() -> PathBuf {
     let source = tempfile::tempdir_in(&folder).expect("a writable folder");
     let archive = source.path().join("source.tar");
     run(Command::new("git")
-        .args(["archive", COMMIT, "--output"])
+        .args(["archive", commit, "--output"])
         .arg(&archive)
         .current_dir(repository));
     run(Command::new("tar").arg("-xf").arg(archive).current_dir(&source));

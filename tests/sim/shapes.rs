@@ -64,6 +64,16 @@ fn session_nodes_serve_in_degraded_mode_without_the_data_tier() {
 }
 
 #[test]
+fn providers_and_long_leases_outlast_an_outage_of_the_session_tier() {
+    survives(TIERS, OutageKind::SessionTierDown);
+}
+
+#[test]
+fn a_long_lease_outlasts_an_outage_of_all_nodes() {
+    survives(FIVE_NODES, OutageKind::SessionTierDown);
+}
+
+#[test]
 fn a_confirmed_change_outranks_the_claim_of_a_lost_node_whose_clock_is_ahead() {
     holds(6, |seed| owners::run_skewed_move(seed, &[0]));
 }

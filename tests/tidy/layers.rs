@@ -27,6 +27,7 @@ const ORDER: [(&str, &[&str]); 4] = [
             "history",
             "protocol",
             "model",
+            "expiry",
             "encoding",
             "support",
             "machine",

@@ -98,6 +98,7 @@ mod tests {
     #[test]
     fn the_hash_of_a_claim_is_as_specified() {
         use crate::model::boxes::Boxes;
+        use crate::model::lifetime::Registered;
         use crate::model::names::RegisterId;
         use crate::model::publisher::{Holder, Precedence};
 
@@ -113,7 +114,7 @@ mod tests {
                 holder: Holder::UNKNOWN,
                 precedence: Precedence { version: 1, timestamp: 2, stamp: 3 },
                 address: std::net::SocketAddr::from(([10, 0, 0, 7], 80)).into(),
-                registered_ms: 0,
+                registered: Registered(0),
                 boxes: Boxes::new(1, &Vec::from_iter(0..length)),
                 zone: "zone".into(),
                 app: "app".into(),

@@ -182,7 +182,7 @@ pub enum ToSession {
         register_id: RegisterId,
         /// That of the session's claim at the owner. A later claim stays. It is `UNCLAIMED` if no session has one,
         /// and the claim's departure if a higher version was removed. Its version is 0 if the client has only changed
-        /// the registration through another node.
+        /// the registration through another node. `LOWEST` precedes the `Done` of an unclaimed removal that has found a lease.
         precedence: Precedence,
     },
     /// The response to `Version`. The list with that version may follow later.

@@ -48,9 +48,9 @@ impl LoadSigns {
         if self.is_slow { limits::LOAD_TIMEOUT_EXTENSION } else { Duration::ZERO }
     }
 
-    /// How much longer grace periods last.
-    pub fn grace_extension(self) -> Duration {
-        if self.delays_registrations { limits::LOAD_GRACE_EXTENSION } else { Duration::ZERO }
+    /// Whether some clients may be unable to register or to renew, so that their silence proves nothing.
+    pub fn is_obstacle(self) -> bool {
+        self.delays_registrations || self.delays_heartbeats
     }
 }
 
@@ -83,8 +83,6 @@ pub struct LoadWatch {
     shedding_until: Instant,
     delays_registrations_until: Instant,
     delays_heartbeats_until: Instant,
-    /// By then, the clients that any node has refused have retried.
-    awaits_retries_until: Instant,
     own: LoadSigns,
     cluster: LoadSigns,
 }
@@ -113,11 +111,7 @@ impl LoadWatch {
             delays_registrations: now < self.delays_registrations_until,
             delays_heartbeats: now < self.delays_heartbeats_until,
         };
-        let mut cluster = self.own.union(others);
-        if cluster.delays_registrations {
-            self.awaits_retries_until = now + limits::LOAD_GRACE_RETRY_WAIT;
-        }
-        cluster.delays_registrations = now < self.awaits_retries_until;
+        let cluster = self.own.union(others);
         (std::mem::replace(&mut self.cluster, cluster) != cluster).then_some(cluster)
     }
 

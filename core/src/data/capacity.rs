@@ -16,7 +16,7 @@ pub(super) struct ShardCapacity {
     /// The part of that size that the overrides of a service take.
     reserved_in_lists: BTreeMap<DataInfoId, usize>,
     memory: Arc<MemoryBudget>,
-    /// The bytes of all publishers awaited since the restart, and of those still awaited.
+    /// The most bytes of publishers that were awaited at once, and those still awaited.
     replayed_bytes: usize,
     awaited_bytes: usize,
 }
@@ -71,9 +71,12 @@ impl ShardCapacity {
 
     /// Reserves memory for a publisher that awaits its client.
     pub(super) fn reserve_for_awaited(&mut self, bytes: usize) {
-        self.replayed_bytes += bytes;
         self.awaited_bytes += bytes;
         self.memory.add_restored(bytes);
+        // One that takes the place of an earlier awaited publisher must not raise the limit again.
+        let growth = self.awaited_bytes.saturating_sub(self.replayed_bytes);
+        self.replayed_bytes += growth;
+        self.memory.end_restore(bytes - growth);
     }
 
     /// Releases the reservation of a publisher that is not awaited any more.

@@ -453,6 +453,12 @@ impl Datum {
         self.update_claims(register_id, Claims::end_waits)
     }
 
+    /// Replaces the listed claim to an id, and leaves the hidden ones as they are.
+    pub(super) fn replace_listed(&mut self, publisher: Arc<Publisher>) -> ListChange {
+        let old = self.publishers.put(Arc::clone(&publisher));
+        self.record_put(old, publisher)
+    }
+
     /// Removes a publisher that no other session claims.
     fn remove_listed(&mut self, register_id: &RegisterId) -> ListChange {
         match self.publishers.remove(register_id) {

@@ -12,6 +12,7 @@ use crate::cluster::exchange::{OwnerLimit, Removal};
 use crate::gateway::stored::{Author, InstanceChange, InstanceKey, RegisteredInstance};
 use crate::history::Cause;
 use crate::machine::Now;
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, Name, NodeCore, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
 use crate::protocol::nacos::Instance;
@@ -320,7 +321,7 @@ fn next_claim<T: Topology>(
     let health = health.or_else(|| health_of(inherited?));
     let mut claim = claim_for(id, registered, health.unwrap_or(registered.is_healthy));
     claim.precedence = Precedence::unversioned_at(now.wall_ms);
-    claim.registered_ms = now.wall_ms;
+    claim.registered = Registered(now.wall_ms);
     let Some((datum, newest)) = datum.zip(newest) else {
         return Some(claim);
     };
@@ -334,7 +335,7 @@ fn next_claim<T: Topology>(
         return Some(claim);
     }
     claim.precedence = newest.precedence;
-    claim.registered_ms = newest.registered_ms;
+    claim.registered = newest.registered;
     let mut own = datum.claims_to(id).filter(|it| it.holder == Holder::OWNER);
     let is_current = !newest.awaits_client() && own.any(|it| it.looks_the_same_as(&claim));
     (!is_current).then_some(claim)
@@ -346,7 +347,7 @@ fn claim_for(id: &RegisterId, registered: &RegisteredInstance, is_healthy: bool)
         holder: Holder::OWNER,
         precedence: Precedence::UNCLAIMED,
         address: Author::ADDRESS.into(),
-        registered_ms: 0,
+        registered: Registered(0),
         boxes: registered.boxes.clone(),
         zone: Name::clone(&registered.zone),
         app: Name::default(),

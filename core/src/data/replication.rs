@@ -51,7 +51,6 @@ use crate::model::names::{DataInfoId, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
 use super::event::Event;
-use super::report::DataReport;
 use super::retention::{expiry, protection};
 use super::topology::Topology;
 use super::{Effect, ShardState, ShardWriter};
@@ -136,8 +135,12 @@ impl<'a> Replicator<'a> {
 
     /// Ends the turn: the steps of `ShardWriter::on_timeout`, with the cluster's in between.
     pub(super) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.writer().restart().on_timeout(now, out);
-        self.end_grace_periods(now, out);
+        self.writer().restart().release_withheld(now);
+        if expiry::expire_awaited(&mut self.writer(), now, out) {
+            let slots = self.cluster.complete_slots();
+            self.cluster.unsent_deadlines.extend(slots);
+        }
+        self.end_grace_periods(now);
         self.takeover().on_timeout(now, out);
         self.repairs().on_timeout(now.monotonic, out);
         let held = self.state.protection.started.iter().map(|it| self.cluster.table.slot_of(it));
@@ -244,7 +247,7 @@ impl<'a> Replicator<'a> {
     /// Stores the deadlines of a slot, unless this node has taken it over already.
     fn on_deadlines(&mut self, now: Now, slot: Slot, deadlines: SlotDeadlines) {
         if !self.cluster.is_complete_owner(slot) {
-            self.state.retention.cluster_graces.import(now.monotonic, slot, deadlines);
+            self.state.retention.lost_sessions.import(now.monotonic, slot, deadlines);
         }
     }
 
@@ -419,21 +422,12 @@ impl<'a> Replicator<'a> {
     }
 
     /// Removes the claims of sessions whose grace period has ended.
-    fn end_grace_periods(&mut self, now: Now, out: &mut Vec<Effect>) {
+    fn end_grace_periods(&mut self, now: Now) {
         let retention = &mut self.state.retention;
         if retention.cluster_timeout().is_none_or(|at| now.monotonic < at) {
             return;
         }
-        let ended_through = retention.ended_through(now);
-        let due = retention.cluster_graces.take_due_slots(ended_through);
-        if retention.cluster_graces.is_replayed_due(ended_through) {
-            let slots = self.cluster.complete_slots();
-            let report = expiry::expire_replayed(&mut self.writer(), now, &slots);
-            if !matches!(report, Some(DataReport::RestartGraceEnded { .. })) {
-                self.cluster.unsent_deadlines.extend(slots);
-            }
-            out.extend(report.map(Effect::Report));
-        }
+        let due = retention.lost_sessions.take_due_slots(now.monotonic, retention.obstacles);
         for slot in due.unwrap_or_else(|| self.cluster.complete_slots()) {
             if self.cluster.is_complete_owner(slot) {
                 expiry::expire_sessions(&mut self.writer(), now, slot);

@@ -9,6 +9,7 @@ use super::{Data, Effect, Event};
 use crate::cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
+use crate::model::lifetime::Registered;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -22,6 +23,7 @@ mod claims;
 mod cluster;
 mod disk_failure;
 mod journal;
+mod lifetimes;
 mod memory;
 mod persistent;
 mod protection;
@@ -145,7 +147,7 @@ fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publishe
         zone: "z".into(),
         app: "app".into(),
         address: SocketAddr::from(([10, 0, 0, 1], 4000)).into(),
-        registered_ms: 0,
+        registered: Registered(0),
         boxes: Boxes::from_utf16([units.as_slice()]),
     }
 }

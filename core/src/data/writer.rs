@@ -15,7 +15,7 @@ use super::interests::InterestHandler;
 use super::outbox::PendingInterest;
 use super::retention::deregistration::{Deregistration, end_outdated_claims, report_superseded};
 use super::retention::restart::RestartHandler;
-use super::retention::{self, protection};
+use super::retention::{self, countdowns, expiry, protection};
 use super::topology::Topology;
 use super::{Effect, Event, ShardState, memory, replacement};
 
@@ -132,9 +132,21 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             report_superseded(self, (service, id), removal.precedence, session, out);
         }
         let deregistration = Deregistration::of(service, id, removal, cause);
+        if let Some(deregistration) = &deregistration {
+            deregistration.report_homeless_lease(self, session, out);
+        }
+        let is_lease_end = T::IS_CLUSTER
+            && is_gateway
+            && !removal.holder.connect_id.is_grpc()
+            && !removal.may_return
+            && cause != Cause::Moved;
+        let lease = is_lease_end.then(|| (service.clone(), id.clone()));
         let forbidden = self.remove(now, data_info_id, register_id, removal, cause);
         if let Some(deregistration) = deregistration {
             deregistration.end_older_claims(self, now, session, out);
+        }
+        if let Some((service, id)) = lease {
+            countdowns::on_lease_ended(self, now, &service, &id, session);
         }
         forbidden.map(Denial::Removed).or(no_room)
     }
@@ -260,16 +272,21 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let old = match change {
             ListChange::Unchanged => return,
             ListChange::HolderMoved { old, new } => {
-                self.restart().count_if_awaited(id, &new);
+                self.restart().count_if_awaited(now.monotonic, id, &new);
                 self.topology.mark_dirty(id, Some(&new.register_id));
-                self.state.journal.count_unlogged(id, &new, Some(&old));
+                if old.registered.has_same_lifetime(new.registered) {
+                    self.state.journal.count_unlogged(id, &new, Some(&old));
+                } else {
+                    self.journal_lifetime(id, &old, &new);
+                }
                 if T::IS_CLUSTER {
+                    self.state.retention.on_holder_moved(now, old.holder, new.holder);
                     self.state.stored.replace(Some(&old), Some(&new));
                 }
                 Some(old)
             }
             ListChange::Put { old, new } => {
-                self.restart().count_if_awaited(id, &new);
+                self.restart().count_if_awaited(now.monotonic, id, &new);
                 self.state.stored.replace(old.as_deref(), Some(&new));
                 self.state.datums.on_change(id, old.as_deref(), Some(&new));
                 if old.is_none() {
@@ -300,6 +317,14 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         };
         if let Some(old) = old.filter(|old| old.awaits_client()) {
             self.restart().on_no_longer_awaited(now, id, &old, cause);
+        }
+    }
+
+    /// Subscribers do not see a lifetime, so the list keeps its version.
+    #[cold]
+    fn journal_lifetime(&mut self, id: &DataInfoId, old: &Publisher, new: &Publisher) {
+        if let Some(datum) = self.state.datums.get(id) {
+            self.state.journal.put(id, new, Some(old), datum.version());
         }
     }
 
@@ -367,7 +392,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
 
     /// Ends the turn on a single node. `Replicator::on_timeout` adds the cluster's steps to these.
     pub(super) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.restart().on_timeout(now, out);
+        self.restart().release_withheld(now);
+        expiry::expire_awaited(self, now, out);
         protection::end_holds(self, now);
         self.restart().renew_uncertain(now);
         self.flush(now, out);

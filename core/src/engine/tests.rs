@@ -3,6 +3,7 @@
 pub(crate) mod fixture;
 mod traffic;
 
+use crate::model::lifetime::Lifetime;
 use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
 use crate::protocol::bolt;
 use crate::session::Event;
@@ -31,6 +32,7 @@ fn registration(number: usize) -> RegistrationInfo {
         timestamp: 1,
         zone: Name::from(DEFAULT_ZONE),
         app: Name::from("app"),
+        lifetime: Lifetime::Default,
     }
 }
 
@@ -134,11 +136,11 @@ fn overload_extends_the_grace_period_of_a_closed_connection() {
         closed_by: session::core_message::ClosedBy::Server,
     });
     engine.settle();
-    let mut later = engine.now();
-    later.monotonic = later.monotonic + 2 * limits::GRACE;
-    engine.set_time(later);
 
-    for (delays_registrations, publishers) in [(true, 1), (false, 0)] {
+    for (delays_registrations, publishers) in [(true, 1), (false, 1), (false, 0)] {
+        let mut later = engine.now();
+        later.monotonic = later.monotonic + limits::ClientTimes::BOLT.retry;
+        engine.set_time(later);
         engine.set_cluster_load(LoadSigns { delays_registrations, ..LoadSigns::default() });
         while engine.handle_due() {}
 

@@ -12,14 +12,14 @@
 //! - A node that publishes a lease whose home is elsewhere offers it to the home, and withdraws its
 //!   own registration only when the home has published it after the offer. Both have one id, so
 //!   lists do not change.
-//! - A request waits for a home that is slow, as long as its links are alive. While any node is
-//!   behind with renewals, the deadlines of all leases are postponed (`load`).
+//! - A request waits for a home that is slow, as long as its links are alive.
 //! - Heartbeats do not repeat a Nacos instance. A home that may have missed a change of one asks
 //!   the client to register again.
 //! - Every second renewal has the session check that the lease is listed.
 //! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
 //!   a copy. When the home leaves the cluster, it offers the copy to the next node, and then publishes it.
 //!   A registration waits for its copy.
+//! - If no session node has a lease any more, the owner of its service keeps it for its TTL.
 //! - A deregistration goes to all nodes, because any of them may hold the lease. They remember it,
 //!   and reject later offers of the ended lease. It is also repeated to a node that has just left.
 
@@ -28,8 +28,8 @@ mod ended;
 mod event;
 mod key;
 mod lease;
-mod load;
 mod message;
+mod peers;
 mod request;
 mod store;
 mod table;
@@ -47,8 +47,8 @@ use super::homes::Homes;
 use super::{Caller, Refusal, RefusalKind};
 use calls::{Call, Calls, ForwardedWrite};
 use lease::SharedState;
-use load::LeaseLoad;
 use message::{CallId, LeaseWrite};
+use peers::LeasePeers;
 use table::{LeaseTable, OutgoingOffer};
 
 pub use event::{LeaseEffect, LeaseEvent, PublishError};
@@ -67,7 +67,7 @@ type Effects = Vec<LeaseEffect>;
 pub struct Leases {
     table: LeaseTable,
     calls: Calls,
-    load: LeaseLoad,
+    peers: LeasePeers,
     /// The deregistrations in progress, by ticket.
     endings: BTreeMap<u64, Ending>,
     /// The former peers that may return with their leases, and since when they are missing.
@@ -96,7 +96,7 @@ impl Leases {
             table: LeaseTable::new(homes),
             // A response to an earlier process of this node must not match a call.
             calls: Calls::new(now.wall_ms << 20),
-            load: LeaseLoad::default(),
+            peers: LeasePeers::default(),
             endings: BTreeMap::new(),
             absent: BTreeMap::new(),
             wall_ms: now.wall_ms,
@@ -121,7 +121,7 @@ impl Leases {
 
     /// Whether renewals wait on this core, or for their homes. All nodes must learn of that.
     pub(crate) fn delays_renewals(&self, now: Instant) -> bool {
-        self.load.is_lagging(now + CLOCK_LEAD)
+        self.peers.is_lagging(now + CLOCK_LEAD)
     }
 
     /// Ends the leases and copies whose holder may no longer publish their service.
@@ -278,7 +278,7 @@ impl Leases {
             // The node that has forwarded the registration must get the response in time.
             limits::NACOS_FORWARD_TIMEOUT / 4
         } else if matches!(call, Call::Offer { .. } | Call::End { ticket: None, .. })
-            && self.load.is_slow(now, to)
+            && self.peers.is_slow(now, to)
         {
             // No client waits, and a repeat would only add load.
             limits::LEASE_SLOW_NODE_TIMEOUT
@@ -363,7 +363,7 @@ impl Leases {
             LeaseContent::Written(reply) => {
                 // A registration may have waited for a failover instead.
                 if call.is_extended && matches!(reply, LeaseReply::Renewed { .. }) {
-                    self.load.on_lag(now, now.since(call.sent_at));
+                    self.on_lag(now, now.since(call.sent_at));
                 }
                 out.push(LeaseEffect::Reply(call.ticket, Ok(reply)));
             }
@@ -430,13 +430,13 @@ impl Leases {
         let Call::Forwarded(mut call) = call else {
             return self.on_unanswered(now, call, out);
         };
-        let until = self.load.expects_until(now, call.home, call.sent_at);
+        let until = self.peers.expects_until(now, call.home, call.sent_at);
         let Some(until) = until.filter(|_| self.may_wait_for(now, call.home)) else {
             return self.fall_back(now, call, out);
         };
         let waited = now.since(call.sent_at);
         if waited >= limits::LEASE_SLOW_NODE_TIMEOUT {
-            self.load.on_lag(now, waited);
+            self.on_lag(now, waited);
             return out.push(LeaseEffect::Reply(call.ticket, Err(home_is_busy())));
         }
         call.is_extended = true;
@@ -453,7 +453,7 @@ impl Leases {
     /// Serves a request that its home has not, unless that home is only slow or the request is too old.
     fn fall_back(&mut self, now: Instant, call: ForwardedWrite, out: &mut Effects) {
         if call.is_old(now)
-            || self.load.is_slow(now, call.home) && self.may_wait_for(now, call.home)
+            || self.peers.is_slow(now, call.home) && self.may_wait_for(now, call.home)
         {
             return out.push(LeaseEffect::Reply(call.ticket, Err(home_is_busy())));
         }
@@ -494,8 +494,12 @@ impl Leases {
         self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
     }
 
-    fn next_due_at(&self) -> Option<Instant> {
-        self.table.next_due_at().map(|at| self.load.postpone(at))
+    /// Records how long a renewal has waited, on this core or for its home.
+    fn on_lag(&mut self, now: Instant, lag: Duration) {
+        if lag >= limits::LEASE_LAG_MIN {
+            self.peers.on_lag(now);
+            self.table.timers.obstacles.record(now);
+        }
     }
 
     fn has_room_for_offers(&self) -> bool {
@@ -542,11 +546,17 @@ impl Machine for Leases {
             LeaseEvent::Closed(client) => self.table.on_closed(&client),
             LeaseEvent::Homes(homes) => self.set_homes(now, homes),
             LeaseEvent::Probed { links, http_lag } => {
-                self.load.on_probed(now, &links);
-                self.load.on_lag(now, http_lag);
+                self.peers.on_probed(now, &links);
+                self.on_lag(now, http_lag);
+                if self.peers.is_failover_delayed(&links) {
+                    self.table.timers.obstacles.record(now);
+                }
             }
-            LeaseEvent::Linked(node) => self.load.on_linked(now, node),
-            LeaseEvent::ClusterLoad(signs) => self.load.set_cluster(now, signs),
+            LeaseEvent::Linked(node) => self.peers.on_linked(now, node),
+            LeaseEvent::ClusterLoad(signs) => {
+                self.peers.set_cluster(now, signs);
+                self.table.timers.obstacles.set_ongoing(now, signs.is_obstacle());
+            }
             LeaseEvent::Stalled => self.table.on_stall(now),
             LeaseEvent::AskedToMove => self.table.on_asked_to_move(now),
             LeaseEvent::CutOff(is_cut_off) => self.table.set_cut_off(now, is_cut_off),
@@ -559,7 +569,7 @@ impl Machine for Leases {
         let offer = self.table.next_offer_at();
         let offer = offer.filter(|_| self.has_room_for_offers());
         let timeouts =
-            [self.next_due_at(), self.calls.next_deadline(), offer, self.table.takeover_at()];
+            [self.table.next_due_at(), self.calls.next_deadline(), offer, self.table.takeover_at()];
         timeouts.into_iter().flatten().min().map(|at| at - CLOCK_LEAD)
     }
 
@@ -569,9 +579,7 @@ impl Machine for Leases {
         for _ in 0..limits::LEASES_DUE_PER_TURN {
             if let Some((number, call)) = self.calls.take_overdue(now) {
                 self.on_overdue(now, number, call, out);
-            } else if self.next_due_at().is_some_and(|at| at <= now)
-                && self.table.handle_next_due(now, out)
-            {
+            } else if self.table.handle_next_due(now, out) {
                 continue;
             } else if self.has_room_for_offers()
                 && let Some(offer) = self.table.take_offer(now)

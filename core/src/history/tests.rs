@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::*;
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -73,7 +74,7 @@ fn publisher(values: &[&str]) -> Publisher {
         holder: Holder { node: NodeId(7), ..Holder::UNKNOWN },
         precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([192, 168, 0, 1], 4000)).into(),
-        registered_ms: 0,
+        registered: Registered(0),
         boxes: values.iter().copied().collect(),
         zone: "z".into(),
         app: "shop".into(),

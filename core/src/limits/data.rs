@@ -1,4 +1,4 @@
-//! Limits for tombstones, grace periods and the journal.
+//! Limits for tombstones and the journal.
 
 use std::time::Duration;
 
@@ -15,11 +15,6 @@ pub const REMOVAL_TABLE_BYTES_MAX: usize = 64 << 20;
 pub const TOMBSTONE_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of tombstones. The oldest is evicted first.
 pub const TOMBSTONES_MAX: usize = 100_000;
-/// Grace period for the publishers of a connection that we closed.
-pub const GRACE: Duration = Duration::from_secs(15);
-/// Grace period for the Bolt publishers of a node that fell silent. SOFARegistry's Java client can
-/// reconnect to a frozen node until it refreshes its server list, which it does every 30 s.
-pub const SILENT_NODE_GRACE: Duration = Duration::from_secs(75);
 /// Maximum size of a journal record. A frame, its strings repeated through references, and a header
 /// per string total less than three frames.
 pub const JOURNAL_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
@@ -35,22 +30,6 @@ pub const VERSIONS_RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
 /// Versions that are ahead of the clock gain a millisecond at most this often for the sake of
 /// `lastRefTime`. It exceeds a millisecond, so that the clock catches up.
 pub const VERSION_STEP_INTERVAL: Duration = Duration::from_millis(2);
-/// Grace period for publishers restored after a restart. Clients need up to 10 s to reconnect, and
-/// some Nacos clients register again only 30 s after that.
-pub const RESTART_GRACE: Duration = Duration::from_secs(40);
-/// The restart grace period is extended up to this long while most restored publishers are still
-/// missing.
-pub const RESTART_GRACE_MAX: Duration = Duration::from_secs(600);
-/// Within that limit, it also lasts this long after each return of a publisher. A slow client registers its
-/// publishers one by one, and may not have finished.
-pub const RESTART_GRACE_AFTER_RETURN: Duration = Duration::from_secs(5);
-/// Minimum number of restored publishers for which the restart grace period may be extended.
-pub const RESTART_GRACE_PUBLISHERS_MIN: usize = 20;
-/// A new owner ends no grace period sooner than this after the takeover. A client may have returned in
-/// time, with its registration still on the way from the previous owner to this one.
-pub const GRACE_AFTER_TAKEOVER_MIN: Duration = Duration::from_secs(2);
-/// How long a shard remembers a deadline that has passed, for the slots that it takes over later.
-pub const PASSED_DEADLINE_TTL: Duration = Duration::from_secs(600);
 /// How long a list may be withheld after a power loss, because its latest changes may be lost.
 pub const WITHHELD_AFTER_POWER_LOSS: Duration = Duration::from_secs(10);
 /// Maximum number of services per turn whose expired publishers are removed or whose withheld lists

@@ -60,12 +60,6 @@ pub const NACOS_REPLACEMENT_INSTANCES_MAX: usize = 2_000;
 pub const NACOS_BATCH_STEP_INSTANCES_MAX: usize = 256;
 /// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
 pub const NACOS_METADATA_ENTRIES_MAX: usize = super::codec::BOXES_PER_PUBLISHER_MAX;
-/// Minimum grace period for the instances of a Nacos client whose connection we closed, or whose node
-/// is gone. The Java SDK needs up to 19 s to notice a lost host, and may then try that host again.
-pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
-/// The same for the Python SDK. It needs up to 16 s to reconnect, and registers again only every 30 s.
-/// In a rolling restart, the first of those attempts can meet the next node that stops.
-pub const NACOS_SLOW_GRACE_MIN: Duration = Duration::from_secs(80);
 /// Maximum number of values that clients store until the settings are upgraded. It leaves room for
 /// operators' values.
 pub const NACOS_PERSISTENT_MAX: usize = 9_000;
@@ -103,9 +97,9 @@ pub const NACOS_FORWARD_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long a node that asks its clients to move answers their repeated HTTP requests with 503.
 /// Covers two Nacos heartbeats.
 pub const HTTP_MOVE_PERIOD: Duration = Duration::from_secs(10);
-/// How much longer a lease lasts on a node that is cut off. A client that picks a random node for each
-/// heartbeat is all but certain to pick this one in that time.
-pub const CUT_OFF_LEASE_DELAY: Duration = Duration::from_secs(120);
+/// How much longer a polled subscription lasts on a node that is cut off. A client that picks a random node for each
+/// poll is all but certain to pick this one in that time.
+pub const CUT_OFF_POLL_DELAY: Duration = Duration::from_secs(120);
 /// Maximum number of HTTP client connections. Clients open one per request, keep one alive, or
 /// long-poll on one. One address may use half of them.
 pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;

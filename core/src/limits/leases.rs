@@ -27,12 +27,8 @@ pub const LEASE_SLOW_NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request that has waited this long for its home is refused instead of served elsewhere. Its client
 /// may have given up, and made later changes that it would undo.
 pub const LEASE_FALLBACK_AGE_MAX: Duration = Duration::from_millis(2_500);
-/// Once renewals wait this long on any node, leases neither expire nor turn unhealthy.
+/// Renewals that wait this long on any node are an obstacle.
 pub const LEASE_LAG_MIN: Duration = Duration::from_secs(1);
-/// That lasts for this long after the lag, so that a client whose renewal has failed can send another.
-pub const LEASE_OVERLOAD_RECOVERY: Duration = Duration::from_secs(20);
-/// The longest time by which overload delays the deadline of a lease.
-pub const LEASE_OVERLOAD_DELAY_MAX: Duration = Duration::from_secs(180);
 /// Maximum number of lease deadlines and offers that a core handles in one turn.
 pub const LEASES_DUE_PER_TURN: usize = 256;
 /// Maximum number of a core's unanswered offers of leases to other nodes. The others wait.

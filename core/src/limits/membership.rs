@@ -119,7 +119,3 @@ pub const CPU_WAIT_PERIOD_MIN: Duration = Duration::from_millis(400);
 pub const LOAD_TIMEOUT_EXTENSION: Duration = Duration::from_secs(5);
 /// Meanwhile, a node that keeps applying commands may lag behind the leader for this long.
 pub const LOAD_TABLE_LAG_MAX: Duration = Duration::from_secs(60);
-/// While a node delays registrations, every grace period is this much longer.
-pub const LOAD_GRACE_EXTENSION: Duration = Duration::from_secs(600);
-/// That applies for this long after the last such report. The Python SDK retries only every 30 s.
-pub const LOAD_GRACE_RETRY_WAIT: Duration = Duration::from_secs(30);

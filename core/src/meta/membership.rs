@@ -334,11 +334,7 @@ impl Membership {
     }
 
     fn update_load(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let mut others = self.reporter.load_where(|node| node != self.me.id);
-        // No client can register again while the last session node is missing.
-        others.delays_registrations |= !self.me.roles.session
-            && !self.state().nodes().any(|it| it.roles.session)
-            && self.departures.has_session_node();
+        let others = self.reporter.load_where(|node| node != self.me.id);
         if let Some(load) = self.load.update(now, others) {
             self.log.set_timeout_extension(load.timeout_extension());
             self.health.set_timeout_extension(load.timeout_extension());

@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::limits;
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::{Lifetime, Registered};
 use crate::model::names::{CompactAddress, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
 use crate::support::sets::SmallSet;
 
@@ -173,8 +174,9 @@ pub struct Publisher {
     pub precedence: Precedence,
     /// The client's address and port.
     pub address: CompactAddress,
-    /// When this node accepted the registration, in Unix milliseconds.
-    pub registered_ms: u64,
+    /// When this node accepted the registration, and how long it outlasts this node.
+    #[serde(rename = "registered_ms")]
+    pub registered: Registered,
     /// The published strings, as a push carries them.
     pub boxes: Boxes,
     /// The client's zone.
@@ -188,6 +190,11 @@ impl Publisher {
     #[must_use]
     pub fn restamped(&self, stamp: u64) -> Self {
         Self { precedence: Precedence { stamp, ..self.precedence }, ..self.clone() }
+    }
+
+    /// Returns a clone with another lifetime.
+    pub(crate) fn with_lifetime(&self, lifetime: Lifetime) -> Self {
+        Self { registered: Registered::new(self.registered.wall_ms(), lifetime), ..self.clone() }
     }
 
     /// Returns a clone with other strings.
@@ -493,7 +500,7 @@ mod tests {
                 holder: Holder::UNKNOWN,
                 precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
                 address: SocketAddr::from(([10, 0, 0, 1], 4_000)).into(),
-                registered_ms: 1,
+                registered: Registered(1),
                 boxes: texts.iter().copied().collect(),
                 zone: Name::from("zone"),
                 app: Name::from("app"),

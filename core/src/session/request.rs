@@ -2,6 +2,7 @@
 //! types.
 
 use crate::history::Cause;
+use crate::model::lifetime::Lifetime;
 use crate::model::names::{
     DataInfoId, Interner, Name, RegisterId, RegistrationOwner, Scope, is_blank, or_default,
 };
@@ -30,6 +31,7 @@ pub enum ClientRequest {
     /// Publishes a lease again if it is not listed. The request may get no response.
     CheckLease(RegistrationInfo, Boxes),
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
+    /// The response has a version only if a deregistration has ended a claim without a connection.
     Withdraw(RegistrationInfo, Cause),
     /// Like [`Self::Withdraw`], at the provider's own request.
     Deregister(RegistrationInfo),
@@ -90,6 +92,8 @@ pub struct RegistrationInfo {
     pub zone: Name,
     /// The client's application; empty if it named none.
     pub app: Name,
+    /// How long a publisher outlasts this node.
+    pub lifetime: Lifetime,
 }
 
 impl ClientRequest {
@@ -254,6 +258,7 @@ fn registration_info(
         timestamp: fields.timestamp.unwrap_or(0),
         zone: names.intern(or_default(fields.zone, default_zone)),
         app: names.intern(fields.app_name),
+        lifetime: Lifetime::Default,
     })
 }
 

@@ -11,14 +11,15 @@ use crate::gateway::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
     PublishError,
 };
-use crate::gateway::{Caller, Grant, Refusal, check_name};
+use crate::gateway::{Caller, Grant, HeldRegistration, Refusal, check_name};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::closing::SocketEndedBy;
+use crate::model::lifetime::Lifetime;
 use crate::model::names::{ConnectId, NodeCore};
 use crate::session::RefusalReason;
-use crate::session::request::ClientRequest;
+use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::support::budget::RemovalAllowance;
 
 use super::requests::{Outcome, Pending, Submitted, closed};
@@ -146,14 +147,14 @@ impl<H: GatewayHost> GatewayTable<H> {
                 LeaseEffect::ToNode(node, message) => {
                     self.send_lease(LeaseRoute::Node(node), message)
                 }
-                LeaseEffect::Publish { number, key, holder, text, cause } => {
-                    match self.publish_lease(&key, &holder, &text, cause) {
+                LeaseEffect::Publish { number, key, holder, text, lifetime, cause } => {
+                    match self.publish_lease(&key, &holder, &text, lifetime, cause) {
                         Ok(request) => drop(self.pending.insert(request, Pending::Lease(number))),
                         Err(refusal) => refused.push((number, PublishError::Refused(refusal))),
                     }
                 }
-                LeaseEffect::Check { key, holder, text } => {
-                    self.check_listed(&key, &holder, &text);
+                LeaseEffect::Check { key, holder, text, lifetime } => {
+                    self.check_listed(&key, &holder, &text, lifetime);
                 }
                 LeaseEffect::Remove { key, holder, cause } => {
                     let held = self.registration_of(&key, &holder);
@@ -200,15 +201,12 @@ impl<H: GatewayHost> GatewayTable<H> {
                 self.note_write(grant.service().clone(), call, Reply::Lease(reply));
             }
             // The lease may have been lost with its home, and still be listed.
-            (Ok(LeaseReply::Unknown), Some(key)) => {
-                let reply = Reply::Lease(LeaseReply::Unknown);
-                match self.end_lease_grace(&grant, &key) {
-                    Some((id, request)) => {
-                        self.await_result(id, request, Pending::Call(call, reply))
-                    }
-                    None => self.respond(call, Ok(reply)),
+            (Ok(LeaseReply::Unknown), Some(key)) => match self.end_lease_grace(&grant, &key) {
+                Some((id, request)) => {
+                    self.await_result(id, request, Pending::HomelessLeaseEnd(call))
                 }
-            }
+                None => self.respond(call, Ok(Reply::Lease(LeaseReply::Unknown))),
+            },
             (result, _) => self.respond(call, result.map(Reply::Lease)),
         }
     }
@@ -233,12 +231,17 @@ impl<H: GatewayHost> GatewayTable<H> {
         key: &LeaseKey,
         holder: &Caller,
         text: &str,
+        lifetime: Lifetime,
         cause: Cause,
     ) -> Result<u32, Refusal> {
         let grant = self.options.guard.authorize(holder, Permission::Publish, key.service())?;
         let (id, name) = (self.lease_connection(key.client(), holder)?, key.register_id());
         self.explain_publish(id, &grant, &name, cause);
-        Ok(self.publish(id, &grant, &name, text)?)
+        let (number, held) = (self.next_number(), HeldRegistration::publisher(&grant, &name));
+        Ok(self.register(id, number, &name, held, |info| ClientRequest::Publisher {
+            info: RegistrationInfo { lifetime, ..info },
+            boxes: Some([text].into_iter().collect()),
+        })?)
     }
 
     pub(super) fn on_lease_published(&mut self, id: ConnectId, number: u64, outcome: Outcome) {
@@ -257,7 +260,13 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Has the session publish a lease again if it is not listed.
-    fn check_listed(&mut self, key: &LeaseKey, holder: &Caller, text: &str) -> Option<u32> {
+    fn check_listed(
+        &mut self,
+        key: &LeaseKey,
+        holder: &Caller,
+        text: &str,
+        lifetime: Lifetime,
+    ) -> Option<u32> {
         let (id, grant) = self.registration_of(key, holder)?;
         let connection = self.connections.get(id);
         let connection =
@@ -266,7 +275,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             connection.grants.publisher(&grant, &key.register_id())?.session_id.clone();
         let (number, boxes) = (self.next_number(), [text].into_iter().collect());
         let request = self.submit(id, number, key.service(), session_id, |info| {
-            ClientRequest::CheckLease(info, boxes)
+            ClientRequest::CheckLease(RegistrationInfo { lifetime, ..info }, boxes)
         });
         request.ok()
     }

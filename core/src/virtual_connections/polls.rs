@@ -37,7 +37,7 @@ impl PolledSubscription {
             && now.since(previous_at) < limits::NACOS_POLL_RETRY_WITHIN;
         self.is_stranded = is_cut_off && (self.is_stranded || is_retry);
         // A client that waits for silent hosts may never retry in time.
-        let is_overdue = now.since(self.served_at) >= limits::CUT_OFF_LEASE_DELAY;
+        let is_overdue = now.since(self.served_at) >= limits::CUT_OFF_POLL_DELAY;
         let is_served = !is_cut_off || self.is_stranded || is_overdue;
         if is_served {
             self.served_at = now;
@@ -105,7 +105,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Ends the subscriptions that were not polled recently, and the poller after the last poll.
     pub(super) fn expire_polls(&mut self, id: ConnectId) {
         let now = self.now.monotonic;
-        let delay = limits::CUT_OFF_LEASE_DELAY * u32::from(self.condition.is_cut_off);
+        let delay = limits::CUT_OFF_POLL_DELAY * u32::from(self.condition.is_cut_off);
         let has_expired =
             |at: Instant| now.since(at) >= limits::NACOS_HTTP_SUBSCRIPTION_TTL + delay;
         let Some(poller) = self.connections.open_mut(id).filter(|it| it.kind == ClientKind::Poller)

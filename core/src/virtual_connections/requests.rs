@@ -1,10 +1,12 @@
 //! Sends registrations and their removals to the session, and routes each result to what waits for it.
 
 use crate::auth::Permission;
-use crate::gateway::leases::LeaseEffect;
+use crate::gateway::leases::{LeaseEffect, LeaseReply};
 use crate::gateway::{Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name};
 use crate::history::{Cause, CauseHint};
-use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
+use crate::limits::ClientTimes;
+use crate::model::lifetime::Lifetime;
+use crate::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
@@ -28,6 +30,8 @@ pub(super) enum Pending<C> {
     Lease(u64),
     /// The responses to the deregistration of a lease.
     LeaseEnd(Vec<LeaseEffect>),
+    /// The deregistration of a lease that no session node holds. Its owner may still list it.
+    HomelessLeaseEnd(C),
     /// A persistent instance.
     Stored(DataInfoId, RegisterId),
 }
@@ -55,6 +59,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     pub(super) fn on_response(&mut self, id: ConnectId, number: u32, response: ClientResponse) {
+        let has_ended_claim = matches!(response, ClientResponse::Registered { version: 1.., .. });
         let outcome = match response {
             ClientResponse::Refused(refused) => Err(refused.refusal),
             _ => Ok(()),
@@ -69,6 +74,9 @@ impl<H: GatewayHost> GatewayTable<H> {
             }
         }
         match self.pending.remove(&number) {
+            Some(Pending::HomelessLeaseEnd(call)) if has_ended_claim => {
+                self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
+            }
             Some(pending) => self.complete(id, number, pending, outcome),
             None => self.on_subscribed(number, outcome),
         }
@@ -104,6 +112,12 @@ impl<H: GatewayHost> GatewayTable<H> {
             }
             Pending::Lease(publish) => self.on_lease_published(id, publish, outcome),
             Pending::LeaseEnd(responses) => self.perform_lease_effects(responses),
+            Pending::HomelessLeaseEnd(call) => self.complete(
+                id,
+                number,
+                Pending::Call(call, Reply::Lease(LeaseReply::Unknown)),
+                outcome,
+            ),
             Pending::Stored(service, session_id) => {
                 self.on_stored(number, &(service, session_id), outcome)
             }
@@ -211,7 +225,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Checks and records a registration, and queues its request.
-    fn register(
+    pub(super) fn register(
         &mut self,
         id: ConnectId,
         number: u32,
@@ -279,6 +293,10 @@ impl<H: GatewayHost> GatewayTable<H> {
             timestamp: self.condition.date_request(self.now, connection.predates_stall),
             zone: zone.unwrap_or_else(|| Name::clone(&self.options.zone)),
             app: Name::clone(&connection.app),
+            lifetime: match connect_id.client_class() {
+                ClientClass::SlowGrpc => Lifetime::SlowClient(ClientTimes::SLOW_GRPC.grace.into()),
+                ClientClass::Grpc | ClientClass::Other => Lifetime::Default,
+            },
         });
         let reply_to = ReplyTo::from_id(number);
         self.connections.send(connect_id, Event::Request { connect_id, reply_to, request });

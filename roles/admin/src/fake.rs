@@ -13,6 +13,7 @@ use rollcall_core::history::{Cause, Change, HistoryEntry};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::listeners::{ListenerList, ListenerRow};
 use rollcall_core::worker::client_move::ClientMove;
 
@@ -457,7 +458,7 @@ fn held(row: &PublisherRow) -> SharedPublisher {
         zone: registration.zone.clone().expect("publishers have a zone"),
         app: registration.app.clone().unwrap_or_default(),
         address: registration.address.into(),
-        registered_ms: registration.registered_ms.try_into().expect("the timestamp is in range"),
+        registered: Registered(registration.registered_ms.cast_unsigned()),
         boxes: row.boxes.iter().map(String::as_str).collect::<Boxes>(),
     };
     SharedPublisher { data_info_id: registration.data_info_id.clone(), publisher: publisher.into() }

@@ -289,6 +289,7 @@ impl BoltClient {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_core::model::lifetime::Lifetime;
     use rollcall_core::model::names::{CoreId, DataInfoId};
     use rollcall_core::session::response::RegistrationKind;
 
@@ -309,6 +310,7 @@ mod tests {
             timestamp: 1,
             zone: "".into(),
             app: "".into(),
+            lifetime: Lifetime::Default,
         };
         let reply_to = ReplyTo::from_id(7);
         let mut request = ClientRequest::Publisher { info, boxes: None };

@@ -48,12 +48,6 @@ impl Expectations {
         self.expiring.insert(address, Instant::now() + timeout);
     }
 
-    pub(super) fn excuse_persistent_health(&mut self) {
-        for address in catalog::dead_persistent_instances() {
-            self.dead.remove(&address);
-        }
-    }
-
     pub(super) fn apply_deadlines(&mut self) {
         let expired = self.expiring.iter().filter(|(_, deadline)| **deadline <= Instant::now());
         self.dead.extend(expired.map(|(address, _)| address.clone()));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::model::lifetime::Lifetime;
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
@@ -312,5 +313,6 @@ pub(super) fn declared(
         timestamp: timestamp.cast_signed(),
         zone: "zone".into(),
         app: "app".into(),
+        lifetime: Lifetime::Default,
     }
 }

@@ -40,8 +40,6 @@ pub(crate) enum Exemption {
     DegradedVersionAhead,
     /// The process that has issued a degraded version has exited.
     DegradedVersionOrphaned,
-    /// A lease was lost together with its copy.
-    LeaseLost,
     /// Only an isolated node, or a cluster that has been replaced, has got a lease request.
     LeaseAtIsolatedNode,
     /// A new home asks a Nacos 1.x client to register again.

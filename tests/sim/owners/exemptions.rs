@@ -61,8 +61,6 @@ pub(super) struct Exemptions {
     pub(super) lost_versions: BTreeSet<DatumVersion>,
     /// The cluster has not recovered from a second fault yet.
     pub(super) has_second_fault: bool,
-    /// The last offer of the lease with the longest TTL has not arrived.
-    pub(super) is_lease_copy_missing: bool,
     /// When each node was last reachable.
     seen_at: [Instant; NODES_MAX],
     /// The times in which a listed node was silent.
@@ -174,7 +172,6 @@ impl SimWorld {
         let held = self.slots_at(|it| it == node);
         let mut lost = self.slots_without_current_copy();
         lost.retain(|it| held.contains(it));
-        self.note_restored_slots(&lost);
         let (at, last_connection) = (self.now.monotonic, self.last_number);
         for service in self.services_in(&lost) {
             self.exemptions.copy_exited_at[service] = at;

@@ -69,7 +69,8 @@ pub(crate) fn run_silent_loss(seed: u64) -> Result<(), String> {
     assert!(!listed.is_empty(), "the seed has no publisher on that node");
 
     let stay_silent = |down: &mut DownNode| (down.detected_at, down.restarts_at) = (None, NEVER);
-    let deadline = world.kill_with_clients(node, stay_silent)? + limits::SILENT_NODE_GRACE;
+    let deadline = world.kill_with_clients(node, stay_silent)?
+        + limits::ClientTimes::BOLT_AT_SILENT_NODE.grace;
     while world.now.monotonic + FAILOVER_TIME < deadline {
         world.tick(TICK)?;
     }

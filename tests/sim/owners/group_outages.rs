@@ -46,7 +46,7 @@ impl SimWorld {
         shape: &str,
         skew_ms_of: impl Fn(usize) -> u64,
     ) -> Result<Self, String> {
-        let scenario = Scenario { has_fleet: true, ..Scenario::three_nodes() };
+        let scenario = Scenario { has_fleet: true, has_long_ttl: true, ..Scenario::three_nodes() };
         let scenario = scenario.with_shape(Shape::parse(shape));
         let mut world = Self::empty(scenario, seed, Seed(seed));
         world.fixed_skews_ms = Some((0..scenario.nodes).map(skew_ms_of).collect());
@@ -86,6 +86,9 @@ impl SimWorld {
             }
             OutageKind::MetaTierDown => (0..scenario.meta_nodes).collect(),
             OutageKind::DataTierDown => nodes.filter(|&it| scenario.roles_of(it).data).collect(),
+            OutageKind::SessionTierDown => {
+                nodes.filter(|&it| scenario.roles_of(it).session).collect()
+            }
             _ => nodes.filter(|&node| self.zone_of(node) == self.zone_of(victim)).collect(),
         }
     }

@@ -286,9 +286,6 @@ impl SimWorld {
             };
             self.links.push((from, core, node_index(to)), item);
         }
-        if !is_dropped {
-            self.note_lease_message(message, false);
-        }
         is_up
     }
 
@@ -386,7 +383,7 @@ impl SimWorld {
         let core = process.core_for(sending_core);
         if let Some(message) = item.lease {
             self.log(|| format!("n{} leases receive {message:?}", node + 1));
-            self.note_lease_message(&message, true);
+            self.note_lease_message(&message);
             return self.hand_to_core(node, core, PeerArrival::Lease(message));
         }
         if let Some(mut message) = item.message {

@@ -50,12 +50,14 @@ pub(crate) enum OutageKind {
     MetaTierDown,
     /// All nodes that have only the data role are killed.
     DataTierDown,
+    /// All nodes with the session role are killed.
+    SessionTierDown,
 }
 
 impl OutageKind {
     /// Whether it hits a group of nodes; see `group_outages`.
     pub(super) fn hits_group(self) -> bool {
-        GROUP_OUTAGES.contains(&self)
+        self == Self::SessionTierDown || GROUP_OUTAGES.contains(&self)
     }
 
     fn is_possible_in(self, shape: Shape) -> bool {
@@ -67,7 +69,7 @@ impl OutageKind {
                 shape.meta_nodes() >= 3
             }
             Self::MetaTierDown => shape.has_meta_tier(),
-            Self::DataTierDown => shape.has_tiers(),
+            Self::DataTierDown | Self::SessionTierDown => shape.has_tiers(),
             _ => true,
         }
     }
@@ -138,6 +140,8 @@ pub(crate) struct Scenario {
     pub(crate) has_remote_center: bool,
     /// Whether there are clients of all other protocols beside those of Bolt.
     pub(crate) has_fleet: bool,
+    /// Whether a `/v1` provider of the fleet renews so rarely that no grace period covers it.
+    pub(crate) has_long_ttl: bool,
     /// Whether faults come one at a time. The clocks are then close, and the history is checked.
     pub(crate) is_drill: bool,
     /// Whether most lists count as long, so that their pushes are paced.
@@ -173,7 +177,8 @@ impl Scenario {
     /// Two thirds of the other worlds draw a shape.
     pub(crate) fn of(seed: u64) -> Self {
         let mut random = Random::new(seed.rotate_left(40) ^ 0x5a9e);
-        let world = Self::unshaped(seed);
+        let has_long_ttl = Random::new(seed ^ 0x77e1).chance(400);
+        let world = Self { has_long_ttl, ..Self::unshaped(seed) };
         if world.nodes == 3 && world.has_fleet || world.nodes < 5 && random.chance(490) {
             return world;
         }
@@ -181,7 +186,9 @@ impl Scenario {
         let drawn = Self::with_nodes(seed, shape.nodes);
         let group_outage = GROUP_OUTAGES[random.index(GROUP_OUTAGES.len())];
         let group_outage = (random.chance(600) && !drawn.has_remote_center).then_some(group_outage);
-        let mut outages = group_outage.into_iter().chain(drawn.outage);
+        let last_choice = (seed.is_multiple_of(2) && !drawn.has_remote_center)
+            .then_some(OutageKind::SessionTierDown);
+        let mut outages = group_outage.into_iter().chain(drawn.outage).chain(last_choice);
         Self {
             outage: outages.find(|it| it.is_possible_in(shape)),
             has_fleet: world.has_fleet || random.chance(250),
@@ -293,6 +300,7 @@ impl Scenario {
             has_older_node: false,
             has_remote_center: false,
             has_fleet: false,
+            has_long_ttl: false,
             is_paced: false,
             is_drill: false,
             has_rust_clients: false,

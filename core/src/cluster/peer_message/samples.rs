@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{MalformedPeerFrame, PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
+use crate::model::lifetime::Registered;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId, mix};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 
@@ -40,7 +41,7 @@ pub(super) fn publisher(number: u64, bytes: usize) -> Arc<Publisher> {
         },
         precedence: Precedence { version: 1, timestamp: at as i64 - 7, stamp: at << 16 },
         address: SocketAddr::from(([10, 0, 0, 7], 40_000 + (random % 9_999) as u16)).into(),
-        registered_ms: at,
+        registered: Registered(at),
         zone: "DEFAULT_ZONE".into(),
         app: "orders".into(),
         boxes: [&*text].into_iter().collect(),

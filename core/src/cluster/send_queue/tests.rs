@@ -11,6 +11,7 @@ use crate::cluster::replication::{
 };
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, Incarnation, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -28,7 +29,7 @@ fn publisher(id: &str, version: i64) -> Arc<Publisher> {
         holder: Holder::RESTORED,
         precedence: Precedence { version, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([10, 0, 0, 1], 12_200)).into(),
-        registered_ms: 1,
+        registered: Registered(1),
         zone: "zone".into(),
         app: "app".into(),
         boxes: [&*"x".repeat(TEXT_BYTES)].into_iter().collect(),

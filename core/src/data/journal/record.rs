@@ -12,6 +12,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::Registered;
 use crate::model::names::{
     CompactAddress, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
 };
@@ -281,7 +282,7 @@ impl<'a> PublisherRecord<'a> {
         Self {
             client_version: publisher.precedence.version,
             timestamp: publisher.precedence.timestamp,
-            registered_ms: publisher.registered_ms,
+            registered_ms: publisher.registered.0,
             register_id: RegisterIdRef::of(&publisher.register_id),
             origin: PublisherOrigin::of(publisher),
             box_count: publisher.boxes.raw_count(),
@@ -307,7 +308,7 @@ impl<'a> PublisherRecord<'a> {
             zone: names.intern(self.origin.zone),
             app: names.intern(self.origin.app),
             address: self.origin.address,
-            registered_ms: self.registered_ms,
+            registered: Registered(self.registered_ms),
             boxes: Boxes::from_encoded(self.box_count, self.boxes),
         })
     }
@@ -406,7 +407,7 @@ mod tests {
             zone: "z".into(),
             app: "app".into(),
             address: SocketAddr::from(([127, 0, 0, 1], 12_200)).into(),
-            registered_ms: 0x0193_0000_0000,
+            registered: Registered(0x0193_0000_0000),
             boxes: ["x", ""].into_iter().collect(),
         };
         let version = 0x0123_4567_89ab_cdef;
@@ -444,7 +445,7 @@ mod tests {
                     stamp: 0,
                     timestamp: base.precedence.timestamp.wrapping_add(timestamp),
                 },
-                registered_ms: base.registered_ms.wrapping_add_signed(registered_ms),
+                registered: Registered(base.registered.0.wrapping_add_signed(registered_ms)),
                 ..base
             }
         };
@@ -540,7 +541,7 @@ mod tests {
         let text = "x".repeat(200);
         let publisher = Publisher {
             precedence: Precedence { version: 1, stamp: 0, timestamp: 1_795_322_736_982 },
-            registered_ms: 1_795_322_736_990,
+            registered: Registered(1_795_322_736_990),
             boxes: [&text[..]].into_iter().collect(),
             ..samples::publisher(&mut Random(4), 2, 10)
         };

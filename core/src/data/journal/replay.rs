@@ -2,9 +2,9 @@
 //!
 //! For each publisher the record with the highest version wins, so repetition does not matter: a
 //! snapshot may overlap the log written meanwhile, and records of several shards may be mixed.
-//! Order matters only where a shard in a cluster has dropped a service, because it may get the
+//! Order matters where a shard in a cluster has dropped a service, because it may get the
 //! service again at any version. A snapshot that is read after its log, as when the manifest is
-//! lost, brings dropped services back.
+//! lost, brings dropped services back. A change of a lifetime gets no version, so the last one read counts.
 //!
 //! Records are collected in buckets of a few services each, and each bucket is sorted periodically.
 //! A table per service would cost a cache miss per record, and a single bucket would not fit in any
@@ -87,6 +87,8 @@ struct PublisherState {
     service: usize,
     register_id: RegisterId,
     version: DatumVersion,
+    /// The number of the record that its lifetime is from.
+    position: u64,
     /// `None` if the publisher was removed.
     publisher: Option<Arc<Publisher>>,
     /// The highest precedence in its earlier records, unless that is a first version.
@@ -125,6 +127,7 @@ impl Replay {
                         version: *version,
                         publisher: Some(publisher.to_publisher(names)),
                         earlier: None,
+                        position: self.records,
                     });
                 }
             }
@@ -136,6 +139,7 @@ impl Replay {
                         version: *version,
                         publisher: None,
                         earlier: None,
+                        position: self.records,
                     });
                 }
             }
@@ -269,6 +273,14 @@ impl PublisherState {
     }
 
     fn succeed(&mut self, older: &Self) {
+        if (older.version, older.position) > (self.version, self.position)
+            && let (Some(publisher), Some(later)) = (&mut self.publisher, &older.publisher)
+        {
+            self.position = older.position;
+            if !publisher.registered.has_same_lifetime(later.registered) {
+                *publisher = Arc::clone(later);
+            }
+        }
         let own = older.publisher.as_ref().map(|it| it.precedence).filter(|it| it.version > 1);
         if let Some(highest) = own.max(older.earlier.as_deref().copied()) {
             let earlier = self.earlier.get_or_insert_with(|| Box::new(highest));

@@ -23,7 +23,7 @@ use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::history::ShardHistory;
-use crate::data::retention::graces::GracePeriods;
+use crate::data::retention::Retention;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
@@ -32,7 +32,7 @@ pub(super) struct StreamSender<'a> {
     cluster: &'a mut ShardCluster,
     datums: &'a DatumStore,
     tombstones: &'a Tombstones,
-    graces: &'a GracePeriods,
+    retention: &'a Retention,
     history: &'a mut ShardHistory,
     /// The queue of datums that need a notice. Deferred notices return to it.
     changed: &'a mut VecDeque<DataInfoId>,
@@ -44,7 +44,7 @@ impl<'a> StreamSender<'a> {
             cluster,
             datums: &state.datums,
             tombstones: &state.tombstones,
-            graces: &state.retention.cluster_graces,
+            retention: &state.retention,
             history: &mut state.history,
             changed: &mut state.outbox.changed,
         }
@@ -82,7 +82,8 @@ impl<'a> StreamSender<'a> {
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned(slot).filter(|it| it.is_complete())
-            && let Some(deadlines) = self.graces.export(now, slot, &self.cluster.table, self.datums)
+            && let Some(deadlines) =
+                self.retention.export(now, slot, &self.cluster.table, self.datums)
         {
             for node in nodes {
                 let content = PeerPayload::Deadlines(Box::new(deadlines.clone()));

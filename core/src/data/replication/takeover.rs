@@ -376,7 +376,7 @@ impl<'a> TakeoverHandler<'a> {
                 && datum.has_held()
             {
                 let inherited =
-                    self.state.retention.cluster_graces.inherited_hold(slot, &data_info_id);
+                    self.state.retention.lost_sessions.inherited_hold(slot, &data_info_id);
                 self.state.protection.continue_hold(now.monotonic, inherited, &data_info_id, datum);
             }
         }

@@ -45,6 +45,23 @@ impl Deregistration {
         })
     }
 
+    /// Informs the sender if it ends a lease that has lost its home, because the client must not get "not found".
+    /// It runs before the removal.
+    pub(in crate::data) fn report_homeless_lease<T: Topology>(
+        &self,
+        writer: &mut ShardWriter<'_, T>,
+        sender: NodeCore,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.is_grpc || self.precedence != Precedence::UNCLAIMED || self.is_gone(writer) {
+            return;
+        }
+        let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
+        let message =
+            ToSession::Deregistered { data_info_id, register_id, precedence: Precedence::LOWEST };
+        writer.topology.route(Effect::ToSession { session: sender, message }, out);
+    }
+
     /// Hides what the client has registered at a node that is cut off, when that node returns.
     fn hide_claims_before<T: Topology>(
         &self,
@@ -63,7 +80,7 @@ impl Deregistration {
     /// The same for a claim that only the clock skew makes newer than the removed one. A lease sends an unclaimed removal for that.
     fn hide_skewed_claims<T: Topology>(&self, writer: &mut ShardWriter<'_, T>, now: Now) {
         if self.is_grpc
-            && now.monotonic < writer.state.retention.cluster_graces.return_expected_until
+            && now.monotonic < writer.state.retention.lost_sessions.return_expected_until
             && self.is_gone(writer)
         {
             self.hide_claims_before(
@@ -161,7 +178,7 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
     // moved on since, so the other claim can be the newer one.
     let backdated_ms =
-        hidden.registered_ms.cast_signed().saturating_sub(hidden.precedence.timestamp);
+        hidden.registered.wall_ms().cast_signed().saturating_sub(hidden.precedence.timestamp);
     let connection = hidden.holder.connect_id;
     let has_client = connection.is_grpc()
         || connection.is_gateway() && is_lease(hidden) && !is_overdue_lease(hidden);

@@ -1,14 +1,18 @@
-//! Removes the publishers whose grace period in a cluster has ended.
+//! Removes the publishers that have no session, once their time is up.
 
-use crate::cluster::deadlines::GraceGroup;
 use crate::cluster::slots::Slot;
 use crate::history::Cause;
+use crate::limits;
 use crate::machine::Now;
+use crate::model::lifetime::Lifetime;
+use crate::model::names::{DataInfoId, NodeCore};
+use crate::model::publisher::{Holder, Publisher};
 
-use super::graces::ReplayedCounts;
-use crate::data::ShardWriter;
+use super::comeback::Comeback;
+use super::countdowns;
 use crate::data::report::DataReport;
 use crate::data::topology::Topology;
+use crate::data::{Effect, ShardWriter};
 
 /// Removes the expired claims of lost sessions from a slot that this shard serves.
 pub(in crate::data) fn expire_sessions(
@@ -16,53 +20,119 @@ pub(in crate::data) fn expire_sessions(
     now: Now,
     slot: Slot,
 ) {
-    let state = &mut *writer.state;
-    let ended_through = state.retention.ended_through(now);
-    let expired = state.retention.cluster_graces.expired_in(ended_through, slot);
-    if expired.is_empty() {
+    let retention = &mut writer.state.retention;
+    let (lost, obstacles) = (&mut retention.lost_sessions, retention.obstacles);
+    if lost.defers(now.monotonic, slot) {
         return;
     }
-    let silent = &state.retention.cluster_graces.silent;
     let is_expired =
-        |holder| expired.contains(&GraceGroup::of(holder)) && !silent.awaits(ended_through, holder);
-    for (service, register_id, removal) in state.datums.removals_in(slot, is_expired, false) {
-        writer.remove(now, service, register_id, &removal, Cause::GraceExpired);
+        |holder| lost.expiry(slot, holder, obstacles).is_some_and(|at| at <= now.monotonic);
+    // Hidden claims go first, so that it is the listed one which may stay for its TTL.
+    for (service, id, removal) in
+        writer.state.datums.removals_in(slot, is_expired, false).into_iter().rev()
+    {
+        if !countdowns::try_adopt(writer, now, &service, &id, removal.holder) {
+            writer.remove(now, service, id, &removal, Cause::GraceExpired);
+        }
     }
 }
 
-/// Removes the replayed publishers that have not come back, or extends their grace period. `slots` are
-/// all that this shard serves. Returns no report if the period goes on because publishers are still returning.
-pub(in crate::data) fn expire_replayed(
+/// Removes the awaited publishers whose time is up, in batches. Returns whether the comeback was postponed.
+pub(in crate::data) fn expire_awaited(
     writer: &mut ShardWriter<'_, impl Topology>,
     now: Now,
-    slots: &[Slot],
+    out: &mut Vec<Effect>,
+) -> bool {
+    let retention = &mut writer.state.retention;
+    if retention.awaited_timeout().is_none_or(|at| now.monotonic < at) {
+        return false;
+    }
+    let due = retention.comeback.take_if(|it| it.expiry(retention.obstacles) <= now.monotonic);
+    if let Some(comeback) = due {
+        out.extend(end_or_postpone(writer, now, comeback).map(Effect::Report));
+    }
+    let expired = &mut writer.state.retention.expired_services;
+    for service in
+        expired.split_off(expired.len().saturating_sub(limits::SERVICES_SETTLED_PER_TURN))
+    {
+        let datum =
+            writer.state.datums.get(&service).filter(|_| writer.topology.may_remove(&service));
+        let missing =
+            datum.into_iter().flat_map(|it| it.awaited()).filter(|it| ends_with_comeback(it));
+        let ids = missing.map(|it| it.register_id.clone()).collect();
+        writer.restart().remove_all(now, &service, ids, Cause::GraceExpired);
+    }
+    countdowns::on_timeout(writer, now);
+    due.is_some() && writer.state.retention.comeback.is_some()
+}
+
+fn ends_with_comeback(publisher: &Publisher) -> bool {
+    publisher.awaits_client() && publisher.registered.lifetime() == Lifetime::Default
+}
+
+/// Looks for an obstacle at the deadline of a comeback. Returns no report if publishers are still returning.
+fn end_or_postpone(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    mut comeback: Comeback,
 ) -> Option<DataReport> {
-    let state = &mut *writer.state;
-    let mut counts = ReplayedCounts { listed: 0, missing: 0 };
-    let mut missing = Vec::new();
-    for service in slots.iter().flat_map(|&it| state.datums.ids_in_slot(it)) {
-        let Some(datum) = state.datums.get(&service) else {
-            continue;
+    let Census { listed, missing, expired, services } = Census::take(writer, comeback);
+    let (retention, awaited) = (&mut writer.state.retention, comeback.expected_of(listed));
+    let is_most_missing = awaited >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > awaited;
+    let mut obstacles = retention.obstacles;
+    if is_most_missing {
+        obstacles.hold_until(now.monotonic + retention.return_grace);
+    } else if missing > 0 {
+        obstacles.hold_until(retention.returning_until);
+    }
+    if comeback.expiry(obstacles) <= now.monotonic {
+        retention.expired_services.extend(services);
+        return Some(DataReport::RestartGraceEnded { removed: expired, awaited: comeback.awaited });
+    }
+    comeback.is_extended |= is_most_missing;
+    (retention.comeback, retention.obstacles) = (Some(comeback), obstacles);
+    is_most_missing.then_some(DataReport::RestartGraceExtended { missing, awaited })
+}
+
+/// The publishers that this shard may remove, apart from the leases that need not have returned yet.
+#[derive(Default)]
+struct Census {
+    listed: usize,
+    missing: usize,
+    /// The missing ones that have no deadline of their own, and their services.
+    expired: usize,
+    services: Vec<DataInfoId>,
+}
+
+impl Census {
+    fn take(writer: &ShardWriter<'_, impl Topology>, comeback: Comeback) -> Self {
+        let (mut census, topology) = (Self::default(), &*writer.topology);
+        let return_grace = Some(writer.state.retention.return_grace);
+        let is_lost = |holder| {
+            comeback.awaits_sessions
+                && holder != Holder::OWNER
+                && topology.session_of(holder, NodeCore::default()).is_none()
         };
-        let awaited: Vec<_> = datum.awaited().map(|it| it.register_id.clone()).collect();
-        counts.listed += datum.publishers().len();
-        counts.missing += awaited.len();
-        if !awaited.is_empty() {
-            missing.push((service, awaited));
+        for (service, datum) in writer.state.datums.iter().filter(|(it, _)| topology.may_remove(it))
+        {
+            census.listed += datum.publishers().len();
+            if datum.awaited_count == 0 && !comeback.awaits_sessions {
+                continue;
+            }
+            for publisher in
+                datum.publishers().iter().filter(|it| it.awaits_client() || is_lost(it.holder))
+            {
+                let has_time = if publisher.awaits_client() {
+                    countdowns::is_running_lease(publisher)
+                } else {
+                    publisher.registered.lifetime().lease_left() > return_grace
+                };
+                census.listed -= usize::from(has_time);
+                census.missing += usize::from(!has_time);
+                census.expired += usize::from(ends_with_comeback(publisher));
+            }
+            census.services.extend((datum.awaited_count > 0).then(|| service.clone()));
         }
+        census
     }
-    let (grace, returning_until) = (state.retention.return_grace, state.retention.returning_until);
-    let ended_through = state.retention.ended_through(now);
-    let graces = &mut state.retention.cluster_graces;
-    if let Some(report) = graces.try_extend(now.monotonic, grace, counts) {
-        return Some(report);
-    }
-    if counts.missing > 0 && graces.try_postpone(ended_through, returning_until) {
-        return None;
-    }
-    let awaited = graces.end_replayed();
-    for (service, register_ids) in missing {
-        writer.restart().remove_all(now, &service, register_ids, Cause::GraceExpired);
-    }
-    Some(DataReport::RestartGraceEnded { removed: counts.missing, awaited })
 }

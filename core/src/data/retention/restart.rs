@@ -1,6 +1,7 @@
 //! Handles the publishers from before a restart: loads them, and settles each one when its client
 //! comes back or its grace period ends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::history::Cause;
@@ -10,14 +11,13 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use super::restart_grace::{GraceStep, RestartGrace};
+use super::countdowns;
 use super::withheld::{ListWaiters, WithheldLists};
 use crate::data::datum::Datum;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::outbox::PendingInterest;
-use crate::data::report::DataReport;
 use crate::data::topology::Topology;
-use crate::data::{Effect, ShardState, ShardWriter};
+use crate::data::{ShardState, ShardWriter};
 
 /// Loads replayed services into a shard. Their publishers await their clients for `grace`.
 pub(in crate::data) fn restore(
@@ -27,14 +27,14 @@ pub(in crate::data) fn restore(
     replayed: Vec<ReplayedService>,
 ) {
     let is_complete = state.journal.is_complete();
-    let mut awaited = Vec::new();
     state.datums.drop_lookups();
-    for service in replayed {
+    for mut service in replayed {
         let data_info_id = service.data_info_id;
         // One update per service: all cores share the memory budget, and they start together.
         let weights = service.publishers.iter().map(|it| it.weight());
         state.capacity.reserve_for_awaited(weights.sum());
-        for publisher in &service.publishers {
+        for publisher in &mut service.publishers {
+            countdowns::on_restored(publisher, grace);
             state.journal.count_unlogged(&data_info_id, publisher, None);
         }
         let datum = Datum::replayed(service.version, service.publishers);
@@ -43,8 +43,6 @@ pub(in crate::data) fn restore(
         state.datums.restore(&data_info_id, datum);
         if is_empty {
             state.schedule_expiry(now, &data_info_id);
-        } else {
-            awaited.push(data_info_id);
         }
     }
     let (retention, publishers) = (&mut state.retention, state.stored.count);
@@ -55,9 +53,7 @@ pub(in crate::data) fn restore(
         retention.renew_cursor = Some(0);
         retention.withheld = Some(WithheldLists::default());
     }
-    if publishers > 0 || !is_complete {
-        retention.restart_grace = Some(RestartGrace::new(grace, awaited, publishers));
-    }
+    retention.is_comeback_pending = publishers > 0 || !is_complete;
 }
 
 /// The publishers that await one of `clients` and that this shard may remove, by service.
@@ -94,13 +90,13 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         Self { writer }
     }
 
-    /// Counts a publisher without a client that becomes visible, so that its removal has something
-    /// to subtract. Only a peer can cause this.
+    /// Counts and times a publisher without a client that becomes visible.
     #[inline]
     pub(in crate::data) fn count_if_awaited(
         &mut self,
+        now: Instant,
         data_info_id: &DataInfoId,
-        publisher: &Publisher,
+        publisher: &Arc<Publisher>,
     ) {
         let state = &mut *self.writer.state;
         if publisher.awaits_client()
@@ -108,6 +104,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         {
             datum.awaited_count += 1;
             state.retention.add_awaited(publisher, &mut state.capacity);
+            state.retention.countdowns.schedule(now, data_info_id, publisher);
         }
     }
 
@@ -121,7 +118,11 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     ) {
         let state = &mut *self.writer.state;
         state.capacity.release_awaited(publisher.weight());
-        if !matches!(cause, Cause::GraceExpired | Cause::Operator | Cause::Revoked) {
+        let is_by_client = !matches!(
+            cause,
+            Cause::GraceExpired | Cause::HeartbeatTimeout | Cause::Operator | Cause::Revoked
+        );
+        if is_by_client && !countdowns::is_running_lease(publisher) {
             state.retention.on_publisher_returned(now);
         }
         let Some(datum) = state.datums.get_mut(data_info_id) else {
@@ -180,52 +181,21 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         }
     }
 
-    /// Releases the withheld lists and then ends the grace period, when due and in batches.
-    pub(in crate::data) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+    /// Releases the withheld lists, when due and in batches.
+    pub(in crate::data) fn release_withheld(&mut self, now: Now) {
         for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
             let retention = &mut self.writer.state.retention;
-            if let Some(withheld) = &mut retention.withheld {
-                if withheld.deadline().is_none_or(|at| now.monotonic < at) {
-                    return;
-                }
-                match withheld.release_next() {
-                    Some((service, waiters)) => self.release_list(now, &service, waiters),
-                    None => retention.withheld = None,
-                }
-                continue;
-            }
-            let ended_through = retention.ended_through(now);
-            let Some(grace) = &mut retention.restart_grace else {
+            let withheld = retention.withheld.as_mut();
+            let Some(withheld) =
+                withheld.filter(|it| it.deadline().is_some_and(|at| at <= now.monotonic))
+            else {
                 return;
             };
-            if retention.is_paused {
-                return;
-            }
-            let (missing, awaited) = (retention.awaited_count, grace.replayed());
-            match grace.poll_end(ended_through, missing, retention.returning_until) {
-                None => return,
-                Some(GraceStep::Extended) => {
-                    out.push(Effect::Report(DataReport::RestartGraceExtended { missing, awaited }));
-                }
-                Some(GraceStep::Expired(data_info_id)) => self.expire(now, &data_info_id),
-                Some(GraceStep::Finished) => {
-                    retention.restart_grace = None;
-                    let removed = retention.expired_count;
-                    out.push(Effect::Report(DataReport::RestartGraceEnded { removed, awaited }));
-                }
+            match withheld.release_next() {
+                Some((service, waiters)) => self.release_list(now, &service, waiters),
+                None => retention.withheld = None,
             }
         }
-    }
-
-    /// Removes the publishers of a service that have not come back. They share one notice.
-    fn expire(&mut self, now: Now, data_info_id: &DataInfoId) {
-        let state = &mut *self.writer.state;
-        let Some(datum) = state.datums.get(data_info_id) else {
-            return;
-        };
-        let missing: Vec<_> = datum.awaited().map(|it| it.register_id.clone()).collect();
-        state.retention.expired_count += missing.len();
-        self.remove_all(now, data_info_id, missing, Cause::GraceExpired);
     }
 
     /// Removes the publishers that await one of `clients`, at an operator's request.

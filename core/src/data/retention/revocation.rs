@@ -16,8 +16,8 @@ pub(in crate::data) fn revoke<T: Topology>(
     now: Now,
     change: &KeyChange,
 ) {
-    let (graces, mut ended) = (&writer.state.retention.cluster_graces, Vec::new());
-    if writer.state.retention.awaited_count == 0 && graces.next_timeout().is_none() {
+    let (graces, mut ended) = (&writer.state.retention.lost_sessions, Vec::new());
+    if writer.state.retention.awaited_count == 0 && !graces.has_grace_periods() {
         return;
     }
     for (service, datum) in writer.state.datums.iter() {

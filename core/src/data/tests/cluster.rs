@@ -49,6 +49,8 @@ struct TestDataNodes {
     table_version: u64,
     row: SlotRow,
     incarnations: Vec<(NodeId, Incarnation)>,
+    /// All session nodes are down.
+    has_no_sessions: bool,
     /// Messages in flight: sender, receiver, message.
     net: VecDeque<(NodeId, NodeId, Box<PeerMessage>)>,
     /// Messages to sessions: owner, session, message.
@@ -69,6 +71,7 @@ impl TestDataNodes {
             table_version: 0,
             row: SlotRow { first_replica: Some(B), ..SlotRow::owned_by(A) },
             incarnations: ALL.map(|node| (node, INCARNATION)).into(),
+            has_no_sessions: false,
             net: VecDeque::new(),
             to_sessions: Vec::new(),
             reports: Vec::new(),
@@ -107,6 +110,7 @@ impl TestDataNodes {
         });
         let sessions =
             self.incarnations.iter().map(|&(node, incarnation)| SessionNode { node, incarnation });
+        let sessions = sessions.filter(|_| !self.has_no_sessions);
         let epoch = TableVersion { generation: 0, number: self.table_version };
         let rows = vec![self.row.clone(); 2];
         Arc::new(SlotTable::new(epoch, nodes.collect(), sessions.collect(), rows))

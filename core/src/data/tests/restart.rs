@@ -138,8 +138,8 @@ fn overload_extends_the_restart_grace_period_up_to_a_limit() {
     node.settle();
     let mut node = node.kill();
 
-    node.data.set_grace_extension(limits::LOAD_GRACE_EXTENSION);
-    node.advance(limits::LOAD_GRACE_EXTENSION);
+    node.data.set_obstacle(node.now.monotonic, true);
+    node.advance(limits::ClientTimes::BOLT.cap);
     assert_eq!(node.stored("s"), 1);
     node.advance(limits::RESTART_GRACE);
 
@@ -159,7 +159,7 @@ fn the_grace_is_extended_while_most_of_many_are_missing_and_ends_at_last() {
     assert_eq!(node.stored("s"), 20);
     let extended = DataReport::RestartGraceExtended { missing: 20, awaited: 20 };
     assert_eq!(node.reports, [extended]);
-    node.advance(limits::RESTART_GRACE_MAX - 2 * limits::RESTART_GRACE);
+    node.advance(limits::ClientTimes::AFTER_OUTAGE.cap - limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 20);
     node.advance(limits::RESTART_GRACE);
 

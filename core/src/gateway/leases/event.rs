@@ -8,6 +8,7 @@ use crate::cluster::load::LoadSigns;
 use crate::gateway::homes::Homes;
 use crate::gateway::{Caller, Refusal};
 use crate::history::Cause;
+use crate::model::lifetime::Lifetime;
 use crate::model::names::{CoreId, NodeId};
 
 use super::key::{LeaseClient, LeaseKey};
@@ -87,6 +88,8 @@ pub enum LeaseEffect {
         holder: Caller,
         /// The value.
         text: Arc<str>,
+        /// How long it outlasts this node.
+        lifetime: Lifetime,
         /// Why it is published.
         cause: Cause,
     },
@@ -98,6 +101,8 @@ pub enum LeaseEffect {
         holder: Caller,
         /// The value.
         text: Arc<str>,
+        /// How long it outlasts this node.
+        lifetime: Lifetime,
     },
     /// Remove the registration of a lease.
     Remove {

@@ -180,11 +180,11 @@ impl Lease {
         self.publication == Publication::Copy
     }
 
-    /// Whether a registration only renews this lease, as that of a provider does if it repeats the value.
+    /// Whether a registration only renews this lease, as that of a provider does if it repeats the value and the TTL.
     pub(super) fn is_renewed_by(&self, terms: &LeaseTerms, caller: &Caller) -> bool {
         terms.unhealthy_after.is_none()
             && self.publication == Publication::Confirmed
-            && self.terms.text == terms.text
+            && self.terms == *terms
             && !self.awaits_repeat
             && self.holder.login == caller.login
     }
@@ -274,7 +274,9 @@ impl Lease {
     pub(super) fn extend_once(&mut self, from: Instant) {
         let from = match self.terms.unhealthy_after {
             Some(_) => from,
-            None => from - self.terms.removed_after.saturating_sub(limits::GRACE),
+            None => {
+                from - self.terms.removed_after.saturating_sub(limits::ClientTimes::LEASE.grace)
+            }
         };
         if !self.is_overdue && !self.is_extended && from > self.renewed_at {
             (self.renewed_at, self.is_extended) = (from, true);
@@ -436,7 +438,7 @@ impl Lease {
         if offer.stamp <= self.text_stamp() {
             return has_resumed && !self.is_copy();
         }
-        let has_changed = has_other_text || has_resumed;
+        let has_changed = self.terms != offer.terms || has_resumed;
         // The holder of a published lease is the caller whose grant the registration has.
         if has_changed || self.is_copy() {
             self.holder = offer.holder;

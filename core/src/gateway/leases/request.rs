@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::gateway::homes::LeaseSubject;
 use crate::limits;
+use crate::model::lifetime::Lifetime;
 use crate::model::names::DataInfoId;
 use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::Instance;
@@ -41,6 +42,15 @@ impl LeaseTerms {
     pub(super) fn needs_copy(&self) -> bool {
         let unhealthy_after = self.unhealthy_after;
         unhealthy_after.is_none_or(|it| it > limits::NACOS_HEARTBEAT_TIMEOUT)
+    }
+
+    /// How long an owner keeps the lease if no session node has it. The grace periods cover the ordinary timers of Nacos.
+    pub(super) fn lifetime(&self) -> Lifetime {
+        if self.needs_copy() || self.removed_after > limits::NACOS_HEARTBEAT_EXPIRY {
+            Lifetime::Lease(self.removed_after.into())
+        } else {
+            Lifetime::Default
+        }
     }
 
     /// The text to publish while the renewal is overdue.

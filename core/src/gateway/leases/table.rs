@@ -1,10 +1,10 @@
-//! The life of the leases that one core holds: registration, renewal and expiry.
+//! The life of the leases that one core holds: registration, renewal and removal.
 
 mod offers;
+mod timers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::{Caller, Refusal, RefusalKind};
@@ -21,6 +21,7 @@ use super::lease::{Freshness, Lease, Publication};
 use super::message::{CallId, LeaseContent, LeaseOffer, LeaseWrite, OfferOutcome};
 use super::request::{LeaseAction, LeaseReply, LeaseTerms};
 use super::store::LeaseStore;
+use timers::LeaseTimers;
 
 type Effects = Vec<LeaseEffect>;
 
@@ -32,12 +33,7 @@ pub(super) struct LeaseTable {
     /// The publishes that await their result, by number.
     publishing: BTreeMap<u64, PendingPublish>,
     last_number: u64,
-    /// No timer counts from before this.
-    stalled_at: Instant,
-    /// When a node to which renewals may have gone was last lost. It can be this one.
-    peer_lost_at: Instant,
-    /// This node was cut off until then, and so had leases that were long due. The loss must not revive those.
-    was_cut_off_at_loss: bool,
+    pub(super) timers: LeaseTimers,
     /// The latest nodes that have left in an orderly stop, and have not returned.
     stopped_nodes: VecDeque<NodeId>,
     /// Until when the node refuses renewals, to make its clients move.
@@ -49,8 +45,6 @@ pub(super) struct LeaseTable {
     /// When copies stop waiting for their partners. Overload does not postpone this, because a grace period is running.
     takeover_at: Option<Instant>,
     is_stopping: bool,
-    /// Added to all deadlines while renewals may go to nodes that are out of reach.
-    delay: Duration,
 }
 
 #[derive(Debug)]
@@ -85,16 +79,13 @@ impl LeaseTable {
             ended: EndedLeases::default(),
             publishing: BTreeMap::new(),
             last_number: 0,
-            stalled_at: Instant::default(),
-            peer_lost_at: Instant::default(),
-            was_cut_off_at_loss: false,
+            timers: LeaseTimers::default(),
             stopped_nodes: VecDeque::new(),
             healing_until: Instant::default(),
             moving_until: Instant::default(),
             sending_on_until: Instant::default(),
             takeover_at: None,
             is_stopping: false,
-            delay: Duration::ZERO,
         }
     }
 
@@ -116,8 +107,7 @@ impl LeaseTable {
             homes.incarnation().is_some() && homes.incarnation() != self.homes.incarnation();
         let has_lost_peer = self.homes.peers().any(|peer| homes.peers().all(|it| it != peer));
         if has_lost_peer || has_rejoined {
-            self.peer_lost_at = now;
-            self.was_cut_off_at_loss = !self.delay.is_zero() || now < self.healing_until;
+            self.timers.peer_lost_at = now;
         }
         // A client may have changed its instance at a node that could not reach this one.
         let may_lack_changes = self.track_nodes(&homes);
@@ -164,7 +154,7 @@ impl LeaseTable {
     }
 
     pub(super) fn on_stall(&mut self, now: Instant) {
-        self.stalled_at = now;
+        self.timers.outage_ended_at = now;
         self.healing_until = now + limits::NACOS_FORWARD_TIMEOUT;
     }
 
@@ -174,13 +164,14 @@ impl LeaseTable {
 
     pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
         self.sending_on_until = now + limits::LEASE_SEND_ON_TIME * u32::from(is_cut_off);
-        if !is_cut_off && !self.delay.is_zero() {
+        if !is_cut_off && self.timers.is_cut_off {
+            self.timers.healed_at = now;
             self.healing_until = now + limits::NACOS_FORWARD_TIMEOUT;
         }
-        self.delay = limits::CUT_OFF_LEASE_DELAY * u32::from(is_cut_off);
+        self.timers.is_cut_off = is_cut_off;
         // The other nodes have gone down, so the clients that were sent there need time to return.
         if !is_cut_off && self.homes.has_unreachable_nodes() {
-            self.stalled_at = now;
+            self.timers.outage_ended_at = now;
         }
         self.moving_until = self.moving_until.max(now);
         if is_cut_off {
@@ -267,7 +258,7 @@ impl LeaseTable {
             stamp: ended.unwrap_or(0),
             ..Lease::new(write.caller.clone(), terms.clone(), placement)
         });
-        let is_cut_off = !self.delay.is_zero();
+        let is_cut_off = self.timers.is_cut_off;
         self.store.update(&key, |lease| {
             if is_change {
                 lease.save_state();
@@ -321,7 +312,7 @@ impl LeaseTable {
         out: &mut Effects,
     ) -> LeaseReply {
         // A client that registers here now would not be listed on the other nodes.
-        let is_in_touch = self.delay.is_zero() && !self.is_moving(now);
+        let is_in_touch = !self.timers.is_cut_off && !self.is_moving(now);
         let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
@@ -357,6 +348,7 @@ impl LeaseTable {
                 key: Arc::clone(key),
                 holder: lease.holder.clone(),
                 text: lease.visible_text(),
+                lifetime: lease.terms.lifetime(),
             })
         });
         out.extend(check.flatten());
@@ -416,6 +408,7 @@ impl LeaseTable {
                 key: Arc::clone(&pending.key),
                 holder: lease.holder.clone(),
                 text: lease.visible_text(),
+                lifetime: lease.terms.lifetime(),
                 cause: if lease.is_overdue { Cause::HeartbeatTimeout } else { pending.cause },
             }
         }));
@@ -542,63 +535,4 @@ impl LeaseTable {
             self.remove(&key, Cause::Revoked, out);
         }
     }
-
-    pub(super) fn next_due_at(&self) -> Option<Instant> {
-        self.store.next_due().map(|(at, _)| *at + self.delay)
-    }
-
-    /// Handles the lease whose deadline is the earliest. Returns false if none is due.
-    pub(super) fn handle_next_due(&mut self, now: Instant, out: &mut Effects) -> bool {
-        let next = self.store.next_due();
-        let Some((_, key)) = next.filter(|(at, _)| *at + self.delay <= now).cloned() else {
-            return false;
-        };
-        let (stalled_at, moving_until) = (self.stalled_at, self.moving_until);
-        let (is_stopping, peer_lost_at) = (self.is_stopping, self.peer_lost_at);
-        let is_isolated = self.homes.is_isolated();
-        let step = self.store.update(&key, |lease| {
-            lease.renewed_at = lease.renewed_at.max(stalled_at);
-            lease.is_sent_away =
-                lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
-            if !self.was_cut_off_at_loss || peer_lost_at <= lease.deadline() {
-                lease.extend_once(peer_lost_at);
-            }
-            let silence = now.since(lease.renewed_at);
-            let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
-            // The renewals go to another node, and an unhealthy registration would hide that one's.
-            let has_moved = lease.is_misplaced() || lease.is_sent_away;
-            let takes_over = lease.is_copy() && lease.placement.is_first;
-            let is_newly_late = is_late && !lease.is_copy() && !lease.is_overdue;
-            if silence >= lease.terms.removed_after
-                || is_newly_late && has_moved
-                || takes_over && is_stopping
-            {
-                // An isolated node hands no lease over, but passes its renewals on to the home.
-                let is_at_home = is_isolated && lease.is_misplaced();
-                return Step::Remove(if is_at_home {
-                    Cause::Moved
-                } else {
-                    Cause::HeartbeatTimeout
-                });
-            }
-            if !takes_over && !is_newly_late {
-                return Step::Wait;
-            }
-            lease.is_overdue = is_late;
-            Step::Publish
-        });
-        match step {
-            Some(Step::Remove(cause)) => self.remove(&key, cause, out),
-            Some(Step::Publish) => self.publish(&key, Cause::Registered, out),
-            Some(Step::Wait) | None => {}
-        }
-        true
-    }
-}
-
-/// What a deadline leads to.
-enum Step {
-    Wait,
-    Publish,
-    Remove(Cause),
 }

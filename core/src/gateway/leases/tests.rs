@@ -433,7 +433,7 @@ fn a_dead_instance_leaves_a_node_that_stays_cut_off() {
     node.send(1, register(ADDRESS));
 
     node.broadcast(|_| LeaseEvent::CutOff(true));
-    node.wait(135_000);
+    node.wait(195_000);
 
     assert!(node.is_empty());
 }

@@ -204,12 +204,6 @@ impl Departures {
         self.recent.values().map(|departure| &departure.node).chain(stored)
     }
 
-    /// Whether a session node has left and may return.
-    pub(super) fn has_session_node(&self) -> bool {
-        let recent = self.recent.values().map(|it| &it.node);
-        recent.chain(self.absent.iter().map(|it| &it.node)).any(|it| it.roles.session)
-    }
-
     /// The stored nodes that are expected back.
     pub(super) fn absent(&self) -> &[AbsentNode] {
         &self.absent

@@ -59,7 +59,7 @@ pub fn effective_instances<'a>(
             register_id: publisher.register_id.clone(),
             zone: Name::clone(&publisher.zone),
             app: Name::clone(&publisher.app),
-            registered_ms: publisher.registered_ms,
+            registered_ms: publisher.registered.wall_ms(),
             entry: entry.cloned(),
             is_overridden: entry.is_some(),
             is_pinned: stored.is_pinned(),

@@ -236,7 +236,7 @@ impl Registration {
                 let found = Self {
                     scope: Scope::of_publisher(publisher),
                     id: publisher.register_id.digest(),
-                    registered_ms: publisher.registered_ms,
+                    registered_ms: publisher.registered.wall_ms(),
                     is_disabled: InstanceText::parse(&text).is_some_and(|it| !it.is_enabled()),
                 };
                 let newest = by_owner.entry(found.scope).or_insert(found);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::{MetaRefusal, MetaState};
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, RegisterId, RegistrationOwner};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
@@ -81,7 +82,7 @@ impl Shop {
         self.version += 1;
         self.publishers.put(Arc::new(Publisher {
             register_id: id_of(owner),
-            registered_ms: self.version,
+            registered: Registered(self.version),
             ..Publisher::sample(&[text])
         }));
     }

@@ -1,10 +1,8 @@
 //! Classifies clients by how long they need to register again after losing their connection.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
+use crate::limits::ClientTimes;
 
 /// The clients that get the same grace period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -21,12 +19,12 @@ impl ClientClass {
     /// All classes.
     pub const ALL: [Self; 3] = [Self::Other, Self::Grpc, Self::SlowGrpc];
 
-    /// The shortest grace period that such a client needs.
-    pub fn grace_min(self) -> Duration {
+    /// The times that such a client needs.
+    pub fn times(self) -> ClientTimes {
         match self {
-            Self::Other => Duration::ZERO,
-            Self::Grpc => limits::NACOS_GRACE_MIN,
-            Self::SlowGrpc => limits::NACOS_SLOW_GRACE_MIN,
+            Self::Other => ClientTimes::BOLT,
+            Self::Grpc => ClientTimes::GRPC,
+            Self::SlowGrpc => ClientTimes::SLOW_GRPC,
         }
     }
 }

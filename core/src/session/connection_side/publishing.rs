@@ -7,6 +7,7 @@ use crate::limits;
 use crate::machine::Now;
 use crate::meta::RegistrationSide;
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::Registered;
 use crate::model::names::ConnectId;
 use crate::model::publisher::{Precedence, Publisher};
 use crate::session::context::SessionContext;
@@ -65,7 +66,7 @@ impl ConnectionSide {
             zone: info.zone,
             app: info.app,
             address: connection.peer.into(),
-            registered_ms: now.wall_ms,
+            registered: Registered::new(now.wall_ms, info.lifetime),
             boxes,
         });
         let message = ToHome::Register { origin, data_info_id: info.data_info_id, publisher };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::machine::{Instant, Now};
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, Name, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::session::event::CenterList;
@@ -111,7 +112,7 @@ fn publisher(now: Now, zone: &str, boxes: Boxes) -> Publisher {
         address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into(),
         zone: Name::from(zone),
         app: Name::from(""),
-        registered_ms: now.wall_ms,
+        registered: Registered(now.wall_ms),
         boxes,
     }
 }

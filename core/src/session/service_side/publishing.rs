@@ -156,6 +156,9 @@ impl ServiceHandler<'_> {
         }
         let registrations = &mut self.side.registrations;
         let actions = &mut self.side.registration_actions;
+        if through == Precedence::LOWEST {
+            return registrations.on_found_at_owner(service, id);
+        }
         if let Some(replaced) = through.replaced_claim() {
             registrations.end_graces(service, id, Some(replaced), Cause::Moved, actions);
             return self.perform_registration_actions();

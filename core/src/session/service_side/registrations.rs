@@ -40,7 +40,7 @@ use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
 use checks::RejoinCheck;
 use ending::ClaimEnding;
-use graces::Graces;
+use graces::ClosedConnections;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
@@ -53,7 +53,7 @@ use unconfirmed::{ChangeKind, UnconfirmedChanges};
 pub(super) struct SessionRegistrations {
     ledger: ClaimLedger,
     changes: UnconfirmedChanges,
-    graces: Graces,
+    graces: ClosedConnections,
     /// `None` unless the node is isolated.
     sent_away: Option<SentAway>,
     rejoin_check: Option<RejoinCheck>,
@@ -70,7 +70,7 @@ impl SessionRegistrations {
         Self {
             ledger: ClaimLedger::new(seed, options.memory.share()),
             changes: UnconfirmedChanges::default(),
-            graces: Graces::new(options.grace_period),
+            graces: ClosedConnections::new(options.grace_period),
             sent_away: None,
             rejoin_check: None,
             has_confirmed: false,
@@ -146,8 +146,8 @@ impl SessionRegistrations {
         self.ledger.services_within(hashes)
     }
 
-    pub(super) fn set_grace_extension(&mut self, extension: Duration) {
-        self.graces.set_extension(extension);
+    pub(super) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
+        self.graces.obstacles.set_ongoing(now, is_ongoing);
     }
 
     /// The number of publishers in a grace period.

@@ -1,7 +1,6 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
 use crate::auth::AccessKey;
-use std::time::Duration;
 
 use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::peer_message::RetainedPuts;
@@ -99,8 +98,8 @@ impl ServiceSide {
         self.registrations.set_incarnation(incarnation);
     }
 
-    pub(in crate::session) fn set_grace_extension(&mut self, extension: Duration) {
-        self.registrations.set_grace_extension(extension);
+    pub(in crate::session) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
+        self.registrations.set_obstacle(now, is_ongoing);
     }
 
     pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {

@@ -8,6 +8,8 @@ use crate::data;
 use crate::data::journal::replay::ReplayedService;
 use crate::engine::tests::fixture::{TestEngines, TestSetup, texts};
 use crate::limits;
+use crate::model::lifetime::Lifetime;
+use crate::model::lifetime::Registered;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId, Scope};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -54,7 +56,7 @@ impl TestSessionNode {
             zone: ZONE.into(),
             app: "app".into(),
             address: SocketAddr::from(([10, 0, 0, 1], 4000)).into(),
-            registered_ms: 0,
+            registered: Registered(0),
             boxes: [text.as_str()].into_iter().collect(),
         });
         let service = ReplayedService {
@@ -362,6 +364,7 @@ pub(super) fn registration_info(
         timestamp: 5,
         zone: zone.into(),
         app: "app".into(),
+        lifetime: Lifetime::Default,
     }
 }
 

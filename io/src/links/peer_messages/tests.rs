@@ -8,6 +8,7 @@ use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
 use rollcall_core::cluster::link::{Hello, LinkRefusalReason};
 use rollcall_core::cluster::peer_message::PeerPayload;
 use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{DataInfoId, Incarnation, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
@@ -132,7 +133,7 @@ fn publisher(bytes: usize) -> Arc<Publisher> {
         holder: Holder::RESTORED,
         precedence: Precedence { version: 1, timestamp: 1, stamp: 1 },
         address: SocketAddr::from(([10, 0, 0, 1], 12_200)).into(),
-        registered_ms: 1,
+        registered: Registered(1),
         zone: "zone".into(),
         app: "app".into(),
         boxes: [&*"x".repeat(bytes)].into_iter().collect(),

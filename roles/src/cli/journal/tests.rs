@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_core::data::journal::record::JournalEntry;
 use rollcall_core::data::journal::segment::{BLOCK_BYTES, SegmentHeader, SegmentWriter};
+use rollcall_core::model::lifetime::Registered;
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use tempfile::TempDir;
@@ -130,7 +131,7 @@ fn publisher(number: u64) -> Publisher {
         zone: Name::from("DEFAULT_ZONE"),
         app: Name::from("test"),
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, 12_200)).into(),
-        registered_ms: 1,
+        registered: Registered(1),
         boxes: [text.as_str()].into_iter().collect(),
     }
 }

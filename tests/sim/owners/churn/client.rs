@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use rollcall_core::machine::Instant;
+use rollcall_core::model::lifetime::Lifetime;
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
@@ -193,5 +194,6 @@ pub(super) fn declared(
         timestamp,
         zone: zone.into(),
         app: "app".into(),
+        lifetime: Lifetime::Default,
     }
 }

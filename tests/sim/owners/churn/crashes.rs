@@ -73,7 +73,7 @@ pub(crate) fn run_with(
     // Most awaited publishers may be dead, in which case the grace period is extended to its
     // maximum.
     let back = world.now.monotonic + RECONNECT_WITHIN;
-    let end = back + limits::RESTART_GRACE_MAX;
+    let end = back + limits::RESTART_GRACE + limits::ClientTimes::AFTER_OUTAGE.cap;
     while world.now.monotonic < end {
         world.reconnect();
         if world.now.monotonic > back {

@@ -204,7 +204,7 @@ impl ShardObserver {
             zone: old.zone.clone(),
             app: old.app.clone(),
             address: old.address,
-            registered_ms: old.registered_ms,
+            registered: old.registered,
             boxes: old.boxes.clone(),
         };
         let message = ToData::Put {

@@ -134,6 +134,9 @@ impl SimWorld {
         let provider = &mut self.fleet.apps[call.app].provider;
         if let CallKind::Write(revision) = call.kind {
             provider.acknowledged = provider.acknowledged.max(revision);
+            if !is_cut_off {
+                provider.owner_confirmed = provider.owner_confirmed.max(revision);
+            }
         }
         let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
         let is_write = matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat);

@@ -15,7 +15,6 @@ use super::checks::{GRACE_TIME, SETTLE_TIME};
 use super::go::REFRESH_INTERVAL;
 use super::lists::{Consumer, InstanceList};
 use super::{App, OpenCall, SDKS, SERVICES, Sdk};
-use crate::owners::OutageKind;
 use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 
@@ -53,6 +52,7 @@ impl SimWorld {
         provider.excused_at = self.now.monotonic;
         provider.excused_until = self.now.monotonic + GRACE_TIME;
         provider.confirmed_at = None;
+        self.renew_within_excuse(app);
     }
 
     /// Whether an instance may be missing from a list that is `lag` old.
@@ -67,7 +67,6 @@ impl SimWorld {
     pub(in crate::owners) fn forget_fleet_history(&mut self, slots: &[Slot], lost_nodes: &[usize]) {
         self.flush_deliveries();
         self.forget_health(slots);
-        self.note_restored_slots(slots);
         let survivors = Vec::from_iter((0..self.processes.len()).filter(|&node| {
             !lost_nodes.contains(&node) && self.is_healthy_member(self.node_ids[node])
         }));
@@ -132,11 +131,6 @@ impl SimWorld {
         if !confirms {
             return;
         }
-        let is_lease_lost = std::mem::take(&mut provider.is_lease_lost);
-        // The grace period of a lost lease goes on if only an isolated node gets its renewal.
-        if is_lease_lost && self.outage.cut_off_since(call.target.node).is_some() {
-            return self.excuse(call.app, Exemption::LeaseAtIsolatedNode);
-        }
         if call.sent_at > provider.excused_at.max(self.fleet.checks.unstable_at) {
             provider.confirmed_at.get_or_insert(self.now.monotonic);
         }
@@ -149,13 +143,8 @@ impl SimWorld {
         let unstable_at = self.fleet.checks.unstable_at;
         let has_settled = |at: Instant| now.since(at.max(unstable_at)) > SETTLE_TIME;
         for (app, sdk) in SDKS.into_iter().enumerate() {
-            let is_lease_lost = is_disturbed && self.may_lose_lease(app);
-            self.fleet.apps[app].provider.is_lease_lost |= is_lease_lost;
             if is_disturbed && self.predates_end(app) {
                 self.excuse(app, Exemption::OrderedByClocks);
-            } else if is_lease_lost && sdk == Sdk::V1(90) {
-                // Only the longest TTL lets the next renewal come after the grace period.
-                self.excuse(app, Exemption::LeaseLost);
             }
             let App { provider, grpc, .. } = &mut self.fleet.apps[app];
             provider.overridden_at.take_if(|at| !provider.is_offline && has_settled(*at));
@@ -211,43 +200,16 @@ impl SimWorld {
             || text.contains(&self.fleet.apps[app].provider.address())
     }
 
-    /// Notes that a message about a lease is sent, or has arrived.
-    pub(in crate::owners) fn note_lease_message(
-        &mut self,
-        message: &LeaseMessage,
-        has_arrived: bool,
-    ) {
+    /// Notes that a message about a lease has arrived.
+    pub(in crate::owners) fn note_lease_message(&mut self, message: &LeaseMessage) {
         // Its fields are private.
         let text = format!("{message:?}");
-        if text.contains("Offer(") && text.contains("removed_after: 90s") {
-            self.exemptions.is_lease_copy_missing = !has_arrived;
-        }
-        if has_arrived && text.contains("action: End") {
+        if text.contains("action: End") {
             self.excuse_if_ended_late(&text);
         }
     }
 
-    /// Whether a `/v1` lease has just lost its node to an exit or a partition, and also
-    /// another node that may have had its copy, or the link for making that copy.
-    fn may_lose_lease(&self, app: usize) -> bool {
-        let nodes = 0..self.processes.len();
-        let cut_off_at = nodes.clone().filter_map(|node| self.outage.cut_off_since(node));
-        let lost_at = cut_off_at.fold(self.exited_at, Instant::max);
-        if !matches!(SDKS[app], Sdk::V1(_)) || lost_at + self.step < self.now.monotonic {
-            return false;
-        }
-        let (healthy, lost): (Vec<_>, Vec<_>) = nodes.partition(|&node| {
-            self.is_healthy_member(self.node_ids[node]) && self.outage.cut_off_since(node).is_none()
-        });
-        let may_lack_copy = lost.len() >= self.processes.len().min(2)
-            || SDKS[app] == Sdk::V1(90) && self.exemptions.is_lease_copy_missing;
-        // A node that has survived the others is alone, but no other node serves without its leases.
-        let mut serving =
-            healthy.into_iter().chain(self.outage.victim_of(OutageKind::LostMajority));
-        may_lack_copy && !serving.any(|node| self.is_published_by(app, node))
-    }
-
-    /// Whether a replica's copy has shown a registration that no node has confirmed. A failover may lose it.
+    /// Whether a replica's copy has shown a registration that no owner has confirmed. A failover may lose it.
     pub(super) fn is_unconfirmed_in_copy(
         &self,
         app: usize,
@@ -260,7 +222,7 @@ impl SimWorld {
         let mut cores = self.processes.iter().flatten().flat_map(|it| &it.workers);
         has_new_owner
             && SDKS[app] != Sdk::Persistent
-            && provider.acknowledged < provider.wanted_from
+            && provider.owner_confirmed < provider.wanted_from
             && cores.any(|it| it.engine.observer.copied_versions.contains(&list.version))
     }
 

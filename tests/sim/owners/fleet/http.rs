@@ -52,7 +52,20 @@ struct Thread {
     blocked_for: Duration,
 }
 
+/// The TTL of a `/v1` provider. Some worlds lengthen the longest.
+fn ttl_of(seconds: u64, is_long: bool) -> Duration {
+    Duration::from_secs(if is_long && seconds > 60 { 10 * seconds } else { seconds })
+}
+
 impl SimWorld {
+    /// A lease that may be lost returns only with its renewal, which must not outlast the run.
+    pub(super) fn renew_within_excuse(&mut self, app: usize) {
+        if let Sdk::V1(ttl) = SDKS[app] {
+            let due_at = &mut self.fleet.apps[app].http.threads[WRITER].due_at;
+            *due_at = (*due_at).min(self.now.monotonic + ttl_of(ttl, false) / 3);
+        }
+    }
+
     pub(super) fn run_http(&mut self, app: usize) {
         let one = &mut self.fleet.apps[app];
         let (state, provider) = (&mut one.http, &one.provider);
@@ -150,7 +163,7 @@ impl SimWorld {
                 service,
                 &provider.address(),
                 &instance.to_string(),
-                Duration::from_secs(ttl),
+                ttl_of(ttl, self.scenario.has_long_ttl),
             ),
             (Sdk::V1(_), false) => LeaseRequest::end_provider(service, &provider.address()),
             (_, true) if writes => LeaseRequest::put_instance(service, &instance),
@@ -204,7 +217,7 @@ impl SimWorld {
             }
             (_, CallKind::Poll, _) => POLL_INTERVAL,
             (_, CallKind::Watch, _) => RETRY_PAUSE,
-            (_, _, Sdk::V1(ttl)) => Duration::from_secs(ttl) / 3,
+            (_, _, Sdk::V1(ttl)) => ttl_of(ttl, self.scenario.has_long_ttl) / 3,
             _ => HEARTBEAT_INTERVAL,
         };
         // The cluster does not hear of a request that an isolated node has answered.

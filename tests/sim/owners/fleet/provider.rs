@@ -27,6 +27,8 @@ pub(super) struct Provider {
     pub(super) wanted_from: u32,
     /// The highest revision that a node has answered with success.
     pub(super) acknowledged: u32,
+    /// The same for the nodes that were not cut off. The others answer without an owner.
+    pub(super) owner_confirmed: u32,
     pub(super) changed_at: Instant,
     /// The application's call has returned.
     pub(super) is_written: bool,
@@ -38,8 +40,6 @@ pub(super) struct Provider {
     pub(super) ended_at: Option<Instant>,
     /// When a node that was cut off last accepted its registration.
     pub(super) split_at: Option<Instant>,
-    /// Its lease and the copy were lost, and it has not been renewed since.
-    pub(super) is_lease_lost: bool,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
     pub(super) excuse: Option<Exemption>,
@@ -60,6 +60,7 @@ impl Provider {
             revision: 1,
             wanted_from: 1,
             acknowledged: 0,
+            owner_confirmed: 0,
             changed_at: now,
             is_written: false,
             is_offline: false,
@@ -67,7 +68,6 @@ impl Provider {
             deregistered_at: None,
             ended_at: None,
             split_at: None,
-            is_lease_lost: false,
             excused_until: Instant::default(),
             excuse: None,
             listed_at: None,

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::answers;
-use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::protocol::nacos::failure::CallType;
 
 use super::{Reach, SDKS, Sdk};
+use crate::owners::OutageKind;
 use crate::owners::exemption_tally::Exemption;
 use crate::owners::nodes::SimWorld;
 use crate::owners::omissions::OmittedRule;
@@ -28,8 +27,6 @@ pub(super) struct PythonState {
     /// When the SDK last had something to repeat, and when it last had nothing.
     incomplete_at: Instant,
     complete_at: Instant,
-    /// When all current copies of its instance were last down.
-    restored_at: Option<Instant>,
     /// The list of an owner has had its instance.
     has_reached_cluster: bool,
     /// Only an isolated node or a cluster that has been replaced has its instance, and when that was last so.
@@ -46,23 +43,13 @@ impl SimWorld {
             return;
         }
         one.grpc.python.incomplete_at = now;
-        // Each further fault can cost it another redo, which no grace period can allow for.
-        // That of a provider that is restored from a journal covers one redo, and the usual one two.
-        let state = &one.grpc.python;
-        let is_restored =
-            state.restored_at.is_some_and(|at| now.since(at) < limits::NACOS_SLOW_GRACE_MIN);
-        let covered = if is_restored { limits::NACOS_GRACE_MIN } else { 2 * REDO_INTERVAL };
-        if !self.scenario.is_drill && now.since(state.complete_at) > covered {
-            self.excuse(app, Exemption::PythonRedo);
+        // Its time starts again after an outage.
+        if self.outage.active_kind() == Some(OutageKind::SessionTierDown) {
+            one.grpc.python.complete_at = now;
         }
-    }
-
-    /// Notes that the next owners of these slots may have to restore them from journals.
-    pub(in crate::owners) fn note_restored_slots(&mut self, slots: &[Slot]) {
-        for app in (0..self.fleet.apps.len()).filter(|&it| SDKS[it] == Sdk::Python) {
-            if self.is_in(slots, &self.fleet.services[self.fleet.apps[app].provider.service]) {
-                self.fleet.apps[app].grpc.python.restored_at = Some(self.now.monotonic);
-            }
+        // Each further fault can cost it another redo, which no grace period can allow for.
+        if !self.scenario.is_drill && now.since(one.grpc.python.complete_at) > 2 * REDO_INTERVAL {
+            self.excuse(app, Exemption::PythonRedo);
         }
     }
 

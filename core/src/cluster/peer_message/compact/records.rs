@@ -7,6 +7,7 @@ use super::dictionary::{Dictionary, read_similar, write_similar};
 use crate::encoding::delta::DeltaBase;
 use crate::encoding::varint::{ByteReader, write_bytes, write_difference, write_number};
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::Registered;
 use crate::model::names::{
     ConnectId, CoreId, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Name, NodeId, RegisterId,
     Uuid,
@@ -109,7 +110,7 @@ impl PublisherContext {
         }
         out[flags_at] = flags;
         self.write_clocks(publisher.precedence, out);
-        write_difference(publisher.registered_ms, &mut self.registered_ms, out);
+        write_difference(publisher.registered.0, &mut self.registered_ms, out);
         write_similar(publisher.boxes.bytes(), &mut self.boxes, out);
     }
 
@@ -133,7 +134,7 @@ impl PublisherContext {
             holder: self.holder,
             precedence,
             address: self.address.into(),
-            registered_ms,
+            registered: Registered(registered_ms),
             boxes,
             zone: Name::clone(&self.zone),
             app: Name::clone(&self.app),

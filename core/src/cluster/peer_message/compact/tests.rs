@@ -17,6 +17,7 @@ use crate::cluster::replication::{
 use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
 use crate::limits;
+use crate::model::lifetime::Registered;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId, mix};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -94,7 +95,7 @@ impl Generator {
             },
             precedence: self.precedence(),
             address: address.into(),
-            registered_ms: self.number(),
+            registered: Registered(self.number()),
             boxes: texts.iter().map(String::as_str).collect(),
             zone: self.text().into(),
             app: self.text().into(),

@@ -3,6 +3,7 @@
 use std::net::{Ipv6Addr, SocketAddr};
 
 use crate::model::boxes::Boxes;
+use crate::model::lifetime::Registered;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
 
@@ -53,7 +54,7 @@ pub(crate) fn publisher(random: &mut Random, number: usize, units: usize) -> Pub
         zone: ["DEFAULT_ZONE", "z", ""][random.below(3)].into(),
         app: ["app", "\u{1f600}"][random.below(2)].into(),
         address: address.into(),
-        registered_ms: random.next() >> random.below(64),
+        registered: Registered(random.next() >> random.below(64)),
         boxes: boxes(random, units),
     }
 }

@@ -9,6 +9,7 @@ mod limits;
 use super::*;
 use crate::data::journal::record::samples::{self, Random};
 use crate::data::journal::record::{JournalEntry, Record};
+use crate::model::lifetime::Registered;
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
@@ -318,7 +319,7 @@ fn delta_encoding_never_crosses_a_block() {
     let next = Publisher {
         zone: first.zone.clone(),
         app: first.app.clone(),
-        registered_ms: first.registered_ms + 1,
+        registered: Registered(first.registered.0 + 1),
         ..samples::publisher(&mut Random(7), 4, 10)
     };
     let put = |publisher| JournalEntry::put(&service, publisher, DatumVersion::new(1 << 58));

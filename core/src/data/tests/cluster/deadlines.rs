@@ -1,7 +1,11 @@
-//! Moving a slot extends no deadline, and drops no publisher whose client has returned.
+//! When the publishers without a session leave. Moving a slot extends no deadline, and drops none whose client has returned.
 
 use super::moves::hand_over;
 use super::*;
+use crate::history::{Cause, CauseHint, HintKind};
+use crate::model::lifetime::Lifetime;
+use crate::model::names::ConnectId;
+use crate::model::publisher::Precedence;
 
 const SECOND: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_millis(100);
@@ -156,7 +160,8 @@ fn replayed_publishers_stay_listed_while_a_slow_client_is_still_registering_them
 #[test]
 fn a_new_owner_waits_until_the_same_limit_while_most_replayed_publishers_are_missing() {
     let mut nodes = with_replayed(5);
-    let deadline = nodes.now.monotonic + limits::RESTART_GRACE_MAX;
+    let deadline =
+        nodes.now.monotonic + limits::RESTART_GRACE + limits::ClientTimes::AFTER_OUTAGE.cap;
 
     roll(&mut nodes);
 
@@ -177,4 +182,79 @@ fn moves_do_not_extend_the_delay_of_a_mass_removal() {
     roll(&mut nodes);
 
     assert_shrinks_at(&mut nodes, deadline, 1, 0);
+}
+
+/// Registers a lease with a TTL of 100 s through a session, and returns its holder.
+fn put_lease(nodes: &mut TestDataNodes, session: NodeId) -> Holder {
+    let mut lease =
+        published(session, "p", 1).with_lifetime(Lifetime::Lease((100 * SECOND).into()));
+    lease.holder.connect_id.slot = ConnectId::FIRST_GATEWAY_SLOT;
+    let holder = lease.holder;
+    let put = ToData::Put { data_info_id: id("s"), publisher: Arc::new(lease), token: Token(1) };
+    nodes.send(session, A, PeerPayload::ToData(put));
+    nodes.deliver();
+    holder
+}
+
+fn with_lost_lease() -> (TestDataNodes, Instant) {
+    let mut nodes = TestDataNodes::new();
+    put_lease(&mut nodes, C);
+    nodes.incarnations.retain(|(node, _)| *node != C);
+    nodes.commit(&ALL, |_| {});
+    let lost_at = nodes.now.monotonic;
+    (nodes, lost_at)
+}
+
+#[test]
+fn a_lease_that_no_session_takes_over_lasts_for_its_ttl_also_at_the_next_owner() {
+    let (mut nodes, lost_at) = with_lost_lease();
+    run_for(&mut nodes, 60 * SECOND);
+
+    nodes.a_is_down(&[B]);
+    nodes.resync(B, Vec::new());
+
+    assert_shrinks_at(&mut nodes, lost_at + 100 * SECOND, 1, 0);
+}
+
+#[test]
+fn a_lease_that_expires_at_its_next_home_gets_no_further_ttl() {
+    let (mut nodes, lost_at) = with_lost_lease();
+    let holder = put_lease(&mut nodes, B);
+
+    let (data_info_id, register_id) = (id("s"), RegisterId::new("p"));
+    let hint =
+        CauseHint::new(HintKind::Removal, &data_info_id, &register_id, Cause::HeartbeatTimeout);
+    nodes.handle(A, Event::Cause(hint));
+    let removal = Box::new(Removal {
+        holder,
+        precedence: Precedence::LOWEST,
+        may_return: false,
+        successor: None,
+    });
+    nodes.send(
+        B,
+        A,
+        PeerPayload::ToData(ToData::Remove { data_info_id, register_id, removal, token: Token(2) }),
+    );
+
+    assert_shrinks_at(&mut nodes, lost_at + limits::GRACE, 1, 0);
+}
+
+#[test]
+fn an_outage_of_all_sessions_counts_as_a_restart_however_long_it_lasts() {
+    for (publishers, stay_s) in [(2, 40), (30, 640)] {
+        let mut nodes = TestDataNodes::new();
+        (0..publishers).for_each(|number| nodes.put(C, A, &format!("p{number}"), 1));
+        nodes.has_no_sessions = true;
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&ALL, |_| {});
+        nodes.now.monotonic = nodes.now.monotonic + 7_200 * SECOND;
+        nodes.deliver();
+
+        nodes.has_no_sessions = false;
+        nodes.commit(&ALL, |_| {});
+
+        let deadline = nodes.now.monotonic + stay_s * SECOND;
+        assert_shrinks_at(&mut nodes, deadline, publishers, 0);
+    }
 }

@@ -34,25 +34,23 @@ fn a_resync_removes_missing_claims_and_those_of_a_dead_session_get_a_grace_perio
 
 #[test]
 fn overload_extends_the_grace_period_of_a_lost_session_up_to_a_limit() {
-    for does_overload_end in [true, false] {
+    for (overload_s, expiry_s) in [(100, 130), (610, 615)] {
         let mut nodes = TestDataNodes::new();
         nodes.put(C, A, "p", 1);
         nodes.deliver();
         nodes.incarnations.retain(|(node, _)| *node != C);
         nodes.commit(&ALL, |_| {});
 
-        nodes.data_mut(A).set_grace_extension(limits::LOAD_GRACE_EXTENSION);
-        nodes.now.monotonic = nodes.now.monotonic + limits::LOAD_GRACE_EXTENSION;
-        nodes.deliver();
-        assert_eq!(nodes.stored(A), ["p"]);
+        let lost_at = nodes.now.monotonic;
+        nodes.data_mut(A).set_obstacle(lost_at, true);
 
-        if does_overload_end {
-            nodes.data_mut(A).set_grace_extension(Duration::ZERO);
-        } else {
-            nodes.now.monotonic = nodes.now.monotonic + limits::GRACE;
+        for (seconds, listed) in [(overload_s, 1), (expiry_s - 1, 1), (expiry_s, 0)] {
+            let now = lost_at + Duration::from_secs(seconds);
+            nodes.now.monotonic = now;
+            nodes.deliver();
+            assert_eq!(nodes.stored(A).len(), listed);
+            nodes.data_mut(A).set_obstacle(now, false);
         }
-        nodes.deliver();
-        assert!(nodes.stored(A).is_empty());
     }
 }
 

@@ -39,7 +39,7 @@ impl LeaseTable {
         now: Instant,
         key: &Arc<LeaseKey>,
     ) -> Option<OutgoingOffer> {
-        let stalled_at = self.stalled_at;
+        let outage_ended_at = self.timers.outage_ended_at;
         self.store.update(key, |lease| {
             lease.sharing.is_in_flight = true;
             let offer = LeaseOffer {
@@ -47,7 +47,7 @@ impl LeaseTable {
                 holder: lease.holder.clone(),
                 terms: lease.offered_terms(),
                 stamp: lease.text_stamp(),
-                silence: now.since(lease.renewed_at.max(stalled_at)),
+                silence: now.since(lease.renewed_at.max(outage_ended_at)),
             };
             Some(OutgoingOffer {
                 partner: lease.placement.partner?,

@@ -149,7 +149,7 @@ fn an_instance_stays_healthy_until_its_client_could_renew_after_an_overload() {
         assert_eq!(cluster.delays_renewals(), is_own_lag);
         cluster.set_overloaded(false);
 
-        cluster.wait_linked(limits::LEASE_OVERLOAD_RECOVERY.as_secs() - 1);
+        cluster.wait_linked(limits::ClientTimes::LEASE.retry.as_secs() - 1);
         assert_eq!(cluster.texts(), [ADDRESS]);
         cluster.wait_linked(1);
         assert!(cluster.is_empty());
@@ -160,7 +160,7 @@ fn an_instance_stays_healthy_until_its_client_could_renew_after_an_overload() {
 fn a_dead_instance_ends_in_an_overload_that_does_not() {
     let (mut cluster, _) = with_instance();
     cluster.set_overloaded(true);
-    let bound = limits::NACOS_HEARTBEAT_TIMEOUT + limits::LEASE_OVERLOAD_DELAY_MAX;
+    let bound = limits::NACOS_HEARTBEAT_TIMEOUT + limits::ClientTimes::LEASE.cap;
 
     cluster.wait_linked(bound.as_secs() - 1);
     assert_eq!(cluster.texts(), [ADDRESS]);
@@ -188,7 +188,7 @@ fn an_instance_stays_healthy_through_a_failover_that_a_lack_of_cpu_delays() {
 #[test]
 fn a_dead_instance_turns_unhealthy_later_only_with_both_a_slow_and_a_silent_node() {
     for (is_slow, silent_ms, healthy_ms) in
-        [(true, 2_000, 20_000), (true, 1_000, 15_000), (false, 2_000, 15_000)]
+        [(true, 2_000, 27_000), (true, 1_000, 15_000), (false, 2_000, 15_000)]
     {
         let (mut cluster, other) = with_instance();
         cluster.wait(7_000);
@@ -214,4 +214,29 @@ fn a_copy_waits_only_a_second_for_a_slow_node() {
     cluster.wait_linked(1);
 
     assert_eq!(cluster.texts(), ["one"]);
+}
+
+#[test]
+fn refused_registrations_are_an_obstacle_for_leases_too() {
+    let (mut cluster, _) = with_instance();
+    let signs = LoadSigns { delays_registrations: true, ..LoadSigns::default() };
+
+    cluster.broadcast(|_| LeaseEvent::ClusterLoad(signs));
+    cluster.wait_linked(60);
+
+    assert_eq!(cluster.texts(), [ADDRESS]);
+}
+
+#[test]
+fn overload_at_the_end_of_a_partition_keeps_no_lease_that_was_due() {
+    let (mut cluster, _) = with_instance();
+    cluster.broadcast(|_| LeaseEvent::CutOff(true));
+    cluster.wait_linked(50);
+    assert_eq!(cluster.texts(), [ADDRESS]);
+
+    cluster.set_overloaded(true);
+    cluster.broadcast(|_| LeaseEvent::CutOff(false));
+    cluster.wait(100);
+
+    assert!(cluster.is_empty());
 }

@@ -82,8 +82,11 @@ fn grace_periods_wait_for_the_clients_of_a_node_that_rejoins_with_broken_links()
     cluster.run(9_000);
     assert!(!cluster.is_member(2) && !is_waiting(&cluster));
 
-    cluster.run(11_000);
-    assert!(is_waiting(&cluster));
+    // The obstacle ends with the node's next removal, and grace periods then wait for the clients' retries.
+    assert!((0..110).any(|_| {
+        cluster.run(100);
+        is_waiting(&cluster)
+    }));
 
     cluster.broken.clear();
     cluster.run(40_000);

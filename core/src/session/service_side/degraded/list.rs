@@ -145,7 +145,8 @@ impl DegradedList {
         let mut omitted = BTreeSet::new();
         // If the list is full, the earlier registrations stay in it.
         claims.sort_unstable_by(|one, other| {
-            (one.registered_ms, &one.register_id).cmp(&(other.registered_ms, &other.register_id))
+            (one.registered.wall_ms(), &one.register_id)
+                .cmp(&(other.registered.wall_ms(), &other.register_id))
         });
         for claim in claims {
             let listed = publishers.find(&claim.register_id);

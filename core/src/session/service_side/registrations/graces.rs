@@ -1,38 +1,34 @@
 //! The closed connections whose publishers stay while their clients reconnect.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::limits;
+use crate::expiry::{Deadlines, Obstacles};
+use crate::limits::ClientTimes;
 use crate::machine::Instant;
-use crate::model::names::ConnectId;
+use crate::model::names::{ClientClass, ConnectId};
 
 /// Bounded by the stored publishers: only a connection that has some gets a grace period.
 #[derive(Debug)]
-pub(super) struct Graces {
+pub(super) struct ClosedConnections {
     period: Duration,
-    /// How long grace periods outlast their ends, because a node delays registrations.
-    extension: Duration,
+    pub(super) obstacles: Obstacles,
     closed: BTreeSet<ConnectId>,
-    /// The connections that are in their grace period, ordered by its end.
-    running: VecDeque<(Instant, ConnectId)>,
+    /// The connections that are in their grace period.
+    running: Deadlines<ConnectId>,
     /// The node is shutting down. Its clients move to other nodes, so no grace period ends.
     is_draining: bool,
 }
 
-impl Graces {
+impl ClosedConnections {
     pub(super) fn new(period: Duration) -> Self {
         Self {
             period,
-            extension: Duration::ZERO,
+            obstacles: Obstacles::default(),
             closed: BTreeSet::new(),
-            running: VecDeque::new(),
+            running: Deadlines::default(),
             is_draining: false,
         }
-    }
-
-    pub(super) fn set_extension(&mut self, extension: Duration) {
-        self.extension = extension;
     }
 
     pub(super) fn is_draining(&self) -> bool {
@@ -44,7 +40,7 @@ impl Graces {
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = ConnectId> {
-        self.running.iter().map(|&(_, connection)| connection)
+        self.running.keys().copied()
     }
 
     pub(super) fn begin(&mut self, now: Instant, connection: ConnectId) {
@@ -52,26 +48,26 @@ impl Graces {
         if self.is_draining {
             return;
         }
-        let period = self.period.max(connection.client_class().grace_min());
-        let ends_at = match connection.is_gateway() {
-            true => now + period.max(limits::NACOS_GRACE_MIN),
-            false => now + period,
+        let client = match connection.client_class() {
+            ClientClass::Other if connection.is_gateway() => ClientTimes::GRPC,
+            class => class.times(),
         };
-        let position = self.running.partition_point(|&(at, _)| at <= ends_at);
-        self.running.insert(position, (ends_at, connection));
+        let period =
+            if connection.is_gateway() { self.period.max(client.grace) } else { self.period };
+        self.running.insert(now + period, client, connection);
     }
 
     pub(super) fn drain(&mut self) {
         self.is_draining = true;
-        self.running.clear();
+        self.running = Deadlines::default();
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.running.front().map(|&(at, _)| at + self.extension)
+        self.running.next_expiry(self.obstacles)
     }
 
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<ConnectId> {
-        let (_, connection) = self.running.pop_front_if(|(at, _)| *at + self.extension <= now)?;
+        let connection = self.running.pop_expired(now, self.obstacles)?;
         self.closed.remove(&connection);
         Some(connection)
     }

@@ -128,6 +128,18 @@ impl UnconfirmedChanges {
         self.slots.get_mut(position)
     }
 
+    /// The requests that wait for the deregistration of an id which their connection has not claimed.
+    pub(super) fn unclaimed_requests(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> impl Iterator<Item = &mut PendingResponse> {
+        let unclaimed = self.slots.iter_mut().map(|(_, it)| it).filter(|it| it.is_unclaimed);
+        let named =
+            unclaimed.filter(move |it| (&it.data_info_id, &it.register_id) == (service, id));
+        named.filter_map(|it| it.pending.as_mut())
+    }
+
     /// Keeps deregistrations without a claim from affecting other claims, and checks from overriding a tombstone.
     pub(super) fn confine(&mut self) {
         for (_, it) in &mut self.slots {

@@ -62,6 +62,17 @@ impl SessionRegistrations {
         }
     }
 
+    /// Lets the response to a deregistration show that the owner had a claim without a session.
+    pub(in crate::session::service_side) fn on_found_at_owner(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) {
+        for pending in self.changes.unclaimed_requests(service, id) {
+            pending.version = Precedence::LOWEST.version;
+        }
+    }
+
     /// Removes the claims of closed connections on an id, up to a precedence if there is one. Returns
     /// the last change that this sends to the owner.
     pub(in crate::session::service_side) fn end_graces(

@@ -122,11 +122,11 @@ impl BatchEncoder {
     fn deltas_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
         let (previous, precedence) = (&mut self.numbers, publisher.precedence);
         let timestamp = precedence.timestamp.cast_unsigned();
-        let timestamp = timestamp.wrapping_sub(publisher.registered_ms);
+        let timestamp = timestamp.wrapping_sub(publisher.registered.0);
         [
             advance(&mut previous.version, version.number()),
             advance(&mut previous.client_version, precedence.version.cast_unsigned()),
-            advance(&mut previous.registered_ms, publisher.registered_ms),
+            advance(&mut previous.registered_ms, publisher.registered.0),
             advance(&mut previous.timestamp, timestamp),
         ]
     }

@@ -1,9 +1,6 @@
-//! Tells a slow home from a dead one, and a late renewal from a missing one.
-//!
-//! Both mistakes add load: the client registers again, and its instance is published again.
+//! Tells a slow home from a dead one. A mistake adds load: the client registers again, and its instance is published again.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use crate::cluster::link::PeerSilence;
 use crate::cluster::load::LoadSigns;
@@ -11,9 +8,9 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// What the lease machine knows about the load of the cluster.
+/// What the lease machine knows about the other nodes, and the delays of renewals.
 #[derive(Debug, Default)]
-pub(super) struct LeaseLoad {
+pub(super) struct LeasePeers {
     /// The nodes to which this core had a link at the last probe.
     peers: BTreeMap<NodeId, LinkedPeer>,
     cluster: LoadSigns,
@@ -21,8 +18,6 @@ pub(super) struct LeaseLoad {
     lags_until: Instant,
     /// By then, the clients whose renewals were delayed have sent another.
     recovers_until: Instant,
-    /// Until when renewals may be late because a lack of CPU delays the failover of a silent node.
-    slow_failover_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,12 +28,8 @@ struct LinkedPeer {
     linked_at: Instant,
 }
 
-impl LeaseLoad {
+impl LeasePeers {
     pub(super) fn on_probed(&mut self, now: Instant, links: &[PeerSilence]) {
-        let is_silent = |link: &PeerSilence| link.silent_for >= limits::LEASE_HOME_SILENCE_MAX;
-        if self.cluster.is_slow && links.iter().any(is_silent) {
-            self.slow_failover_until = now + limits::LEASE_OVERLOAD_RECOVERY;
-        }
         let previous = std::mem::take(&mut self.peers);
         for link in links.iter().filter(|it| it.is_outbound) {
             let linked_at = previous.get(&link.node).map_or(now, |it| it.linked_at);
@@ -59,34 +50,25 @@ impl LeaseLoad {
 
     pub(super) fn set_cluster(&mut self, now: Instant, signs: LoadSigns) {
         if std::mem::replace(&mut self.cluster, signs).delays_heartbeats {
-            self.recovers_until = now + limits::LEASE_OVERLOAD_RECOVERY;
+            self.recovers_until = now + limits::ClientTimes::LEASE.retry;
         }
     }
 
-    /// Records how long a renewal has waited, on this core or for its home.
-    pub(super) fn on_lag(&mut self, now: Instant, lag: Duration) {
-        if lag >= limits::LEASE_LAG_MIN {
-            self.lags_until = now + limits::LEASE_LAG_MIN;
-            self.recovers_until = now + limits::LEASE_OVERLOAD_RECOVERY;
-        }
+    /// Records that a renewal has waited, on this core or for its home.
+    pub(super) fn on_lag(&mut self, now: Instant) {
+        self.lags_until = now + limits::LEASE_LAG_MIN;
+        self.recovers_until = now + limits::ClientTimes::LEASE.retry;
     }
 
     pub(super) fn is_lagging(&self, now: Instant) -> bool {
         now < self.lags_until
     }
 
-    /// When a lease's deadline takes effect. No lease ends while its renewal may be unread on some node.
-    ///
-    /// Renewals may also go to a node that is cut off, or queue in their client behind a request
-    /// that waits for that node. Its removal restarts the timers, so deadlines are postponed by as
-    /// much as a lack of CPU delays the removal.
-    pub(super) fn postpone(&self, due_at: Instant) -> Instant {
-        let latest = due_at + limits::LEASE_OVERLOAD_DELAY_MAX;
-        if self.cluster.delays_heartbeats {
-            return latest;
-        }
-        let after_failover = self.slow_failover_until.min(due_at + limits::LOAD_TIMEOUT_EXTENSION);
-        self.recovers_until.max(after_failover).clamp(due_at, latest)
+    /// Whether a lack of CPU delays the removal of a silent node. Renewals may go to that node meanwhile, or queue in
+    /// their client behind a request that waits for it.
+    pub(super) fn is_failover_delayed(&self, links: &[PeerSilence]) -> bool {
+        self.cluster.is_slow
+            && links.iter().any(|it| it.silent_for >= limits::LEASE_HOME_SILENCE_MAX)
     }
 
     /// Until when to expect the response to a request, or `None` if its recipient or its link may have failed.

@@ -1,0 +1,198 @@
+//! Times the awaited publishers that have a [`Lifetime`] of their own: leases that no session node holds, and the
+//! instances of slow clients after a restart.
+//!
+//! Renewals are not stored, so the loss of a lease's home counts as one. From then on, the owner regularly writes a
+//! *checkpoint*: the publisher with the time that it has left. That reaches the journal and the replicas like any other
+//! change, so further restarts and slot moves continue the countdown, and need no wall clock.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use slab::Slab;
+
+use crate::data::ShardWriter;
+use crate::data::datum::Datum;
+use crate::data::topology::Topology;
+use crate::expiry::{Deadlines, Obstacles};
+use crate::history::Cause;
+use crate::limits::{self, ClientTimes};
+use crate::machine::{Instant, Now};
+use crate::model::boxes::Boxes;
+use crate::model::lifetime::Lifetime;
+use crate::model::names::{DataInfoId, NodeCore, RegisterId};
+use crate::model::publisher::{Holder, Publisher};
+use crate::protocol::nacos::timers::HeartbeatTimer;
+use crate::protocol::nacos::{Instance, placeholder};
+
+/// The next step of each countdown. A step applies only if its very record is still listed, so none has to be canceled.
+/// Bounded by the awaited publishers.
+#[derive(Debug, Default)]
+pub(super) struct Countdowns {
+    claims: Slab<(DataInfoId, Arc<Publisher>)>,
+    checkpoints: VecDeque<(Instant, usize)>,
+    removals: Deadlines<usize>,
+}
+
+impl Countdowns {
+    /// Schedules the next step for an awaited publisher, if it has a time of its own.
+    pub(super) fn schedule(&mut self, now: Instant, service: &DataInfoId, claim: &Arc<Publisher>) {
+        let Some(left) = claim.registered.lifetime().time_left() else {
+            return;
+        };
+        let key = self.claims.insert((service.clone(), Arc::clone(claim)));
+        if left > limits::CHECKPOINT_INTERVAL {
+            self.checkpoints.push_back((now + limits::CHECKPOINT_INTERVAL, key));
+        } else {
+            self.removals.insert(now + left, ClientTimes::AFTER_OUTAGE, key);
+        }
+    }
+
+    pub(super) fn schedule_all(&mut self, now: Instant, service: &DataInfoId, datum: &Datum) {
+        if datum.awaited_count > 0 {
+            datum.awaited().for_each(|claim| self.schedule(now, service, claim));
+        }
+    }
+
+    pub(super) fn next_timeout(&self, obstacles: Obstacles) -> Option<Instant> {
+        let checkpoint = self.checkpoints.front().map(|&(at, _)| at);
+        checkpoint.into_iter().chain(self.removals.next_expiry(obstacles)).min()
+    }
+
+    fn pop_due(
+        &mut self,
+        now: Instant,
+        obstacles: Obstacles,
+    ) -> Option<(DataInfoId, Arc<Publisher>)> {
+        let checkpoint = || Some(self.checkpoints.pop_front_if(|(at, _)| *at <= now)?.1);
+        let key = self.removals.pop_expired(now, obstacles).or_else(checkpoint)?;
+        self.claims.try_remove(key)
+    }
+}
+
+/// Gives a publisher from the journal its time to return. A lease that had no home before the restart gets no more.
+pub(super) fn on_restored(publisher: &mut Arc<Publisher>, return_grace: Duration) {
+    let lifetime = match publisher.registered.lifetime() {
+        Lifetime::Default | Lifetime::LeaseLeft(_) => return,
+        Lifetime::Lease(ttl) => Lifetime::LeaseLeft(return_grace.max(ttl.into()).into()),
+        Lifetime::SlowClient(_) => Lifetime::SlowClient(
+            ClientTimes::SLOW_GRPC.grace_under(return_grace, limits::RESTART_GRACE).into(),
+        ),
+    };
+    *publisher = Arc::new(publisher.with_lifetime(lifetime));
+}
+
+/// Whether a publisher is a lease whose client need not have renewed it yet.
+pub(super) fn is_running_lease(publisher: &Publisher) -> bool {
+    publisher.registered.lifetime().lease_left() > Some(limits::CHECKPOINT_INTERVAL)
+}
+
+/// Awaits a lost session's lease for the rest of its TTL, if no other session has taken it over in its grace period.
+pub(super) fn try_adopt(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    service: &DataInfoId,
+    id: &RegisterId,
+    holder: Holder,
+) -> bool {
+    let waited = writer.state.retention.session_grace;
+    let claim = writer
+        .state
+        .datums
+        .get(service)
+        .filter(|it| it.would_lose(id, holder))
+        .and_then(|it| it.find(id));
+    let Some(claim) = claim.filter(|it| it.registered.lifetime().lease_left() > Some(waited))
+    else {
+        return false;
+    };
+    let lifetime = claim.registered.lifetime().after(waited);
+    let awaited = Publisher { holder: Holder::RESTORED, ..claim.with_lifetime(lifetime) };
+    replace(writer, now, service, awaited);
+    true
+}
+
+/// A session has ended a lease, so the claim of its lost home gets only the grace period.
+pub(in crate::data) fn on_lease_ended(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    service: &DataInfoId,
+    id: &RegisterId,
+    sender: NodeCore,
+) {
+    if let Some(claim) = writer.state.datums.get(service).and_then(|it| it.find(id))
+        && claim.registered.lifetime().lease_left().is_some()
+        && !claim.awaits_client()
+        && writer.topology.session_of(claim.holder, sender).is_none()
+    {
+        replace(writer, now, service, claim.with_lifetime(Lifetime::Default));
+    }
+}
+
+/// Writes the checkpoints that are due, and removes the publishers that have no time left.
+pub(super) fn on_timeout(writer: &mut ShardWriter<'_, impl Topology>, now: Now) {
+    let obstacles = writer.state.retention.obstacles;
+    let is_clear = obstacles.expiry(now.monotonic, ClientTimes::LEASE) == now.monotonic;
+    for _ in 0..limits::LEASES_DUE_PER_TURN {
+        let Some((service, claim)) =
+            writer.state.retention.countdowns.pop_due(now.monotonic, obstacles)
+        else {
+            return;
+        };
+        let listed = writer
+            .state
+            .datums
+            .get(&service)
+            .and_then(|it| it.publishers().find(&claim.register_id));
+        if !listed.is_some_and(|it| Arc::ptr_eq(it, &claim))
+            || !writer.topology.may_remove(&service)
+        {
+            continue;
+        }
+        let lifetime = claim.registered.lifetime().after(limits::CHECKPOINT_INTERVAL);
+        if lifetime.time_left() == Some(Duration::ZERO) {
+            writer.restart().remove_all(
+                now,
+                &service,
+                vec![claim.register_id.clone()],
+                Cause::GraceExpired,
+            );
+            continue;
+        }
+        let mut checkpoint = claim.with_lifetime(lifetime);
+        if is_clear
+            && let Some(boxes) =
+                unhealthy_if_overdue(&checkpoint, writer.state.retention.return_grace)
+        {
+            checkpoint.boxes = boxes;
+        }
+        replace(writer, now, &service, checkpoint);
+    }
+}
+
+/// The unhealthy form of a Nacos instance whose heartbeat timeout and grace period have passed.
+fn unhealthy_if_overdue(lease: &Publisher, grace: Duration) -> Option<Boxes> {
+    let left = lease.registered.lifetime().lease_left()?;
+    // A `/v1` provider has no health, whatever its value looks like.
+    if lease.register_id.is_uuid() || placeholder::name_in(&lease.register_id).is_some() {
+        return None;
+    }
+    let instance = Instance::parse(&lease.boxes.texts().flatten().next()?.to_string_lossy())?;
+    let ttl = HeartbeatTimer::Removed.of(&instance).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX);
+    let is_overdue = ttl.saturating_sub(left) >= grace.max(HeartbeatTimer::Unhealthy.of(&instance));
+    let text = (is_overdue && instance.healthy)
+        .then(|| Instance { healthy: false, ..instance }.to_string())?;
+    Some([text.as_str()].into_iter().collect())
+}
+
+fn replace(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    service: &DataInfoId,
+    publisher: Publisher,
+) {
+    if let Some(datum) = writer.state.datums.get_mut(service) {
+        let change = datum.replace_listed(Arc::new(publisher));
+        writer.commit(now, service, change, Cause::HeartbeatTimeout);
+    }
+}

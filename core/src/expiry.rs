@@ -1,0 +1,133 @@
+//! The rule by which a silent provider leaves its list: it could have been heard, and was not.
+//!
+//! Each silent provider has a *deadline*, which is the end of its grace period or of its lease. An *obstacle*, such as
+//! overload, is a time in which some clients could not be heard, and postpones all deadlines up to a cap. In an
+//! *outage* no client could be heard, so grace periods start again when it ends. [`ClientTimes`] has the times.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::limits::ClientTimes;
+use crate::machine::Instant;
+
+/// The obstacles that one state machine knows of.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Obstacles {
+    is_ongoing: bool,
+    ended_at: Option<Instant>,
+    held_until: Instant,
+}
+
+impl Obstacles {
+    /// When a provider with this deadline leaves, unless the obstacles change.
+    pub(crate) fn expiry(self, deadline: Instant, client: ClientTimes) -> Instant {
+        let latest = deadline + client.cap;
+        if self.is_ongoing {
+            return latest;
+        }
+        let retried_at = self.ended_at.map_or(deadline, |at| at + client.retry);
+        retried_at.max(self.held_until).clamp(deadline, latest)
+    }
+
+    /// Records the start or the end of an obstacle that lasts.
+    pub(crate) fn set_ongoing(&mut self, now: Instant, is_ongoing: bool) {
+        if std::mem::replace(&mut self.is_ongoing, is_ongoing) {
+            self.record(now);
+        }
+    }
+
+    /// Records an obstacle that has lasted until now.
+    pub(crate) fn record(&mut self, now: Instant) {
+        self.ended_at = Some(now);
+    }
+
+    /// Records an obstacle that its observer examines again at this time.
+    pub(crate) fn hold_until(&mut self, until: Instant) {
+        self.held_until = self.held_until.max(until);
+    }
+
+    /// The same history, with or without an obstacle that lasts.
+    pub(crate) fn assuming_ongoing(self, is_ongoing: bool) -> Self {
+        Self { is_ongoing, ..self }
+    }
+}
+
+/// Keys in the order of their expiry.
+#[derive(Debug)]
+pub(crate) struct Deadlines<K>(BTreeMap<ClientTimes, BTreeSet<(Instant, K)>>);
+
+impl<K> Default for Deadlines<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> Deadlines<K> {
+    pub(crate) fn insert(&mut self, deadline: Instant, client: ClientTimes, key: K) {
+        self.0.entry(client).or_default().insert((deadline, key));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.0.values().flatten().map(|(_, key)| key)
+    }
+
+    #[inline]
+    pub(crate) fn next_expiry(&self, obstacles: Obstacles) -> Option<Instant> {
+        self.first(obstacles).map(|(at, _)| at)
+    }
+
+    pub(crate) fn pop_expired(&mut self, now: Instant, obstacles: Obstacles) -> Option<K> {
+        let (_, client) = self.first(obstacles).filter(|&(at, _)| at <= now)?;
+        let (_, key) = self.0.get_mut(&client)?.pop_first()?;
+        self.0.retain(|_, queue| !queue.is_empty());
+        Some(key)
+    }
+
+    #[inline]
+    fn first(&self, obstacles: Obstacles) -> Option<(Instant, ClientTimes)> {
+        let firsts = self.0.iter().filter_map(|(&client, queue)| Some((queue.first()?.0, client)));
+        firsts.map(|(deadline, client)| (obstacles.expiry(deadline, client), client)).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::default() + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn an_obstacle_postpones_a_deadline_until_the_client_has_retried_but_not_beyond_the_cap() {
+        for (ended_at, expiry) in [(0, 100), (90, 110), (200, 220), (900, 280)] {
+            let mut obstacles = Obstacles::default();
+            obstacles.set_ongoing(at(0), true);
+            assert_eq!(obstacles.expiry(at(100), ClientTimes::LEASE), at(280));
+
+            obstacles.set_ongoing(at(ended_at), false);
+            obstacles.set_ongoing(at(1_000), false);
+
+            assert_eq!(obstacles.expiry(at(100), ClientTimes::LEASE), at(expiry));
+        }
+    }
+
+    #[test]
+    fn each_key_expires_by_the_times_of_its_own_client() {
+        let (mut deadlines, mut obstacles) = (Deadlines::default(), Obstacles::default());
+        deadlines.insert(at(1), ClientTimes::GRPC, "connection");
+        deadlines.insert(at(2), ClientTimes::LEASE, "lease");
+        assert_eq!(deadlines.next_expiry(obstacles), Some(at(1)));
+
+        obstacles.record(at(0));
+
+        let expired = [19, 20, 29, 30].map(|now| deadlines.pop_expired(at(now), obstacles));
+        assert_eq!(expired, [None, Some("lease"), None, Some("connection")]);
+        assert!(deadlines.is_empty());
+    }
+}
