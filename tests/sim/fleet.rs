@@ -319,6 +319,13 @@ fn a_refused_call_changes_no_list() {
 }
 
 #[test]
+fn calls_are_answered_when_a_deregistration_meets_a_refused_claim() {
+    for seed in [39, 64, 96, 141] {
+        assert_eq!(owners::run_refusals(seed), Ok(()));
+    }
+}
+
+#[test]
 fn refusals_in_flight_count_as_no_divergence() {
     soak_seeds_hold(&[59_003_335]);
 }

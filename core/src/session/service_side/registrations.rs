@@ -201,6 +201,7 @@ impl SessionRegistrations {
             && let Some(change) = self.changes.find(token)
         {
             (change.predecessor, change.needs_repair) = (predecessor, is_contested);
+            change.is_unsent = !is_active;
         }
         if !is_active {
             stats.registrations_stale += 1;

@@ -142,3 +142,15 @@ fn a_full_list_is_served_although_another_connection_keeps_the_replaced_instance
     node.table.query(keeper, &read("a"), all(), "query");
     assert!(node.run(50)[0].starts_with("query ["));
 }
+
+#[test]
+fn a_deregistration_succeeds_although_the_claim_behind_it_does_not_fit() {
+    let [mut node, _] = small_nodes();
+    let older = node.client();
+    assert!(node.accepts(older, &[("a", 1)]));
+    let newer = node.client();
+    assert!(node.accepts(newer, &[("a", 1)]));
+    node.accepts(older, &[("a", LIMIT_BYTES)]);
+
+    assert!(node.accepts(newer, &[]));
+}

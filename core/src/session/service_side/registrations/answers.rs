@@ -37,11 +37,15 @@ impl SessionRegistrations {
         {
             return;
         }
-        let Some(change) = self.changes.take(token) else {
+        let Some(mut change) = self.changes.take(token) else {
             return;
         };
         if let Some(last) = change.predecessor.filter(|&it| self.changes.contains(it)) {
             self.on_merged(last, refused, actions);
+        }
+        // A removal always takes effect. A denial concerns only its successor.
+        if matches!(change.change, ChangeKind::Remove(_)) {
+            actions.extend(change.pending.take().map(PendingResponse::accepted));
         }
         match refused {
             None => actions.extend(change.pending.map(PendingResponse::accepted)),

@@ -100,7 +100,15 @@ impl SessionRegistrations {
             return;
         };
         pending.intervals += 1;
-        if is_covered {
+        // No answer will come for an unsent claim that has ended, and later gRPC calls may wait for it.
+        let connection = pending.origin.connect_id;
+        let has_ended = change.is_unsent
+            && connection.is_grpc()
+            && self
+                .ledger
+                .find(&data_info_id, &register_id)
+                .is_none_or(|it| !it.is_claimed_by(connection));
+        if is_covered || has_ended {
             actions.push(pending.accepted());
         } else if is_crowded || pending.waited() >= limits::REGISTRATION_RESPONSE_TIMEOUT {
             actions.push(pending.refused(data_info_id, RefusalReason::Unconfirmed));

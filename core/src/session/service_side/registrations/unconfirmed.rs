@@ -37,6 +37,8 @@ pub(super) struct UnconfirmedChange {
     pub(super) is_repeated: bool,
     /// The owner may hold something other than the claim that a rollback restores.
     pub(super) needs_repair: bool,
+    /// The claim of another connection outranks this registration, so it was not sent.
+    pub(super) is_unsent: bool,
     /// The change repeats a confirmed claim, to learn whether the owner still lists it.
     pub(super) is_check: bool,
     /// The removal is a deregistration without a claim, and its precedence is the time of the request.
@@ -116,6 +118,7 @@ impl UnconfirmedChanges {
             is_retry: false,
             is_repeated: false,
             needs_repair: false,
+            is_unsent: false,
             is_check: false,
             is_unclaimed: false,
             ending: None,
