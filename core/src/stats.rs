@@ -177,7 +177,7 @@ stats! {
         Gauge "publishers_in_grace" { publishers_in_grace }
         /// Subscribed services that are served in degraded mode, from their last known list and this node's own clients.
         Gauge "services_degraded" { services_degraded }
-        /// Publishers restored from the journal whose clients have not registered again.
+        /// Publishers restored from the journal, and leases without a home node, whose clients have not registered again.
         Gauge "publishers_awaiting" { publishers_awaiting }
 
         /// Cores whose disk is failing, or has been slow for several seconds.
