@@ -235,6 +235,15 @@ impl<'a> Reconciler<'a> {
         {
             return;
         }
+        // Sessions are not sent a changed lifetime, so that of the journal is the later one.
+        if listed.is_some_and(|it| {
+            it.awaits_client()
+                && it.registered.lifetime().lease_left().is_some()
+                && it.precedence.timestamp >= publisher.precedence.timestamp
+                && it.looks_the_same_as(&publisher)
+        }) {
+            return;
+        }
         if is_alive(&self.writer.topology.table, publisher.holder) {
             Arc::make_mut(&mut publisher).holder = Holder::UNKNOWN;
         }

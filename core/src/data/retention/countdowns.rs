@@ -59,6 +59,10 @@ impl Countdowns {
         checkpoint.into_iter().chain(self.removals.next_expiry(obstacles)).min()
     }
 
+    pub(super) fn is_removal_due(&self, now: Instant, obstacles: Obstacles) -> bool {
+        self.removals.next_expiry(obstacles).is_some_and(|at| at <= now)
+    }
+
     fn pop_due(
         &mut self,
         now: Instant,

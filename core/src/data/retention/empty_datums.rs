@@ -34,7 +34,7 @@ pub(in crate::data) struct EmptyDatums {
     /// The table may have outgrown its allowance since the last eviction.
     is_eviction_due: bool,
     evicted: EvictedServices,
-    /// The size after the last load from the journal or from another node.
+    /// The size after the last large load from the journal or from another node.
     loaded_bytes: usize,
     loaded_at: Instant,
 }
@@ -162,7 +162,9 @@ impl EmptyDatums {
 
     /// Must follow the load of a journal or of a slot's snapshot.
     pub(in crate::data) fn on_loaded(&mut self, now: Instant) {
-        (self.loaded_bytes, self.loaded_at) = (self.bytes, now);
+        if self.bytes > self.loaded_bytes.min(self.bytes_max() / 2) {
+            (self.loaded_bytes, self.loaded_at) = (self.bytes, now);
+        }
     }
 
     /// Whether a service may have been evicted before its expiry. Journals and snapshots do not record

@@ -3,13 +3,13 @@
 use crate::cluster::slots::Slot;
 use crate::history::Cause;
 use crate::limits;
-use crate::machine::Now;
+use crate::machine::{Instant, Now};
 use crate::model::lifetime::Lifetime;
 use crate::model::names::{DataInfoId, NodeCore};
 use crate::model::publisher::{Holder, Publisher};
 
 use super::comeback::Comeback;
-use super::countdowns;
+use super::{Retention, countdowns};
 use crate::data::report::DataReport;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
@@ -50,6 +50,16 @@ pub(in crate::data) fn expire_awaited(
     let due = retention.comeback.take_if(|it| it.expiry(retention.obstacles) <= now.monotonic);
     if let Some(comeback) = due {
         out.extend(end_or_postpone(writer, now, comeback).map(Effect::Report));
+    } else if let Some(comeback) = retention.comeback
+        && retention.countdowns.is_removal_due(now.monotonic, retention.obstacles)
+    {
+        // A lease has used up most of its time before this comeback, perhaps behind the same obstacle.
+        let until = Census::take(writer, comeback).obstacle_end(
+            now.monotonic,
+            comeback,
+            &writer.state.retention,
+        );
+        writer.state.retention.obstacles.hold_until(until.min(comeback.deadline));
     }
     let expired = &mut writer.state.retention.expired_services;
     for service in
@@ -76,22 +86,22 @@ fn end_or_postpone(
     now: Now,
     mut comeback: Comeback,
 ) -> Option<DataReport> {
-    let Census { listed, missing, expired, services } = Census::take(writer, comeback);
-    let (retention, awaited) = (&mut writer.state.retention, comeback.expected_of(listed));
-    let is_most_missing = awaited >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > awaited;
+    let census = Census::take(writer, comeback);
+    let (retention, is_most_missing) =
+        (&mut writer.state.retention, census.is_most_missing(comeback));
     let mut obstacles = retention.obstacles;
-    if is_most_missing {
-        obstacles.hold_until(now.monotonic + retention.return_grace);
-    } else if missing > 0 {
-        obstacles.hold_until(retention.returning_until);
-    }
+    obstacles.hold_until(census.obstacle_end(now.monotonic, comeback, retention));
+    let Census { listed, missing, expired, services } = census;
     if comeback.expiry(obstacles) <= now.monotonic {
         retention.expired_services.extend(services);
         return Some(DataReport::RestartGraceEnded { removed: expired, awaited: comeback.awaited });
     }
     comeback.is_extended |= is_most_missing;
     (retention.comeback, retention.obstacles) = (Some(comeback), obstacles);
-    is_most_missing.then_some(DataReport::RestartGraceExtended { missing, awaited })
+    is_most_missing.then_some(DataReport::RestartGraceExtended {
+        missing,
+        awaited: comeback.expected_of(listed),
+    })
 }
 
 /// The publishers that this shard may remove, apart from the leases that need not have returned yet.
@@ -134,5 +144,21 @@ impl Census {
             census.services.extend((datum.awaited_count > 0).then(|| service.clone()));
         }
         census
+    }
+
+    fn is_most_missing(&self, comeback: Comeback) -> bool {
+        let expected = comeback.expected_of(self.listed);
+        expected >= limits::RESTART_GRACE_PUBLISHERS_MIN && self.missing * 2 > expected
+    }
+
+    /// Until when the missing publishers count as hindered.
+    fn obstacle_end(&self, now: Instant, comeback: Comeback, retention: &Retention) -> Instant {
+        if self.is_most_missing(comeback) {
+            now + retention.return_grace
+        } else if self.missing > 0 {
+            retention.returning_until
+        } else {
+            Instant::default()
+        }
     }
 }

@@ -120,3 +120,14 @@ fn a_nacos_instance_turns_unhealthy_and_leaves_by_its_own_timers() {
     }
     assert_eq!(next_removal(&mut node), Some(30));
 }
+
+#[test]
+fn leases_that_were_all_missing_are_awaited_again_after_a_second_restart() {
+    let mut node = restarted_with((0..30).map(|number| lease(&format!("p{number}"), 30)));
+    wait(&mut node, 100);
+
+    let mut node = node.kill();
+    wait(&mut node, 100);
+
+    assert_eq!(node.stored("s"), 30);
+}
