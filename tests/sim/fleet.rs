@@ -129,8 +129,8 @@ fn go_gives_up_its_subscriptions_after_an_error_response() {
 }
 
 #[test]
-fn without_offers_a_lease_is_lost_with_its_home() {
-    drills_find(OmittedRule::LeasesOffered, "instance is dropped");
+fn without_offers_a_lease_does_not_move_to_its_home() {
+    drills_find(OmittedRule::LeasesOffered, "two nodes publish a lease");
 }
 
 #[test]

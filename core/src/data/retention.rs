@@ -148,7 +148,9 @@ impl Retention {
         for (service, datum) in datums.iter() {
             self.countdowns.schedule_all(now, service, datum);
         }
-        self.comeback.insert(Comeback::new(now + self.return_grace, awaited))
+        // The end of a shorter comeback would release the withheld lists early.
+        let withheld_for = limits::WITHHELD_AFTER_POWER_LOSS * u32::from(self.withheld.is_some());
+        self.comeback.insert(Comeback::new(now + self.return_grace.max(withheld_for), awaited))
     }
 
     fn stop_comeback(&mut self) {
@@ -168,11 +170,12 @@ impl Retention {
 
     /// When withheld lists are released, or something is due for an awaited publisher.
     pub(super) fn restart_timeout(&self) -> Option<Instant> {
-        self.withheld.as_ref().map_or_else(|| self.awaited_timeout(), WithheldLists::deadline)
+        let withheld = self.withheld.as_ref().and_then(WithheldLists::deadline);
+        withheld.into_iter().chain(self.awaited_timeout()).min()
     }
 
     fn awaited_timeout(&self) -> Option<Instant> {
-        if !self.is_time_running() || self.withheld.is_some() {
+        if !self.is_time_running() {
             return None;
         }
         if !self.expired_services.is_empty() {

@@ -69,6 +69,8 @@ pub struct Placement {
     pub is_home: bool,
     /// This node is the first of all, so it is the home for the rest of the cluster too.
     pub is_first: bool,
+    /// Two reachable nodes rank above this one, so it would get no updates of a copy.
+    pub is_bystander: bool,
     /// The first of the other reachable nodes: the home, or else the node that keeps the copy.
     pub partner: Option<HomeCandidate>,
 }
@@ -107,7 +109,7 @@ impl Homes {
             let score = mix(hash ^ mix(candidate.node.0));
             (!candidate.is_stopping, score, candidate.node)
         };
-        let (mut own, mut best_other) = (None, None);
+        let (mut own, mut best_other, mut runner_up) = (None, None, None);
         let mut partner: Option<(_, HomeCandidate)> = None;
         for candidate in &self.nodes {
             let rank = rank(candidate);
@@ -116,13 +118,18 @@ impl Homes {
                 continue;
             }
             best_other = best_other.max(Some(rank));
-            if !candidate.is_unreachable && partner.is_none_or(|(best, _)| rank > best) {
+            if candidate.is_unreachable {
+                continue;
+            }
+            runner_up = runner_up.max(partner.map(|(best, _)| rank.min(best)));
+            if partner.is_none_or(|(best, _)| rank > best) {
                 partner = Some((rank, *candidate));
             }
         }
         Placement {
             is_home: own >= partner.map(|(rank, _)| rank),
             is_first: own >= best_other,
+            is_bystander: own < runner_up,
             partner: partner.map(|(_, candidate)| candidate),
         }
     }

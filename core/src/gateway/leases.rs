@@ -316,7 +316,7 @@ impl Leases {
                     if self.table.is_delayed(now, self.wall_ms, call, &offer) {
                         OfferOutcome::Declined
                     } else {
-                        self.table.on_offer(now, call, offer, out)
+                        self.table.on_offer(now, self.wall_ms, call, offer, out)
                     },
                 );
                 out.push(LeaseEffect::respond(me.node, call, outcome));

@@ -169,6 +169,7 @@ impl SimWorld {
 
     pub(super) fn note_exit(&mut self, node: usize) {
         self.exemptions.witnessed_removal = None;
+        self.renew_unsaved_leases();
         let held = self.slots_at(|it| it == node);
         let mut lost = self.slots_without_current_copy();
         lost.retain(|it| held.contains(it));

@@ -176,9 +176,17 @@ impl Scenario {
     /// The world of a seed. The most common deployment, three nodes with Nacos clients, is preferred.
     /// Two thirds of the other worlds draw a shape.
     pub(crate) fn of(seed: u64) -> Self {
+        let world = Self::shaped(seed);
+        // Without an outage, the clocks differ by more than the manual allows, and only a renewal corrects a changed value.
+        Self {
+            has_long_ttl: world.outage.is_some() && Random::new(seed ^ 0x77e1).chance(500),
+            ..world
+        }
+    }
+
+    fn shaped(seed: u64) -> Self {
         let mut random = Random::new(seed.rotate_left(40) ^ 0x5a9e);
-        let has_long_ttl = Random::new(seed ^ 0x77e1).chance(400);
-        let world = Self { has_long_ttl, ..Self::unshaped(seed) };
+        let world = Self::unshaped(seed);
         if world.nodes == 3 && world.has_fleet || world.nodes < 5 && random.chance(490) {
             return world;
         }

@@ -371,6 +371,12 @@ impl Lease {
         !self.is_copy() && !self.placement.is_home
     }
 
+    /// Whether this is a copy that belongs on another node, and the home has its state.
+    pub(super) fn is_surplus_copy(&self) -> bool {
+        let current = self.placement.partner.map(|it| SharedState::new(it, self.stamp));
+        self.is_copy() && self.placement.is_bystander && self.sharing.shared == current
+    }
+
     /// The terms of the next offer. A home that has stored this lease is offered the rival text next. That
     /// loses there, and so passes the dispute on.
     pub(super) fn offered_terms(&self) -> LeaseTerms {
@@ -412,6 +418,31 @@ impl Lease {
         self.stamp.saturating_sub(skew_ms * u64::from(self.freshness == Freshness::Outdated))
     }
 
+    /// Lets the text from a node that was cut off win after all, if a `/v1` provider has sent its last request there. Each of
+    /// its requests has the text, and the times since those do not depend on the clocks.
+    pub(super) fn order_after_partition(
+        &mut self,
+        now: Instant,
+        offer: &mut LeaseOffer,
+        is_offer_outdated: bool,
+    ) {
+        if self.terms.unhealthy_after.is_some() || self.terms == offer.terms {
+            return;
+        }
+        // The offer's own time on the link makes it look more recent.
+        let (renewed_at, margin) = (now - offer.silence, limits::NACOS_FORWARD_TIMEOUT / 4);
+        if is_offer_outdated && renewed_at > self.renewed_at + margin {
+            offer.stamp = offer.stamp.max(self.stamp.saturating_add(1));
+        } else if !is_offer_outdated
+            && self.freshness == Freshness::Outdated
+            && !self.is_extended
+            && self.renewed_at > renewed_at
+        {
+            (self.stamp, self.freshness) =
+                (self.stamp.max(offer.stamp.saturating_add(1)), Freshness::Current);
+        }
+    }
+
     /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the
     /// partner node. Returns true if the registration has to be published again.
     pub(super) fn merge(
@@ -430,7 +461,8 @@ impl Lease {
         // A renewal counts whatever the clocks show.
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;
-        if has_other_text && !self.is_copy() {
+        // A provider repeats its text, so nobody needs to ask it.
+        if has_other_text && !self.is_copy() && self.terms.unhealthy_after.is_some() {
             let loser = if offer.stamp <= self.text_stamp() { &offer.terms } else { &self.terms };
             self.dispute =
                 Some(Box::new(Dispute { rival: Some(Arc::clone(&loser.text)), asked: 0 }));

@@ -128,13 +128,15 @@ impl SimWorld {
 
     pub(super) fn note_success(&mut self, call: OpenCall) {
         let is_removed = self.meta.incarnation(self.node_ids[call.target.node]).is_none();
+        let is_degraded =
+            self.processes[call.target.node].as_ref().is_some_and(|it| it.degraded.is_some());
         let is_healthy = self.is_spared_by_drill(call.target.node);
         let is_cut_off = self.outage.cut_off_since(call.target.node).is_some()
             || !is_healthy && !self.network.is_heard(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
         if let CallKind::Write(revision) = call.kind {
             provider.acknowledged = provider.acknowledged.max(revision);
-            if !is_cut_off {
+            if !is_cut_off && !is_degraded {
                 provider.owner_confirmed = provider.owner_confirmed.max(revision);
             }
         }

@@ -66,6 +66,16 @@ impl SimWorld {
         }
     }
 
+    /// A change in degraded mode is not saved, so only a renewal restores it after a crash.
+    pub(in crate::owners) fn renew_unsaved_leases(&mut self) {
+        for app in 0..self.fleet.apps.len() {
+            let provider = &self.fleet.apps[app].provider;
+            if provider.owner_confirmed < provider.acknowledged {
+                self.renew_within_excuse(app);
+            }
+        }
+    }
+
     pub(super) fn run_http(&mut self, app: usize) {
         let one = &mut self.fleet.apps[app];
         let (state, provider) = (&mut one.http, &one.provider);
@@ -217,7 +227,9 @@ impl SimWorld {
             }
             (_, CallKind::Poll, _) => POLL_INTERVAL,
             (_, CallKind::Watch, _) => RETRY_PAUSE,
-            (_, _, Sdk::V1(ttl)) => ttl_of(ttl, self.scenario.has_long_ttl) / 3,
+            (_, _, Sdk::V1(ttl)) => {
+                ttl_of(ttl, self.scenario.has_long_ttl && one.provider.excused_until < now) / 3
+            }
             _ => HEARTBEAT_INTERVAL,
         };
         // The cluster does not hear of a request that an isolated node has answered.

@@ -27,7 +27,7 @@ pub(super) struct Provider {
     pub(super) wanted_from: u32,
     /// The highest revision that a node has answered with success.
     pub(super) acknowledged: u32,
-    /// The same for the nodes that were not cut off. The others answer without an owner.
+    /// The same for the nodes that were neither cut off nor degraded. Those may answer without an owner.
     pub(super) owner_confirmed: u32,
     pub(super) changed_at: Instant,
     /// The application's call has returned.

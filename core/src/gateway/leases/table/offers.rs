@@ -67,9 +67,8 @@ impl LeaseTable {
         call: CallId,
         offer: &LeaseOffer,
     ) -> bool {
-        let age = Duration::from_millis(wall_ms.saturating_sub(offer.stamp))
-            .saturating_sub(offer.silence);
-        age > Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs())
+        transit_time(wall_ms, offer)
+            > Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs())
             && self.is_healing(now, call.from.node)
             && self.homes.place(&offer.key.client.subject).is_first
     }
@@ -78,8 +77,9 @@ impl LeaseTable {
     pub(in crate::gateway::leases) fn on_offer(
         &mut self,
         now: Instant,
+        wall_ms: u64,
         call: CallId,
-        offer: LeaseOffer,
+        mut offer: LeaseOffer,
         out: &mut Effects,
     ) -> OfferOutcome {
         let placement = self.homes.place(&offer.key.client.subject);
@@ -104,6 +104,8 @@ impl LeaseTable {
             if is_home && !self.homes.is_stopping(call.from.node) {
                 lease.doubt();
             }
+            let is_outdated = transit_time(wall_ms, &offer) > limits::LINK_CLOCK_SKEW_MAX / 2;
+            lease.order_after_partition(now, &mut offer, is_outdated);
             lease.merge(now, offer, sender) || is_unproven
         });
         if must_publish == Some(true) {
@@ -168,5 +170,14 @@ impl LeaseTable {
                 self.store.remove(&key);
             }
         }
+        // If the other two nodes were lost, it would bring back an earlier text and an earlier deadline.
+        if self.store.get(&key).is_some_and(Lease::is_surplus_copy) {
+            self.store.remove(&key);
+        }
     }
+}
+
+/// How long an offer seems to have been on its way. That of an outdated lease is backdated.
+fn transit_time(wall_ms: u64, offer: &LeaseOffer) -> Duration {
+    Duration::from_millis(wall_ms.saturating_sub(offer.stamp)).saturating_sub(offer.silence)
 }

@@ -565,3 +565,44 @@ fn a_handover_ends_soon_after_the_home_has_answered_again() {
 
     assert_eq!(cluster.holder(), home);
 }
+
+#[test]
+fn a_former_copy_brings_no_earlier_value_back_when_the_home_and_its_copy_are_lost() {
+    for first in 1..=3 {
+        let mut cluster = TestCluster::new(3);
+        let others = Vec::from_iter((1..=3).filter(|&it| it != first).map(NodeId));
+        others.iter().for_each(|&node| cluster.kill(node));
+        cluster.send(first, put("one", 300));
+        others.iter().for_each(|&node| cluster.start(node));
+        cluster.wait(5_000);
+        cluster.send(first, put("two", 300));
+        cluster.wait(1_000);
+
+        others.iter().for_each(|&node| cluster.kill(node));
+        cluster.wait(5_000);
+
+        assert!(!cluster.texts().contains(&"one"));
+    }
+}
+
+#[test]
+fn the_last_value_of_a_provider_wins_after_a_partition_on_whichever_side_it_was_sent() {
+    for (cut_off, last) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        let mut cluster = TestCluster::new(2);
+        cluster.unlinked = vec![NodeId(1), NodeId(2)];
+        for (node, value) in [(3 - last, "earlier"), (last, "later")] {
+            cluster.send(node, put(value, 300));
+            cluster.wait(2_000);
+        }
+        for is_cut_off in [true, false] {
+            cluster.broadcast(|at| LeaseEvent::CutOff(is_cut_off && at.node == NodeId(cut_off)));
+        }
+
+        cluster.members[cut_off as usize - 1].incarnation.0 += 100;
+        cluster.announce_members();
+        cluster.unlinked.clear();
+        cluster.wait(20_000);
+
+        assert_eq!(cluster.texts(), ["later"], "n{cut_off} was cut off, and n{last} got the value");
+    }
+}
