@@ -122,6 +122,11 @@ fn an_isolated_node_waits_for_a_copy_that_is_slow_or_withheld() {
 }
 
 #[test]
+fn a_degraded_list_waits_for_the_providers_of_a_node_that_rejoins_later() {
+    seeds_hold(&[91_000_334, 91_008_317]);
+}
+
+#[test]
 fn two_fifths_of_the_seeds_have_five_nodes_or_more_in_all_shapes() {
     const SEEDS: usize = 10_000;
     for first in [0, 1_000_000, u64::MAX / 2] {

@@ -109,6 +109,13 @@ impl LeaseTable {
         if has_lost_peer || has_rejoined {
             self.timers.peer_lost_at = now;
         }
+        // The cluster has gone on without this node, so its copies may lack changes that the owners have.
+        if self.homes.incarnation().is_some_and(|it| homes.incarnation() != Some(it)) {
+            let copies = self.store.iter().filter(|(_, lease)| lease.is_copy());
+            for key in Vec::from_iter(copies.map(|(key, _)| Arc::clone(key))) {
+                self.store.remove(&key);
+            }
+        }
         // A client may have changed its instance at a node that could not reach this one.
         let may_lack_changes = self.track_nodes(&homes);
         self.store.update_all(|key, lease| {

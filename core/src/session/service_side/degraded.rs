@@ -361,7 +361,16 @@ impl DegradedHandler<'_> {
             .answered_at
             .is_some_and(|at| now.since(at) >= limits::DEGRADED_AGREEMENT_TIMEOUT);
         let claims = Vec::from_iter(self.registrations.listable(id).cloned());
-        if !has_waited && !service.list.agrees(view, &overlay.publishers, &claims) {
+        // Another node that was cut off may rejoin a moment after this one, with changes that the owner lacks.
+        let awaits_peer = overlay.publishers.iter().any(|it| {
+            self.identity.me.node != { it.holder.node }
+                && self.mode.slots.was_removed(it.holder)
+                && view.find(&it.register_id).is_none_or(|listed| {
+                    listed.precedence < it.precedence && !listed.looks_the_same_as(it)
+                })
+        });
+        if !has_waited && (awaits_peer || !service.list.agrees(view, &overlay.publishers, &claims))
+        {
             return false;
         }
         self.interests.clear_overlay(id);

@@ -606,3 +606,18 @@ fn the_last_value_of_a_provider_wins_after_a_partition_on_whichever_side_it_was_
         assert_eq!(cluster.texts(), ["later"], "n{cut_off} was cut off, and n{last} got the value");
     }
 }
+
+#[test]
+fn a_node_that_rejoins_does_not_publish_its_outdated_copy() {
+    let mut cluster = TestCluster::new(2);
+    cluster.send(1, put("one", 300));
+    let home = cluster.holder();
+    cluster.unlinked = vec![NodeId(1), NodeId(2)];
+    cluster.send(home.0, put("two", 300));
+
+    cluster.members.iter_mut().for_each(|it| it.incarnation.0 += 100);
+    cluster.kill(home);
+    cluster.wait(5_000);
+
+    assert!(cluster.is_empty());
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::cluster::slots::{Slot, SlotRow, SlotTable};
 use crate::model::names::{DataInfoId, Incarnation, NodeId};
+use crate::model::publisher::Holder;
 use crate::model::version::DegradedIssuer;
 use crate::session::identity::SessionIdentity;
 
@@ -43,6 +44,13 @@ impl DegradedSlots {
                     .holders()
                     .any(|it| it != me && !self.unreachable.contains(&it))
         })
+    }
+
+    /// Whether the cluster has removed the session of a connection.
+    pub(super) fn was_removed(&self, holder: Holder) -> bool {
+        let is_listed =
+            |it: &Arc<SlotTable>| it.session(holder.node) == Some(Incarnation(holder.incarnation));
+        !holder.is_same_node(Holder::RESTORED) && !self.table.as_ref().is_none_or(is_listed)
     }
 
     /// The issuer of a service's versions, if its slot is degraded.
