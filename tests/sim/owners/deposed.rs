@@ -155,6 +155,7 @@ impl SimWorld {
     fn forget_lost_confirmations(&mut self, service: usize, lost_nodes: &[usize]) {
         let is_member = |node: usize| {
             !lost_nodes.contains(&node)
+                && !self.outage.cut_off.contains(&node)
                 && self.is_running(node)
                 && self.meta.incarnation(self.node_ids[node]).is_some()
         };

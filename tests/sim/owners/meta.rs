@@ -90,11 +90,14 @@ impl SimWorld {
         if self.calm {
             while self.meta.log.commit() {}
         } else {
+            // All nodes share one snapshot, so one that restarts behind a partition would get that of the other side.
+            let may_compact =
+                self.outage.cut_off.is_empty() || self.scenario.second_fault.is_none();
             match self.random.below(100) {
                 0..50 => drop(self.meta.log.commit()),
                 50 => drop(self.meta.log.commit_unanswered()),
                 51 => drop(self.meta.log.commit_orphan()),
-                52 if self.random.chance(300) => self.meta.log.compact(),
+                52 if self.random.chance(300) && may_compact => self.meta.log.compact(),
                 _ => {}
             }
         }

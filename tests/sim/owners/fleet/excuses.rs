@@ -50,7 +50,11 @@ impl SimWorld {
         let provider = &mut self.fleet.apps[app].provider;
         (provider.excuse, provider.listed_at) = (Some(reason), None);
         provider.excused_at = self.now.monotonic;
-        provider.excused_until = self.now.monotonic + GRACE_TIME;
+        provider.excused_until = self.now.monotonic
+            + match (SDKS[app], reason) {
+                (Sdk::Python, Exemption::HistoryLost) => limits::ClientTimes::SLOW_GRPC.grace,
+                _ => GRACE_TIME,
+            };
         provider.confirmed_at = None;
         self.renew_within_excuse(app);
     }
