@@ -23,6 +23,11 @@ pub(in crate::gateway::leases) struct LeaseTimers {
 }
 
 impl LeaseTimers {
+    /// The loss of a node must not revive a lease that has only outlasted its deadline behind a partition.
+    fn was_running_at_loss(&self, deadline: Instant) -> bool {
+        self.peer_lost_at <= if self.is_cut_off { deadline } else { self.expiry(deadline) }
+    }
+
     fn expiry(&self, deadline: Instant) -> Instant {
         if deadline <= self.healed_at {
             deadline
@@ -49,14 +54,14 @@ impl LeaseTable {
         let Some((_, key)) = next.filter(|(at, _)| self.timers.expiry(*at) <= now).cloned() else {
             return false;
         };
-        let LeaseTimers { healed_at, outage_ended_at, peer_lost_at, .. } = self.timers;
+        let LeaseTimers { outage_ended_at, peer_lost_at, .. } = self.timers;
         let (is_stopping, moving_until) = (self.is_stopping, self.moving_until);
         let is_isolated = self.homes.is_isolated();
         let step = self.store.update(&key, |lease| {
             lease.renewed_at = lease.renewed_at.max(outage_ended_at);
             lease.is_sent_away =
                 lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
-            if healed_at < lease.deadline() {
+            if self.timers.was_running_at_loss(lease.deadline()) {
                 lease.extend_once(peer_lost_at);
             }
             // The timers were restarted, and obstacles apply to the new deadline too.

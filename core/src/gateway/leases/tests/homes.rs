@@ -621,3 +621,16 @@ fn a_node_that_rejoins_does_not_publish_its_outdated_copy() {
 
     assert!(cluster.is_empty());
 }
+
+#[test]
+fn the_loss_of_a_peer_revives_no_copy_that_has_run_out_while_its_node_was_cut_off() {
+    let mut cluster = TestCluster::new(2);
+    cluster.send(1, put("one", 30));
+    cluster.broadcast(|_| LeaseEvent::CutOff(true));
+    cluster.wait(50_000);
+
+    cluster.kill(cluster.holder());
+    cluster.wait(2_000);
+
+    assert!(cluster.is_empty());
+}
