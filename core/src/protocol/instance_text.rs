@@ -9,7 +9,5 @@ mod edits;
 
 pub use address::InstanceAddress;
 pub(crate) use availability::is_lease;
-pub(crate) use availability::{
-    Health, UNHEALTHY_BYTES, available, bytes_without_health, has_unavailable, health_bytes,
-};
+pub(crate) use availability::{Health, available, bytes_without_health, has_unavailable};
 pub use edits::Edits;

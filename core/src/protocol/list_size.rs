@@ -11,10 +11,11 @@
 use crate::model::names::{DEFAULT_ZONE, DataInfoId};
 use crate::model::publisher::Publisher;
 
-use super::instance_text::health_bytes;
 use super::nacos::instance::{CLUSTER, DEFAULT_CLUSTER, HEALTHY, InstanceText, decoded};
 use super::nacos::timers::HeartbeatTimer;
 
+/// The size of the parameter that marks an instance as unhealthy.
+pub(crate) const UNHEALTHY_BYTES: usize = HEALTHY.len() + "&=false".len();
 /// The fixed text around the entries of a list.
 const HEAD_BYTES: usize = 256;
 /// The fixed text of an entry in a JSON list.
@@ -220,6 +221,13 @@ impl ListMeter {
         }
         fits(self.bytes, room)
     }
+}
+
+/// The part of a value that marks it as unhealthy. No limit counts it.
+pub(crate) fn health_bytes(text: &str) -> usize {
+    let is_unhealthy =
+        text.contains(HEALTHY) && InstanceText::parse(text).is_some_and(|it| !it.is_healthy());
+    usize::from(is_unhealthy) * UNHEALTHY_BYTES
 }
 
 /// The length of a text as a JSON string, without the quotes.

@@ -332,6 +332,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             } else if queue.try_enter(is_replacement) {
                 ended.push((key, self.start_write(key, write, is_replacement)));
             } else {
+                // Bounded by `NACOS_BATCHED_INSTANCES_MAX`, as before it was taken out.
                 queue.waiting.push_front((key, write));
                 break;
             }

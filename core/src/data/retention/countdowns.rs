@@ -26,7 +26,6 @@ use crate::protocol::nacos::timers::HeartbeatTimer;
 use crate::protocol::nacos::{Instance, placeholder};
 
 /// The next step of each countdown. A step applies only if its very record is still listed, so none has to be canceled.
-/// Bounded by the awaited publishers.
 #[derive(Debug, Default)]
 pub(super) struct Countdowns {
     claims: Slab<(DataInfoId, Arc<Publisher>)>,
@@ -42,6 +41,7 @@ impl Countdowns {
         };
         let key = self.claims.insert((service.clone(), Arc::clone(claim)));
         if left > limits::CHECKPOINT_INTERVAL {
+            // Bounded by the awaited publishers.
             self.checkpoints.push_back((now + limits::CHECKPOINT_INTERVAL, key));
         } else {
             self.removals.insert(now + left, ClientTimes::AFTER_OUTAGE, key);

@@ -12,8 +12,8 @@ use crate::limits;
 use crate::meta::state::{InstanceMemory, Quota, StorageFull};
 use crate::meta::{MetaCommand, MetaState, RegistrationSide};
 use crate::model::names::DataInfoId;
-use crate::protocol::instance_text::UNHEALTHY_BYTES;
 use crate::protocol::list_size::ListScale;
+use crate::protocol::list_size::UNHEALTHY_BYTES;
 use crate::protocol::nacos::settings::SettingsEdit;
 use crate::protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
 

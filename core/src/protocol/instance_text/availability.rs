@@ -7,7 +7,8 @@ use memchr::memmem::Finder;
 use crate::encoding::hessian::Text;
 use crate::model::boxes::BoxEdit;
 use crate::model::publisher::Publisher;
-use crate::protocol::nacos::instance::{HEALTHY, Instance, InstanceText};
+use crate::protocol::list_size::health_bytes;
+use crate::protocol::nacos::instance::{Instance, InstanceText};
 use crate::protocol::nacos::service_info::is_protected;
 
 use super::edits::without_health;
@@ -16,8 +17,6 @@ use super::edits::without_health;
 static FIELD_PREFIX: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"nacos."));
 /// Hessian splits longer strings into chunks, and a chunk may end within the prefix.
 const UNSPLIT_BYTES_MAX: usize = 0x8000;
-/// The size of the parameter that marks an instance as unhealthy.
-pub(crate) const UNHEALTHY_BYTES: usize = HEALTHY.len() + "&=false".len();
 
 /// The state of a value that has an address.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,13 +56,6 @@ pub(crate) fn has_unavailable(publisher: &Publisher) -> bool {
     let bytes = publisher.boxes.bytes();
     (bytes.len() > UNSPLIT_BYTES_MAX || FIELD_PREFIX.find(bytes).is_some())
         && State::all_of(publisher).any(|state| state != State::Available)
-}
-
-/// The part of a value that marks it as unhealthy. No limit counts it.
-pub(crate) fn health_bytes(text: &str) -> usize {
-    let is_unhealthy = FIELD_PREFIX.find(text.as_bytes()).is_some()
-        && InstanceText::parse(text).is_some_and(|it| !it.is_healthy());
-    usize::from(is_unhealthy) * UNHEALTHY_BYTES
 }
 
 /// The size by which a full node decides whether a publisher grows. It reads every value.
