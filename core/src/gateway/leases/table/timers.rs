@@ -61,7 +61,10 @@ impl LeaseTable {
             lease.renewed_at = lease.renewed_at.max(outage_ended_at);
             lease.is_sent_away =
                 lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
-            if self.timers.was_running_at_loss(lease.deadline()) {
+            // A copy that takes over in time keeps its one extension for a later loss.
+            let timeouts = [lease.terms.unhealthy_after, Some(lease.terms.removed_after)];
+            let is_due = timeouts.into_iter().flatten().any(|it| lease.renewed_at + it <= now);
+            if is_due && self.timers.was_running_at_loss(lease.deadline()) {
                 lease.extend_once(peer_lost_at);
             }
             // The timers were restarted, and obstacles apply to the new deadline too.
