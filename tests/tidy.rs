@@ -246,12 +246,12 @@ fn java_names_stay_in_the_wire_files() {
     let mut faults = Vec::new();
     for source in rust_sources()
         .into_iter()
-        .filter(|source| source.is_in(OURS) && !source.is_in(&["core/src/protocol/sofa"]))
+        .filter(|source| source.is_in(OURS) && !source.is_in(&["core/protocol/src/sofa"]))
     {
         let code = source.lines().filter(|(_, line)| !line.trim_start().starts_with("//"));
         let java = code.filter(|(_, line)| line.contains("com.alipay."));
         faults.extend(java.map(|(number, _)| {
-            format!("{}:{number}: Java class name: use core/src/protocol/sofa", source.path)
+            format!("{}:{number}: Java class name: use core/protocol/src/sofa", source.path)
         }));
     }
 

@@ -18,7 +18,6 @@ pub mod homes;
 mod identity;
 pub mod leases;
 pub mod probes;
-mod refusal;
 mod refusal_limiter;
 mod revocation;
 pub mod stored;
@@ -30,9 +29,9 @@ pub use grants::{GrantTable, HeldRegistration, ListFormat};
 pub(crate) use guard::tests;
 pub use guard::{ConfigGrant, Credential, Grant, Guard, Verification, check_name, check_service};
 pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
-pub use refusal::{Refusal, RefusalKind};
 pub use refusal_limiter::RefusalLimiter;
 pub use revocation::{KeyChange, Revocation};
+pub use rollcall_protocol::refusal::{Refusal, RefusalKind};
 pub use throttle::{Attempt, EstablishedKeys, GuessTarget, Throttle, Verdict};
 
 // The old path of an internal module.

@@ -1,8 +1,10 @@
-//! The codecs and state machines of Rollcall, as pure functions of state, time and event.
+//! The session and data roles of Rollcall, as pure functions of state, time and event.
 //!
-//! This crate has no socket, clock, randomness or `async`, so the simulator runs the same code as a
-//! node. Start with [`engine`], which joins the [`session`] and [`data`] roles of one core. The
-//! modules are declared from the top down: each imports only those after it.
+//! Start with [`engine`], which joins the [`session`] and [`data`] roles of one core. The modules
+//! are declared from the top down: each imports only those after it.
+//!
+//! This crate may use only the other crates under `core/`, and re-exports them. None of them has a
+//! socket, clock, randomness or `async`, so the simulator runs the same code as a node.
 //!
 //! # Stability
 //!
@@ -27,47 +29,26 @@ pub mod virtual_connections;
 pub mod engine;
 
 // The state machines.
-pub mod client;
-
 pub mod session;
 
 pub mod data;
 
 // What the roles report to operators.
-pub mod pressure;
 pub mod query;
-pub mod stats;
 
 // Identity, permissions and limits, for all client protocols.
 pub mod gateway;
 
-// Replicated state, and the protocol between nodes.
-pub mod auth;
-
-pub mod meta;
-
-pub mod cluster;
-
-// Which requests start, wait or are refused when a core is saturated.
-pub mod admission;
-
-// Which instance joined or left a list, when and why.
-pub mod history;
-
-// Client protocols, and the types and encodings under them.
-pub mod protocol;
-
-pub mod model;
-
 // When a silent provider leaves its list.
 mod expiry;
 
-pub mod encoding;
-pub mod support;
-
-pub mod machine;
-
 pub mod limits;
+
+// The crates below this one.
+pub use rollcall_client_core as client;
+pub use rollcall_cluster::{self as cluster, admission, history, pressure, stats};
+pub use rollcall_meta_core::{self as meta, auth};
+pub use rollcall_protocol::{self as protocol, encoding, machine, model, support};
 
 pub use encoding::hessian;
 pub use protocol::{bolt, sofa as message};

@@ -1,60 +1,27 @@
 //! Every limit and timeout in Rollcall, each with its reason. Relations between them are checked at
-//! compile time.
+//! compile time. A limit is defined in the lowest crate that uses it, and re-exported here.
 //!
 //! A "turn" is one iteration of a core's event loop.
 
 mod admin;
-mod admission;
 mod catalog;
-mod client;
-mod cluster;
-mod codec;
-mod config_store;
 mod config_store_api;
 mod data;
-mod dns;
-mod expiry;
-mod frontends;
-mod guard;
-mod history;
 mod leases;
-mod link;
-mod logging;
-mod membership;
 mod migration;
-mod network;
-mod overrides;
-mod quotas;
-mod raft;
 mod session;
-mod state_transfer;
 mod stored;
 
+pub use rollcall_client_core::limits::*;
+pub use rollcall_meta_core::limits::*;
+
 pub use admin::*;
-pub use admission::*;
 pub use catalog::*;
-pub use client::*;
-pub use cluster::*;
-pub use codec::*;
-pub use config_store::*;
 pub use config_store_api::*;
 pub use data::*;
-pub use dns::*;
-pub use expiry::*;
-pub use frontends::*;
-pub use guard::*;
-pub use history::*;
 pub use leases::*;
-pub use link::*;
-pub use logging::*;
-pub use membership::*;
 pub use migration::*;
-pub use network::*;
-pub use overrides::*;
-pub use quotas::*;
-pub use raft::*;
 pub use session::*;
-pub use state_transfer::*;
 pub use stored::*;
 
 const _: () = {

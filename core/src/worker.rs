@@ -39,12 +39,13 @@ pub use effect::WorkerEffect;
 use gateway::GatewayDriver;
 pub use host::{ClientBacklog, ClientIo, CoreParts, CoreSample, NodeIo, WorkerHost};
 pub use messages::{
-    ChannelInput, ClusterTopology, CoreReport, NodeLabels, PeerArrival, ProbeEvent, SiblingMessage,
-    Ticket, ToCore,
+    ChannelInput, ClusterTopology, CoreReport, NodeLabels, ProbeEvent, SiblingMessage, Ticket,
+    ToCore,
 };
 use peers::PeerDriver;
 use probe_rounds::ProbeRounds;
 use query_queue::QueryQueue;
+pub use rollcall_cluster::arrival::PeerArrival;
 
 /// How long sealing the journal may take at shutdown.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,6 @@ use std::env;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
     CoreAssignment, WakeHandle, Wakeup, available_cpus, plan_cores, prepare_process, run_control,
@@ -22,6 +21,7 @@ use rollcall_io::net::{
 };
 use rollcall_io::probe::probe;
 use rollcall_io::signal::Signals;
+use rollcall_protocol::model::names::{ConnectId, CoreId};
 
 /// Frames with a four-byte length prefix.
 struct LengthPrefixed;

@@ -16,9 +16,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory, TransferReservation};
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::transfer_memory::{
+    TransferKind, TransferMemory, TransferReservation,
+};
 
 use crate::clock::Clock;
 use crate::executor::{WakeHandle, rt};

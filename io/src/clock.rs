@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::{Instant, Now};
 
 use crate::sys;
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rollcall_core::pressure::CpuQuota;
+use rollcall_cluster::pressure::CpuQuota;
 
 use crate::cgroup;
 

@@ -7,8 +7,8 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 
 use crate::clock::Clock;
 

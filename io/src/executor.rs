@@ -14,7 +14,7 @@ use std::panic;
 use std::sync::mpsc;
 use std::thread;
 
-use rollcall_core::model::names::CoreId;
+use rollcall_protocol::model::names::CoreId;
 
 pub use crate::wake_handle::WakeHandle;
 pub use cpus::{Cpus, available_cpus};

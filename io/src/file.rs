@@ -29,8 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use rollcall_core::data::journal::{DiskOperation, DiskQueue, JournalFile};
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::disk::{DiskOperation, DiskQueue, JournalFile};
 
 pub use error::{DiskError, DiskErrorKind};
 pub use folder::{JournalFolder, check_regular_file, read_if_exists, replace, set_aside};

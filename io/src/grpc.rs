@@ -21,13 +21,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rollcall_core::gateway::Refusal;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_core::model::traffic::ClientTraffic;
-use rollcall_core::protocol::bolt::Measured;
-use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
-use rollcall_core::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::bolt::Measured;
+use rollcall_protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
+use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::refusal::Refusal;
 
 use crate::buffer_budget::{BufferAccount, BufferKind};
 use crate::executor::WakeHandle;

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use rollcall_core::support::transfer_memory::TransferMemory;
+use rollcall_protocol::support::transfer_memory::TransferMemory;
 
 use crate::executor::rt::{sleep, spawn};
 use crate::runtime;

@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! 1. A connection stays on the core that accepted it, and its id is never reused.
-//! 2. Nothing blocks a core, and every buffer has a limit in `rollcall_core::limits`.
+//! 2. Nothing blocks a core, and every buffer has a limit in `rollcall_cluster::limits`.
 //! 3. The transport owns all memory that the kernel may access, until the kernel reports
 //!    completion.
 //! 4. State machines get their time only from [`clock`].

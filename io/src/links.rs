@@ -36,12 +36,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer, Roles};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
-use rollcall_core::cluster::send_queue::{Backlog, Overload};
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer, Roles};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
+use rollcall_cluster::send_queue::{Backlog, Overload};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::clock::Clock;
 use crate::executor::rt;

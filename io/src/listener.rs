@@ -15,7 +15,7 @@ use std::os::unix::net as unix;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::sys;

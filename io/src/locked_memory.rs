@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use io_uring::IoUring;
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use crate::listener::take_host_lock;
 use crate::sys::{self, MappedPages};

@@ -14,8 +14,8 @@ mod senders;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 
-use rollcall_core::limits;
-use rollcall_core::model::names::CoreId;
+use rollcall_cluster::limits;
+use rollcall_protocol::model::names::CoreId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
 use crate::wake_handle::WakeHandle;

@@ -33,15 +33,15 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_core::model::traffic::ClientTraffic;
-use rollcall_core::stats::Stats;
+use rollcall_cluster::stats::Stats;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
+use rollcall_protocol::model::traffic::ClientTraffic;
 
 pub use handshakes::HandshakeQueue;
 pub(crate) use outgoing::InFlightSend;
 pub use outgoing::Outgoing;
-pub use rollcall_core::admission::connections::{
+pub use rollcall_cluster::admission::connections::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
     LimitKey,
 };
@@ -87,7 +87,7 @@ pub struct Net<F: Framing> {
     /// Connections that have room again after the service found them full.
     writable: Vec<SocketKey>,
     /// Closes not yet reported to the service: at most one per connection, so at most
-    /// [`rollcall_core::limits::CONNECTIONS_PER_CORE_MAX`].
+    /// [`rollcall_cluster::limits::CONNECTIONS_PER_CORE_MAX`].
     ended: VecDeque<(SocketKey, SocketEndedBy)>,
     deferred_closes: DeferredCloses,
     partial_bytes: usize,

@@ -8,10 +8,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustls::Connection;
 use socket2::SockRef;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     LinkFrame, LinkFrameKind, LinkRefusalReason, NodeIdentity, TlsMismatch,
 };
-use rollcall_core::limits;
 
 use crate::runtime::TcpStream;
 use crate::stream::{self, shut_down};

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use rollcall_core::gateway::probes::ProbeResult;
-use rollcall_core::protocol::http::{STATUS_PREFIX_BYTES, parse_status};
+use rollcall_protocol::http::{STATUS_PREFIX_BYTES, parse_status};
+use rollcall_protocol::model::probe::ProbeResult;
 
 use crate::executor::rt;
 use crate::peer_socket::PeerSocket;

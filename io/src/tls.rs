@@ -16,7 +16,7 @@ use std::time::SystemTime;
 use futures_rustls::TlsAcceptor;
 use peer::PeerTlsConfigs;
 use revoked_names::{RevokedNames, RevokingVerifier};
-use rollcall_core::encoding::pem;
+use rollcall_protocol::encoding::pem;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject;

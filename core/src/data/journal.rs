@@ -13,7 +13,6 @@
 
 mod active_segment;
 mod background;
-mod disk;
 mod disk_speed;
 mod failure;
 mod gap_marker;
@@ -44,13 +43,13 @@ use super::report::DataReport;
 use super::store::DatumStore;
 use active_segment::ActiveSegment;
 use background::JournalTask;
-pub use disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 use disk_speed::DiskSpeed;
 use gap_marker::GapMarker;
 use gate::{InFlightWrite, PushGate};
 use health::JournalHealth;
 pub use options::{Durability, ExistingLog, JournalOptions};
 use record::JournalEntry;
+pub use rollcall_protocol::model::disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
 use seal::Seal;
 use segment::SegmentHeader;
 use segment_set::SegmentSet;

@@ -17,7 +17,7 @@ use crate::meta::config_store::{
 use crate::model::names::Name;
 use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
 
-use super::refusal::{Refusal, RefusalKind};
+use super::{Refusal, RefusalKind};
 
 pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};
@@ -177,38 +177,6 @@ pub fn remove_command(key: ConfigKey, gray: &str) -> Result<ConfigCommand, Refus
     }
     let (name, expected) = (GrayRule::name_of(gray)?, ConfigCondition::Any);
     Ok(ConfigCommand::Gray { key, name, expected, change: GrayChange::Stop })
-}
-
-impl From<InvalidTag> for Refusal {
-    fn from(error: InvalidTag) -> Self {
-        Self::new(RefusalKind::Malformed, error.to_string())
-    }
-}
-
-impl From<InvalidConfigKey> for Refusal {
-    fn from(error: InvalidConfigKey) -> Self {
-        Self::new(RefusalKind::Malformed, error.to_string())
-    }
-}
-
-impl From<UnconfirmedEntry> for Refusal {
-    fn from(error: UnconfirmedEntry) -> Self {
-        Self::new(RefusalKind::Unavailable, error.to_string())
-    }
-}
-
-impl From<ConfigRefusal> for Refusal {
-    fn from(refusal: ConfigRefusal) -> Self {
-        let kind = match refusal {
-            ConfigRefusal::TooLarge { .. } => RefusalKind::TooLarge,
-            ConfigRefusal::TooManyGrayVersions { .. } => RefusalKind::Malformed,
-            ConfigRefusal::TooManyEntries { .. }
-            | ConfigRefusal::TooManyBytes { .. }
-            | ConfigRefusal::OutOfMemory { .. } => RefusalKind::Busy,
-            _ => RefusalKind::Unavailable,
-        };
-        Self::new(kind, refusal.to_string())
-    }
 }
 
 #[cfg(test)]

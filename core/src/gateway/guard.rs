@@ -13,8 +13,8 @@ use crate::model::names::{
 use crate::protocol::sofa::Credentials;
 
 use super::identity::{Caller, Principal};
-use super::refusal::{Refusal, RefusalKind};
 use super::throttle::{Attempt, GuessTarget};
+use super::{Refusal, RefusalKind};
 
 /// The groups under which nodes store their own records among the configuration values.
 const INTERNAL_GROUPS: [&str; 10] = [

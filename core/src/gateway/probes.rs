@@ -11,8 +11,8 @@ mod schedule;
 mod shares;
 
 pub(super) use health::ProbeHealth;
-pub use health::ProbeResult;
 pub use node_ports::NodePorts;
 pub use policy::{ClusterPorts, ProbeNetworks, ProbePolicy, SkipReason};
+pub use rollcall_protocol::model::probe::ProbeResult;
 pub(super) use schedule::ProbeSchedule;
 pub use shares::ProbeShares;

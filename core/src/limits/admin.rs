@@ -2,17 +2,6 @@
 
 use std::time::Duration;
 
-use super::codec::NAME_BYTES_MAX;
-
-/// How long a client's signature is valid after its timestamp. Clients sign for a five-minute
-/// window, may use the signature late in that window, and have clock skew.
-pub const SIGNATURE_TTL_MS: u64 = 10 * 60_000;
-/// How far a signature's timestamp may be ahead of this node's clock.
-pub const SIGNATURE_SKEW_MS: u64 = 5 * 60_000;
-/// Lifetime of a token issued for a password login.
-pub const TOKEN_TTL_MS: u64 = 5 * 60 * 60_000;
-/// Maximum number of access keys.
-pub const ACCESS_KEYS_MAX: usize = 10_000;
 /// Maximum number of configuration entries in one page of a list, and in one request of an import.
 pub const CONFIG_REQUEST_ENTRIES_MAX: usize = 1_000;
 /// Maximum size of an admin request that carries configuration entries. It holds the largest entry
@@ -55,9 +44,6 @@ pub const CONSOLE_SAMPLES_MAX: usize = 121;
 pub const CONSOLE_EVENTS_MAX: usize = 100;
 /// Maximum number of rows on a console page.
 pub const CONSOLE_ROWS_MAX: usize = 50;
-/// Maximum number of a service's publishers, of its subscribers, or of an entry's listeners in one
-/// response of a node. The console asks again for later ones.
-pub const CONSOLE_REGISTRATIONS_MAX: usize = 200;
 /// Number of recent changes that a core records to find the most frequently changing services: 64
 /// KiB.
 pub const RECENT_CHANGES_MAX: usize = 4_096;
@@ -89,35 +75,9 @@ pub const QUERIES_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum number of admin queries queued at one core, which answers one per turn. Beyond it the
 /// oldest are dropped, since their callers have given up.
 pub const QUERIES_QUEUED_MAX: usize = 2 * QUERIES_IN_FLIGHT_MAX;
-/// Maximum number of stored values until the settings are upgraded. The ids of removed values count
-/// too, and the oldest of them makes room for a new value.
-pub const PROVIDED_VALUES_MAX: usize = 10_000;
-/// Maximum total size of the stored values until then.
-pub const PROVIDED_BYTES_MAX: usize = 64 << 20;
-/// Maximum length of the id of a stored value, with all three parts. It holds the id of the largest
-/// persistent instance.
-pub const PROVIDED_ID_BYTES_MAX: usize = 10 << 10;
-/// Maximum number of addresses in one list of the blacklist.
-pub const BLACKLIST_ADDRESSES_MAX: usize = 10_000;
-/// Maximum number of disabled clients, by address alone or by application and address.
-pub const CLIENTS_OFF_MAX: usize = 100_000;
-/// Maximum number of disabled clients in one command of an import or a restore.
-pub const CLIENTS_OFF_BATCH_MAX: usize = 128;
 /// Maximum size of the committed commands that wait to be appended to a cluster node's settings
 /// file. Beyond it, the whole state is written instead.
 pub const UNSAVED_SETTINGS_BYTES_MAX: u64 = 16 << 20;
-/// Maximum encoded size of one stored value, address or disabled client, apart from its texts.
-pub const SETTING_OVERHEAD_BYTES: usize = 80;
-/// Maximum encoded size of the admin settings, which follows from the limits of their parts. The
-/// last term covers the switches, which are stored beyond those limits.
-pub const SETTINGS_BYTES_MAX: usize = PROVIDED_BYTES_MAX
-    + PROVIDED_VALUES_MAX * (PROVIDED_ID_BYTES_MAX + SETTING_OVERHEAD_BYTES)
-    + super::quotas::QUOTAS_BYTES_MAX
-    + CLIENTS_OFF_MAX * (NAME_BYTES_MAX + SETTING_OVERHEAD_BYTES)
-    + 2 * BLACKLIST_ADDRESSES_MAX * SETTING_OVERHEAD_BYTES
-    + (4 << 10);
-/// Maximum number of addresses in the list of `grayOpen`, and in that of `reduce`.
-pub const ADDRESS_LIST_MAX: usize = 10_000;
 /// How long `checkVersion` waits for the session nodes, as in SOFARegistry 6.x.
 pub const CHECK_VERSION_WAIT: Duration = Duration::from_secs(3);
 /// How often it asks them.
@@ -132,11 +92,5 @@ pub const CENTER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 pub const CENTER_LOOKUPS_MAX: usize = 128;
 /// Maximum number of nodes that are listed for one role of another data center.
 pub const CENTER_NODES_MAX: usize = 1_024;
-/// How long a node reports its connection limit or CPU throttling after it last observed them.
-pub const PRESSURE_REPORT_TTL: Duration = Duration::from_secs(10);
 /// How long a node may take to report them to another. `rollcall status` waits slightly longer.
 pub const PRESSURE_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a node reads its CPU quotas. While it lacks CPU, it reads them at every health check.
-pub const CPU_QUOTA_READ_INTERVAL: Duration = Duration::from_secs(5);
-/// A quota throttles a node if it runs out in this percentage of its periods. One burst is below that.
-pub const CPU_THROTTLED_PERCENT_MIN: u32 = 20;

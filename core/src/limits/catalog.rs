@@ -4,14 +4,6 @@ use std::time::Duration;
 
 /// Maximum number of such reads that one core has in progress. Further ones wait.
 pub const CATALOG_SCANS_MAX: usize = 2;
-/// Maximum size of all responses to them that a node is building or sending. It holds about 800,000
-/// Prometheus targets with little metadata. A small memory budget lowers it.
-pub const CATALOG_RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// The reader of such a response is slow if it falls behind this rate. It loses its response when
-/// another one needs the memory.
-pub const CATALOG_READ_BYTES_PER_SECOND_MIN: usize = 1 << 20;
-/// How far it may fall behind.
-pub const CATALOG_READ_LAG_MAX: Duration = Duration::from_secs(2);
 /// How often a request for Prometheus targets tries again while other responses hold that memory.
 pub const CATALOG_MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Time allowed to build one response.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::config_store::{
+use super::{
     CONFIG_CONTENT_BYTES_MAX, CONFIG_ENTRIES_MAX, CONFIG_OLDER_CONTENT_BYTES_MAX,
+    GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN,
 };
-use super::frontends::{GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN};
 
 /// Maximum size of an HTTP request body that publishes or imports configuration entries. A form
 /// takes up to three bytes for each byte of content.
@@ -22,23 +22,6 @@ pub const CONFIG_ARCHIVES_PER_CORE_MAX: usize = 2;
 pub const CONFIG_ARCHIVED_FILE_BYTES: usize = 1 << 10;
 /// Maximum number of pieces by which an export is ahead of its reader.
 pub const CONFIG_EXPORT_PIECES_MAX: usize = 8;
-/// The least memory that a node has for each kind of large transfer. It holds three of the largest entries.
-pub const TRANSFER_MEMORY_BYTES_MIN: usize = 28 << 20;
-/// A smaller transfer counts only toward the buffers of its core.
-pub const TRANSFER_COUNTED_BYTES_MIN: usize = 64 << 10;
-/// A transfer up to this size can use a reserve that larger ones cannot take.
-pub const TRANSFER_SMALL_BYTES_MAX: usize = 2 << 20;
-/// How many times a request body or a written entry is in memory while it is handled.
-pub const TRANSFER_COPIES: usize = 3;
-/// How long a transfer waits for memory. It is below the time allowed for a request body.
-pub const TRANSFER_MEMORY_WAIT: Duration = Duration::from_secs(8);
-/// How often it tries meanwhile.
-pub const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum length of a namespace in Nacos before 2.3. The limit of a whole key still applies.
-pub const CONFIG_OLDER_NAMESPACE_BYTES_MAX: usize = 128;
-/// Maximum number of entries that one gRPC connection or long poll listens to. Nacos's SDKs open
-/// another connection for every 3,000.
-pub const CONFIG_LISTENS_PER_CLIENT_MAX: usize = 10_000;
 /// Maximum number of pairs of client and listened entry on one core. Each takes about 200 bytes.
 pub const CONFIG_LISTENS_PER_CORE_MAX: usize = 500_000;
 /// Maximum number of different entries that the clients of one core listen to, including entries
@@ -52,12 +35,6 @@ pub const CONFIG_NOTIFY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// An acknowledged notification is repeated at most this often while its client lacks the content. That
 /// spans the 5 minutes after which SDKs compare all their entries.
 pub const CONFIG_NOTIFY_REPEATS_MAX: u32 = 9;
-/// A long poll ends this long before the timeout that its client states, as in Nacos.
-pub const CONFIG_POLL_MARGIN: Duration = Duration::from_millis(500);
-/// The shortest wait of a long poll, as in Nacos.
-pub const CONFIG_POLL_WAIT_MIN: Duration = Duration::from_secs(10);
-/// The longest wait of a long poll.
-pub const CONFIG_POLL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// How long the refusal of a long poll is held back. The Java 1.x and Node SDKs poll again at once.
 pub const CONFIG_POLL_REFUSAL_DELAY: Duration = Duration::from_secs(2);
 /// Maximum size of the content in one core's waiting and running writes.

@@ -2,34 +2,13 @@
 
 use std::time::Duration;
 
-use super::codec::FRAME_BYTES_MAX;
+use super::JOURNAL_RECORD_BYTES_MAX;
 
 /// How long the version of a datum without publishers is retained.
 pub const EMPTY_DATUM_TTL: Duration = Duration::from_secs(24 * 3600);
-/// Minimum memory of a node for tombstones, empty datums and its other tables of removals.
-pub const REMOVALS_BYTES_MIN: usize = 1 << 20;
-/// Maximum memory of one such table, however large the budget is. The oldest entry is evicted first.
-pub const REMOVAL_TABLE_BYTES_MAX: usize = 64 << 20;
-/// How long a tombstone is retained: longer than the longest half-open connection plus the grace
-/// period.
-pub const TOMBSTONE_TTL: Duration = Duration::from_secs(300);
-/// Maximum number of tombstones. The oldest is evicted first.
-pub const TOMBSTONES_MAX: usize = 100_000;
-/// Maximum size of a journal record. A frame, its strings repeated through references, and a header
-/// per string total less than three frames.
-pub const JOURNAL_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// Maximum data size of one publisher, over any protocol: a journal record minus room for its
 /// names. A larger publisher is refused.
 pub const PUBLISHER_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX - (64 << 10);
-/// Versions are reserved this far ahead of the clock, so that a change never waits for the version
-/// limit to be fsynced.
-pub const VERSIONS_RESERVED: Duration = Duration::from_secs(60);
-/// A node that serves Nacos clients renews that reservation at this interval, also while it is idle.
-/// It then needs to reserve only seconds ahead, which keeps `lastRefTime` close to the clock.
-pub const VERSIONS_RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
-/// Versions that are ahead of the clock gain a millisecond at most this often for the sake of
-/// `lastRefTime`. It exceeds a millisecond, so that the clock catches up.
-pub const VERSION_STEP_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a list may be withheld after a power loss, because its latest changes may be lost.
 pub const WITHHELD_AFTER_POWER_LOSS: Duration = Duration::from_secs(10);
 /// Maximum number of services per turn whose expired publishers are removed or whose withheld lists

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use super::session::REGISTRATION_RESPONSE_TIMEOUT;
+use super::REGISTRATION_RESPONSE_TIMEOUT;
 
-/// The heartbeat interval that a Nacos client is given, unless its metadata sets one.
-pub const LEASE_INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
 /// A lease is checked against its list once in this many renewals.
 pub const LEASE_RENEWALS_PER_CHECK: u8 = 2;
 /// A check is skipped while this many events of the lease's connection wait for the session.
@@ -64,9 +62,6 @@ pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
 /// How long a node that is cut off answers the registration of a known instance with 503, like a heartbeat. Afterwards an
 /// application that reaches no other node can restart.
 pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
-/// A deregistration also ends the grace period of a lost node's registration that seems this much newer, because the clocks of
-/// nodes differ.
-pub const DEREGISTRATION_SKEW_MS: i64 = 2_000;
 /// A registration replaces one that seems newer, and whose node is lost only afterwards, if it is at most this old. Covers a
 /// failover and the difference of the clocks.
 pub const REPLACEMENT_AGE_MS_MAX: u64 = 4_000;

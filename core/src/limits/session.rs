@@ -2,17 +2,11 @@
 
 use std::time::Duration;
 
-/// Capacity of the channel between two cores, in batches.
-pub const CORE_CHANNEL_SLOTS: usize = 4;
-/// Maximum number of registrations of all kinds per connection.
-pub const REGISTRATIONS_PER_CONNECTION_MAX: usize = 100_000;
 /// Maximum number of connections that claim one registration id at a time. A client that reconnects
 /// every second leaves half-open connections behind.
 pub const CLAIMS_PER_REGISTRATION_MAX: usize = 128;
 /// Default limit on the size of one service's list, in any encoding.
 pub const LIST_BYTES_DEFAULT: usize = 64 << 20;
-/// The highest list size limit that the configuration may set.
-pub const LIST_BYTES_CONFIGURABLE_MAX: usize = 1 << 30;
 /// Maximum number of lists from other data centers that are queued for a core.
 pub const CENTER_QUEUE_LISTS_MAX: usize = 1 << 10;
 /// Maximum total size of those queued lists.
@@ -31,11 +25,6 @@ pub const APPS_PER_CONNECTION_MAX: usize = 64;
 pub const SUBSCRIBERS_PER_SERVICE_MAX: usize = 10_000;
 /// Maximum number of (scope, zone) groups among those subscribers. Each group gets its own push.
 pub const GROUPS_PER_SERVICE_MAX: usize = 256;
-/// Maximum number of services per core, as their home core or because one of its connections
-/// subscribes.
-pub const SERVICES_PER_CORE_MAX: usize = 4_000_000;
-/// The largest unit in which a core reserves memory from its node's budget for client registrations.
-pub const BUDGET_CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of zones in which one service has publishers.
 pub const ZONES_PER_DATUM_MAX: usize = 256;
 /// Number of subscriber groups visited in one slice of pushes, before requests are served again.
@@ -48,9 +37,6 @@ pub const FANOUT_GROUPS_PER_SERVICE: usize = 64;
 pub const FANOUT_BYTES_PER_GROUP: usize = 16 << 10;
 /// Maximum number of unacknowledged pushes per core: as many as request ids can distinguish.
 pub const PUSHES_IN_FLIGHT_MAX: usize = (1 << 22) - 1;
-/// Time allowed for a client to acknowledge a push once the kernel has it. Also sent as the frame's
-/// timeout.
-pub const PUSH_TIMEOUT: Duration = Duration::from_secs(4);
 /// Minimum rate for reading a long list: the push timeout grows by one second per this many bytes,
 /// since the client reads most of them after the timer starts.
 pub const PUSH_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
@@ -109,11 +95,6 @@ pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of claims that a session adds to digests in one turn. The rest are compared the
 /// next time.
 pub const DIGEST_CLAIMS_PER_TURN_MAX: usize = 20_000;
-/// Lists smaller than this are not compressed, even for clients that accept compression.
-pub const LIST_COMPRESS_BYTES_MIN: usize = 4 << 10;
-/// Lists larger than this are not compressed. At this size, compression blocks a core for 11 ms,
-/// and decompression takes as long.
-pub const LIST_COMPRESS_BYTES_MAX: usize = 8 << 20;
 /// Changes to a long list are coalesced for one millisecond per this many encoded bytes, the time
 /// that a core and its peers need to deliver them. A list that has not changed recently is pushed
 /// at once, whatever its size.
@@ -143,11 +124,3 @@ pub const CREDITS_PER_CORE: u32 = 4096;
 /// A registration takes one extra credit per this many bytes of strings. Unanswered registrations
 /// then total at most 64 MiB, plus the last one.
 pub const CREDIT_BYTES: usize = 16 << 10;
-/// An inter-core batch that grew beyond this many messages is not reused.
-pub const CORE_BATCH_REUSE_MAX: usize = 4096;
-/// Maximum number of messages queued for one other core. Beyond it, the requests of clients and peers
-/// that need that core wait, and admin queries and lease messages are not sent to it.
-pub const OUTBOX_MESSAGES_MAX: usize = 64 << 10;
-/// Some messages cannot wait, such as those about closed connections. If they fill an outbox this far,
-/// the core stops reading all clients.
-pub const OUTBOX_MESSAGES_HARD_MAX: usize = 2 * OUTBOX_MESSAGES_MAX;

@@ -10,6 +10,7 @@ use crate::meta::centers::Center;
 use crate::meta::config_store::ConfigStore;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::ConnectId;
+use crate::model::names::NodeId;
 use crate::query::Query;
 use crate::virtual_connections::ConnectionChange;
 
@@ -24,6 +25,8 @@ pub enum WorkerEffect<'a> {
     Sweep,
     /// Count and log the start or the end of a gateway connection.
     Connection(ConnectionChange),
+    /// Log that a message about a lease from this node cannot be decoded.
+    MalformedLease(NodeId),
 
     /// Use the node labels of this topology, whose table the engine is about to get.
     Labels(&'a ClusterTopology),

@@ -18,8 +18,9 @@ use crate::machine::{Instant, Now};
 use crate::model::names::{ConnectId, CoreId, NodeId};
 use crate::virtual_connections::{GatewayHost, GatewayTable};
 
+use super::PeerArrival;
 use super::effect::WorkerEffect;
-use super::messages::{ChannelInput, CoreReport, PeerArrival, ProbeEvent, SiblingMessage};
+use super::messages::{ChannelInput, CoreReport, ProbeEvent, SiblingMessage};
 
 /// Everything around a worker machine.
 pub trait WorkerHost: ClientIo + NodeIo {}

@@ -123,20 +123,6 @@ pub enum ChannelInput {
     Control(ToCore),
 }
 
-/// An event from another node.
-#[derive(Debug)]
-pub enum PeerArrival {
-    /// This core's link to a node is up, with this protocol version. Messages sent before it may
-    /// have been lost.
-    Linked(NodeId, u8),
-    /// The link from a core of another node is up. That core's earlier messages may have been lost.
-    LinkedFrom(NodeCore),
-    /// A message arrived.
-    Message(NodeId, Box<PeerMessage>),
-    /// A message about a lease arrived.
-    Lease(Box<LeaseMessage>),
-}
-
 /// The result of I/O for persistent instances.
 #[derive(Debug)]
 pub enum ProbeEvent {

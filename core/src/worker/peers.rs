@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::vec;
 
 use crate::gateway::homes::{HomeCandidate, Homes};
-use crate::gateway::leases::LeaseEvent;
+use crate::gateway::leases::{LeaseEvent, LeaseMessage};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, Incarnation, NodeId};
@@ -158,9 +158,12 @@ impl PeerDriver {
                 host.engine_mut().on_linked(node);
                 gateway::on_lease_event(host, LeaseEvent::Linked(node));
             }
-            PeerArrival::Lease(message) => {
-                gateway::on_lease_event(host, LeaseEvent::Message(message))
-            }
+            PeerArrival::Lease(node, bytes) => match LeaseMessage::decode(&bytes) {
+                Some(message) => {
+                    gateway::on_lease_event(host, LeaseEvent::Message(Box::new(message)))
+                }
+                None => host.perform(WorkerEffect::MalformedLease(node)),
+            },
             PeerArrival::LinkedFrom(sender) => {
                 for core in (0..self.cores).map(CoreId) {
                     host.send_to_core(core, SiblingMessage::LinkedFrom(sender));

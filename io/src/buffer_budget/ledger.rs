@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 use slab::Slab;
 
 /// The limits on one kind of buffer.

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::rt;
 use crate::runtime::Readable;

@@ -13,8 +13,8 @@ use std::sync::atomic::{Ordering, fence};
 use std::task::Poll;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 
 use super::rt;
 use crate::runtime::{self, Readable, RuntimeBackend};

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use rollcall_core::data::journal::{DiskOperation, JournalFile};
+use rollcall_protocol::model::disk::{DiskOperation, JournalFile};
 
 use super::OpenFile;
 use super::error::DiskError;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rollcall_core::data::journal::JournalFile;
+use rollcall_protocol::model::disk::JournalFile;
 
 use super::error::DiskError;
 

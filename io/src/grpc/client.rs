@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
+use rollcall_protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
 
 use crate::net::{CloseReason, Outgoing, SocketEndedBy};
 

@@ -1,8 +1,8 @@
 //! Why a gRPC connection or call ends, in the terms of HTTP/2, the connection table and the
 //! gateway.
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::protocol::grpc::{CallError, Http2Error, Http2ErrorCode};
+use rollcall_protocol::grpc::{CallError, Http2Error, Http2ErrorCode};
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use crate::net::{CloseReason, SocketEndedBy};
 

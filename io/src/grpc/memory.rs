@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::grpc::{self, GrpcConnection, HeldBytes, Http2Error};
+use rollcall_cluster::limits;
+use rollcall_protocol::grpc::{self, GrpcConnection, HeldBytes, Http2Error};
+use rollcall_protocol::model::names::ConnectId;
 
 use super::{Closing, GrpcServer, GrpcService};
 use crate::buffer_budget::{BufferKind, BufferUse};

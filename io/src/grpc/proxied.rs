@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::protocol::proxy::forwarded_grpc_client;
+use rollcall_protocol::proxy::forwarded_grpc_client;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
 use super::{GrpcSendQueue, GrpcService};
 use crate::net::{Admission, AppPermit, SocketEndedBy};

@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use rollcall_core::limits;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_cluster::limits;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::nacos::GrpcMessage;
 
 use crate::executor::WakeHandle;
 use crate::net::SocketEndedBy;

@@ -9,7 +9,7 @@ use crate::buffer_budget::tests::OtherServer;
 use crate::executor;
 use crate::net::ConnectionLimits;
 
-use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_protocol::nacos::GrpcMessage;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use socket2::SockRef;
 
 use super::permits::{HttpPermit, HttpPermits};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::limits;
+use rollcall_protocol::support::address_key::AddressKey;
 
 /// The limits of one HTTP port. The [budget](crate::buffer_budget) of an executor may leave it less
 /// memory.

@@ -15,8 +15,8 @@ use futures_io::AsyncRead;
 use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use rollcall_core::limits::{ADMISSION_WAIT_MAX, HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
-use rollcall_core::protocol::proxy::{ProxyHeaderError, ProxyHeaderReader};
+use rollcall_cluster::limits::{ADMISSION_WAIT_MAX, HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
+use rollcall_protocol::proxy::{ProxyHeaderError, ProxyHeaderReader};
 
 use super::exchange::{Departure, Exchanges};
 use super::handoff::{Handoff, TransferredConnection};

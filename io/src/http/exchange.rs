@@ -14,8 +14,8 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::TRANSFER_ENCODING;
 use hyper::{Method, StatusCode};
-use rollcall_core::limits::{self, HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
-use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory};
+use rollcall_cluster::limits::{self, HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
+use rollcall_protocol::support::transfer_memory::{TransferKind, TransferMemory};
 
 use super::handoff::{Handoff, HandoffChannel};
 use super::permits::HttpPermit;

@@ -20,7 +20,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderName, TRANSFER_ENCODING};
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use rustls::ServerConnection;
 
 use super::transport::{ConnectionOrigin, HttpStream};

@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use crate::executor::rt;
 use crate::runtime;

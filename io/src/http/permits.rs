@@ -15,8 +15,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
-use rollcall_core::limits;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::limits;
+use rollcall_protocol::support::address_key::AddressKey;
 use slab::Slab;
 
 use super::buffers::{BufferTotals, ConnectionBuffers};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_io::AsyncRead;
 use hyper::StatusCode;
 use hyper::header::{FORWARDED, HeaderValue};
-use rollcall_core::protocol::proxy::{
+use rollcall_protocol::proxy::{
     self, FORWARDED_FOR, HeaderProgress, ProxyHeaderError, ProxyHeaderReader,
 };
 

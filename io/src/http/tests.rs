@@ -146,7 +146,7 @@ async fn echo(request: HttpRequest) -> HttpResponse {
             HttpBody::whole("late")
         }
         "/stall" => {
-            std::thread::sleep(rollcall_core::limits::STALL_THRESHOLD * 5 / 4);
+            std::thread::sleep(rollcall_cluster::limits::STALL_THRESHOLD * 5 / 4);
             HttpBody::empty()
         }
         "/never" => std::future::pending().await,

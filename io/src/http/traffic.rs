@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use rollcall_core::stats::Stats;
+use rollcall_cluster::stats::Stats;
 
 thread_local! {
     static RECEIVED_BYTES: Cell<u64> = const { Cell::new(0) };

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_io::{AsyncRead, AsyncWrite};
 use futures_rustls::server::TlsStream;
 use hyper::rt::{Read, ReadBufCursor, Write};
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use rustls::ServerConnection;
 
 use super::buffers::ConnectionBuffers;

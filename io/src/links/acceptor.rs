@@ -7,12 +7,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::handshakes::{PendingHandshakes, Vacancy};
-use rollcall_core::cluster::link::{
+use rollcall_cluster::handshakes::{PendingHandshakes, Vacancy};
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
     NodeIdentity, Peer, TlsMismatch,
 };
-use rollcall_core::limits;
 
 use super::dial::PeerRoute;
 use super::inbox::AcceptedLink;

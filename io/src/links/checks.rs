@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::errors::LinkEnd;
 use super::link::NodeLink;

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::net::SocketAddr;
 
-use rollcall_core::cluster::link::{HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity};
+use rollcall_cluster::link::{HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity};
 
 use super::acceptor::identity_handshake;
 use super::dial::{DialError, connect, resolve};

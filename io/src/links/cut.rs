@@ -15,10 +15,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::link::{DialTarget, LinkNotice, LinkPurpose, NodeIdentity};
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{DialTarget, LinkNotice, LinkPurpose, NodeIdentity};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use super::acceptor::{dial_handshake, identity_handshake};
 use super::dial::{DialError, connect, peer_addresses};

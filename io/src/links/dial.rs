@@ -13,11 +13,11 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     Backoff, DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
-use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 
 use super::acceptor::{HandshakeFailure, dial_handshake, identity_handshake};
 use super::errors::LinkEnd;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{LinkFrameError, LinkRefusalReason};
-use rollcall_core::cluster::send_queue::Overload;
-use rollcall_core::limits;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{LinkFrameError, LinkRefusalReason};
+use rollcall_cluster::send_queue::Overload;
 
 /// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::link::NodeIdentity;
-use rollcall_core::limits;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::NodeIdentity;
 
 use super::cluster_id::identify_any;
 use super::dial::resolve;

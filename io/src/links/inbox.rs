@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::cluster::link::Peer;
+use rollcall_cluster::link::Peer;
 
 use crate::executor::Mailbox;
 use crate::peer_socket::DetachedSocket;

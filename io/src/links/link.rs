@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::link::{
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     HEADER_BYTES, HandshakeError, LinkFrame, LinkFrameError, LinkFrameKind, LinkNotice,
     LinkRefusalReason, LinkTopic, Peer, decode,
 };
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
-use rollcall_core::limits;
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder};
 
 use super::cluster_id::ClusterIds;
 use super::dial::PeerRoute;

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{LinkPurpose, SilenceTimer};
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{LinkPurpose, SilenceTimer};
+use rollcall_protocol::machine::Instant;
 
 use super::errors::LinkEnd;
 
@@ -118,7 +118,7 @@ impl Liveness {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::model::names::CoreId;
+    use rollcall_protocol::model::names::CoreId;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::link::{
     DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
     NodeIdentity, Peer, Roles, Secret,
 };

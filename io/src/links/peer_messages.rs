@@ -15,14 +15,14 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
-use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
-use rollcall_core::cluster::send_queue::{Backlog, Overload, SendQueue};
-use rollcall_core::gateway::leases::LeaseMessage;
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, NodeCore, NodeId};
-pub use rollcall_core::worker::PeerArrival;
+use rollcall_cluster::arrival::LEASE_TOPIC;
+pub use rollcall_cluster::arrival::PeerArrival;
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
+use rollcall_cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
+use rollcall_cluster::send_queue::{Backlog, Overload, SendQueue};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::{CoreId, NodeCore, NodeId};
 
 use super::sockets::LinkSockets;
 use super::{
@@ -212,11 +212,9 @@ impl PeerMessenger {
         outboxes.values().map(|it| it.messages.memory_bytes()).sum()
     }
 
-    /// Queues a lease message. Returns false if no link is up, or its queue is full.
-    pub fn send_lease(&self, node: NodeId, message: &LeaseMessage) -> bool {
-        self.links.protocol(node).is_some_and(|protocol| {
-            self.links.notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol)).is_ok()
-        })
+    /// Queues an encoded lease message. Returns false if no link is up, or its queue is full.
+    pub fn send_lease(&self, node: NodeId, message: &[u8]) -> bool {
+        self.links.protocol(node).is_some() && self.links.notify(node, LEASE_TOPIC, message).is_ok()
     }
 
     /// Whether nothing has arrived.
@@ -271,16 +269,12 @@ impl LinkService for PeerQueues {
     }
 
     fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) {
-        if topic != LeaseMessage::TOPIC {
+        if topic != LEASE_TOPIC {
             return;
         }
-        let Some(message) = LeaseMessage::decode(&body) else {
-            let peer = &*from.hello.identity.name;
-            return tracing::debug!(target: "rollcall_io::links::parcels", peer, "ignoring a lease message that cannot be decoded");
-        };
         let inbox = &mut *self.inbox.borrow_mut();
         inbox.bytes += body.len();
-        inbox.arrivals.push(PeerArrival::Lease(Box::new(message)));
+        inbox.arrivals.push(PeerArrival::Lease(from.hello.identity.node, body));
     }
 
     fn write_stream(

@@ -6,8 +6,8 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::dial::{DialError, connect, identify, resolve};
 use super::local::LinkEndpoint;

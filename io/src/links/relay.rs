@@ -13,10 +13,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     DialTarget, LinkFrame, LinkFrameKind, LinkNotice, LinkPurpose, Peer, decode,
 };
-use rollcall_core::limits;
 
 use super::acceptor::dial_handshake;
 use super::cut;

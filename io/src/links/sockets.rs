@@ -11,8 +11,8 @@ use std::net::Shutdown;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 use slab::Slab;
 
 use super::errors::LinkEnd;

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::limits;
+use rollcall_cluster::link::{
     DialTarget, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
-use rollcall_core::cluster::send_queue::Backlog;
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::send_queue::Backlog;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::NodeId;
 
 use crate::clock::Clock;
 

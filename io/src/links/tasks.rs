@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::errors::LinkEnd;
 use super::link::{LinkDriver, NodeLink};

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
-use rollcall_core::cluster::link::{
+use rollcall_cluster::link::{
     Advertised, HEADER_BYTES, Handshake, Hello, LinkFrame, LinkFrameKind, LinkRefusalReason,
     NodeIdentity, ProtocolRange, Roles, Secret,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 const WORD_BITS: usize = u64::BITS as usize;
 /// One bit for each data core, and one for the control executor.

@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
 use socket2::SockRef;
 
 use crate::listener;

@@ -10,10 +10,10 @@
 use std::net::Shutdown;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::proxy::ProxyHeaderError;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::proxy::ProxyHeaderError;
 
 use super::tls_mode::ConnectionTls;
 use super::{

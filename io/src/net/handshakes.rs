@@ -8,14 +8,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_core::admission::{
+use rollcall_cluster::admission::{
     AdmissionControl, AdmissionCounts, AdmissionDecision, RequestSource, RequestTraits,
     TurnConditions, WorkClass,
 };
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::support::address_key::AddressKey;
-use rollcall_core::support::tables::Seed;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::address_key::AddressKey;
+use rollcall_protocol::support::tables::Seed;
 
 use super::tls_mode::ConnectionTls;
 use super::transport::Chunk;

@@ -4,7 +4,7 @@
 //! read, which usually takes one poll. Input waits about as long as a round lasts, so the lag of a core
 //! that never catches up is still short if its rounds are.
 
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 /// The rounds of one transport. Waits are plain numbers, because each poll updates them.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rollcall_core::limits;
-use rollcall_core::session::pushes::SharedBody;
+use rollcall_cluster::limits;
+use rollcall_protocol::support::shared_body::SharedBody;
 
 use crate::tls::TlsSession;
 

@@ -8,8 +8,8 @@ use std::net::{Shutdown, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 use socket2::Socket as RawSocket;
 
 use super::input_lag::ReadRounds;

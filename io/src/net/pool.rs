@@ -1,7 +1,7 @@
 //! A core's pool of reusable buffers, so that a busy core allocates nothing and an idle connection
 //! holds nothing.
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::outgoing::{InFlightSend, Outgoing};
 use crate::tls::TlsSession;

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_core::protocol::proxy::{HeaderProgress, ProxyHeaderError, ProxyHeaderReader};
+use rollcall_protocol::proxy::{HeaderProgress, ProxyHeaderError, ProxyHeaderReader};
 
 use super::tls_mode::ConnectionTls;
 use super::transport::Chunk;

@@ -7,8 +7,8 @@
 use std::io;
 use std::time::Duration;
 
-use rollcall_core::machine::Now;
-use rollcall_core::model::names::ConnectId;
+use rollcall_protocol::machine::Now;
+use rollcall_protocol::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use super::pool::Pool;

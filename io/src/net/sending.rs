@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::outgoing::InFlightSend;
 use super::tls_mode::ConnectionTls;

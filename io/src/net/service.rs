@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-pub use rollcall_core::model::closing::{CloseReason, SocketEndedBy};
-use rollcall_core::model::names::ConnectId;
+pub use rollcall_protocol::model::closing::{CloseReason, SocketEndedBy};
+use rollcall_protocol::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use crate::tls::PeerCertificate;

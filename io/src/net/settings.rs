@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use crate::tls::PortTls;
 

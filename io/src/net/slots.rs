@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::connection::NetConnection;
 use super::transport::SocketKey;

@@ -10,8 +10,8 @@
 
 use std::io::ErrorKind;
 
-use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::{Instant, Now};
 
 use super::{ConnectionPhase, Framing, Net, SocketEndedBy, SocketKey};
 

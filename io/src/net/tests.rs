@@ -10,10 +10,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::model::names::{ConnectId, CoreId};
+use rollcall_protocol::support::address_key::AddressKey;
 
 use super::outgoing::InFlightSend;
 use super::transport::{Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors};

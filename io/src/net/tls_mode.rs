@@ -1,7 +1,7 @@
 //! The TLS layer between received bytes and frames. A client's first byte shows whether it uses
 //! TLS.
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::handshakes::WaitingHello;
 use super::{CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey};

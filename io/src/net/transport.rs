@@ -8,7 +8,7 @@ use std::io;
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 
-use rollcall_core::machine::Instant;
+use rollcall_protocol::machine::Instant;
 
 use super::outgoing::InFlightSend;
 

@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use super::reactor::{Reactor, Sleep};
 use super::source::{Direction, Source};

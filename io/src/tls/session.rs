@@ -302,7 +302,7 @@ mod tests {
 
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
-    use rollcall_core::limits;
+    use rollcall_cluster::limits;
     use rustls::crypto::aws_lc_rs;
     use rustls::pki_types::{PrivateKeyDer, ServerName};
     use rustls::{

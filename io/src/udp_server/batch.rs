@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsRawFd, RawFd};
 use std::ptr;
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use socket2::{SockAddr, SockAddrStorage};
 
 use crate::stream::canonical;

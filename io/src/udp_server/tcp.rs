@@ -13,9 +13,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::limits;
-use rollcall_core::support::address_key::AddressKey;
+use rollcall_cluster::limits;
+use rollcall_protocol::refusal::{Refusal, RefusalKind};
+use rollcall_protocol::support::address_key::AddressKey;
 use socket2::SockRef;
 
 use crate::executor::rt;

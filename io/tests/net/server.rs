@@ -8,8 +8,6 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rollcall_core::model::names::ConnectId;
-use rollcall_core::session::pushes::SharedBody;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
     CoreAssignment, RunningCore, Wakeup, available_cpus, plan_cores, start_core,
@@ -19,6 +17,8 @@ use rollcall_io::net::{
     Admission, ConnectionLimits, Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing,
     SocketEndedBy, TransportKind,
 };
+use rollcall_protocol::model::names::ConnectId;
+use rollcall_protocol::support::shared_body::SharedBody;
 use socket2::{Domain, Socket, Type};
 
 /// How long a test waits for what must happen.

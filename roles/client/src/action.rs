@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::client::{CallFailure, CallId, Delivery, RegistrationKey, RequestRefusal};
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_client_core::{CallFailure, CallId, Delivery, RegistrationKey, RequestRefusal};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::sofa::Boxes;
 
 use crate::progress::CallProgress;
 use crate::registry::RegistryState;

@@ -16,7 +16,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rollcall_core::client::balance;
+use rollcall_client_core::balance;
 
 use crate::Provider;
 use crate::clock;

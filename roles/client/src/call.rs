@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rollcall_core::client::{CallFailure, CallId, Delivery};
+use rollcall_client_core::{CallFailure, CallId, Delivery};
 
 use crate::action::{Action, OpenCall, Timing};
 use crate::handle::ClientGuard;

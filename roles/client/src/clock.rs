@@ -5,7 +5,7 @@ use std::hash::RandomState;
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use rollcall_core::machine::{self, Now};
+use rollcall_protocol::machine::{self, Now};
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 

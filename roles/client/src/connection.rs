@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::limits;
+use rollcall_client_core::limits;
 
 use crate::dial::refresh_in_background;
 use crate::registry::Registry;
@@ -122,7 +122,7 @@ impl ServerLink {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::protocol::bolt::{Head, Protocol};
+    use rollcall_protocol::bolt::{Head, Protocol};
 
     use super::*;
     use crate::Settings;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rollcall_core::limits;
-use rollcall_core::protocol::http;
+use rollcall_client_core::limits;
+use rollcall_protocol::http;
 
 use crate::Settings;
 use crate::clock::{self, random};

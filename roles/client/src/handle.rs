@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rollcall_core::client::{Change, List, RegistrationKey};
-use rollcall_core::limits;
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_client_core::limits;
+use rollcall_client_core::{Change, List, RegistrationKey};
+use rollcall_protocol::sofa::Boxes;
 
 use crate::action::{Action, RegistrationChange};
 use crate::registry::Registry;

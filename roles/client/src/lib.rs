@@ -81,13 +81,13 @@ pub use client::{Calls, Client, Configurator, Publisher, Subscriber};
 pub use error::Error;
 pub use event::Event;
 #[doc(inline)]
-pub use rollcall_core::client::{Balancer, Change, List, Provider, Request, Response};
+pub use rollcall_client_core::{Balancer, Change, List, Provider, Request, Response};
 #[doc(inline)]
-pub use rollcall_core::model::names::Scope;
+pub use rollcall_protocol::bolt::Status;
 #[doc(inline)]
-pub use rollcall_core::protocol::bolt::Status;
+pub use rollcall_protocol::model::names::Scope;
 #[doc(inline)]
-pub use rollcall_core::protocol::sofa::packed::Compression;
+pub use rollcall_protocol::sofa::packed::Compression;
 pub use service::Service;
 pub use settings::Settings;
 #[cfg(feature = "tls")]

@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::client::{
+use rollcall_client_core::limits;
+use rollcall_client_core::{
     CallEvent, CallId, ConnectionPool, Delivery, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::Boxes;
+use rollcall_protocol::bolt::{self, Decoded};
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::sofa::Boxes;
 
 use crate::action::{OpenCall, Subject};
 use crate::callbacks::CallbackThreads;

@@ -1,7 +1,7 @@
 //! Service names.
 
-use rollcall_core::limits::NAME_BYTES_MAX;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_client_core::limits::NAME_BYTES_MAX;
+use rollcall_protocol::model::names::DataInfoId;
 
 use crate::Error;
 

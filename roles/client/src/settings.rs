@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::auth::Signer;
-use rollcall_core::client::{ClientIdentity, PoolOptions};
-use rollcall_core::limits;
-use rollcall_core::model::names::DEFAULT_ZONE;
+use rollcall_client_core::limits;
+use rollcall_client_core::{ClientIdentity, PoolOptions};
+use rollcall_protocol::model::names::DEFAULT_ZONE;
+use rollcall_protocol::sofa::Signer;
 
 use crate::{Balancer, CallInfo, CallStep, Compression, Error, Event};
 

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::thread::{self, Thread};
 
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_client_core::limits;
+use rollcall_protocol::machine::Instant;
 
 use crate::Error;
 use crate::clock;

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use rollcall_core::client::RegistrationKey;
+use rollcall_client_core::RegistrationKey;
 use tracing::field::{Empty, display};
 use tracing::{Dispatch, Level, Span, dispatcher};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use rollcall_core::client::{ProviderLists, ServerEvent};
-use rollcall_core::machine::Instant;
+use rollcall_client_core::{ProviderLists, ServerEvent};
+use rollcall_protocol::machine::Instant;
 
 use crate::Event;
 

@@ -12,9 +12,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
-use rollcall_core::meta::UPGRADE_PROTOCOL;
-use rollcall_core::meta::config_store::{CONFIG_PROTOCOL, RECORD_PROTOCOL};
 use rollcall_io::file::check_regular_file;
+use rollcall_meta_core::UPGRADE_PROTOCOL;
+use rollcall_meta_core::config_store::{CONFIG_PROTOCOL, RECORD_PROTOCOL};
 use serde::de::DeserializeOwned;
 
 /// The table for the file's metadata and other single values.

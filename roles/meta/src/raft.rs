@@ -1,7 +1,7 @@
 //! Raft on the meta nodes, which replicates the state that all nodes of a cluster share.
 //!
 //! A standalone node runs none of this. openraft is confined to this folder: other code proposes
-//! commands and receives events through the types of `rollcall_core::meta::consensus`.
+//! commands and receives events through the types of `rollcall_meta_core::consensus`.
 
 mod acknowledgements;
 mod ballot;

@@ -11,9 +11,9 @@ mod history;
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config_store::{ConfigStore, ConfigVersion, EntryLayout};
-use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_meta_core::cluster::ClusterId;
+use rollcall_meta_core::config_store::{ConfigStore, ConfigVersion, EntryLayout};
+use rollcall_meta_core::{MetaCommand, MetaState};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,

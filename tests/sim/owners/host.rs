@@ -99,6 +99,7 @@ impl CoreParts for SimHost<'_> {
                 self.world.start_probe(node, core, probe)
             }
             WorkerEffect::FetchProbePolicy => self.world.send_probe_policy(node, core),
+            WorkerEffect::MalformedLease(from) => panic!("a malformed message from {from:?}"),
             WorkerEffect::FlushHistory => self.world.check_history(node, core),
             WorkerEffect::Federation(_) | WorkerEffect::Answer(..) => {
                 unreachable!("no node follows another data center, or gets a query")

@@ -276,13 +276,11 @@ impl SimWorld {
         let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
             && format!("{message:?}").contains("Offer(");
         if is_up && !is_dropped {
-            let protocol = link.connection.as_ref().expect("it is up").protocol;
-            let decoded = LeaseMessage::decode(&message.encode_for(protocol)).expect("it decodes");
             let item = InFlight {
                 arrives_at: self.later(60),
                 sender: self.node_ids[from],
                 message: None,
-                lease: Some(Box::new(decoded)),
+                lease: Some(Box::new(message.clone())),
             };
             self.links.push((from, core, node_index(to)), item);
         }
@@ -384,7 +382,11 @@ impl SimWorld {
         if let Some(message) = item.lease {
             self.log(|| format!("n{} leases receive {message:?}", node + 1));
             self.note_lease_message(&message);
-            return self.hand_to_core(node, core, PeerArrival::Lease(message));
+            return self.hand_to_core(
+                node,
+                core,
+                PeerArrival::Lease(item.sender, message.encode()),
+            );
         }
         if let Some(mut message) = item.message {
             if self.omitted.is_none() || self.passes_omission(node, item.sender, &mut message) {

@@ -19,24 +19,6 @@ use super::comeback::Comeback;
 use crate::data::datum::Datum;
 use crate::data::store::DatumStore;
 
-impl GraceGroup {
-    pub(super) fn of(holder: Holder) -> Self {
-        Self {
-            node: holder.node,
-            incarnation: Incarnation(holder.incarnation),
-            class: holder.connect_id.client_class(),
-        }
-    }
-
-    pub(super) fn is_down(self, table: &SlotTable) -> bool {
-        self != Self::of(Holder::OWNER) && table.session(self.node) != Some(self.incarnation)
-    }
-
-    fn length(self, configured: Duration) -> Duration {
-        self.class.times().grace_under(configured, limits::GRACE)
-    }
-}
-
 /// When the claims without a live session expire.
 #[derive(Debug, Default)]
 pub(in crate::data) struct LostSessions {

@@ -71,7 +71,12 @@ impl ImportPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::config_store::tests::entry;
+    use crate::meta::config_store::{ConfigAttributes, ConfigKey};
+
+    fn entry(data_id: &str, content: &str) -> Arc<ConfigEntry> {
+        let key = ConfigKey::new("", "DEFAULT_GROUP", data_id).unwrap();
+        Arc::new(ConfigEntry::new(key, content.into(), ConfigAttributes::default(), 1).unwrap())
+    }
 
     #[test]
     fn the_policy_decides_about_an_existing_entry_and_those_after_it() {

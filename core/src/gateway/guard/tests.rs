@@ -106,7 +106,8 @@ fn the_first_key_ends_keyless_publishers_and_later_keys_do_not() {
 fn every_credential_yields_the_generation_of_its_key_and_an_expired_one_is_no_guess() {
     let one = key(&["*"], &[], 7);
     let (secret, guard) = (one.secret(&root(), "one"), guard(&[("one", one)]));
-    let token = guard.keys().log_in("one", &secret, NOW_MS).expect("right");
+    let born_ms = guard.keys().match_secret("one", &secret, NOW_MS).expect("right");
+    let token = guard.keys().issue_token("one", born_ms, NOW_MS).expect("known");
     let (signer, forger) = (Signer::new("one", &secret), Signer::new("one", "guess"));
     let (signed, forged) = (signer.sign("", NOW_MS), forger.sign("", NOW_MS));
     let verify = |credential, now_ms| guard.verify(credential, now_ms).map(|it| it.principal);

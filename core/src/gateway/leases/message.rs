@@ -5,7 +5,6 @@ use std::time::Duration;
 use bincode::Options;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::link::LinkTopic;
 use crate::gateway::homes::LeaseSubject;
 use crate::gateway::{Caller, Refusal};
 use crate::model::names::NodeCore;
@@ -81,25 +80,15 @@ pub enum OfferOutcome {
 }
 
 impl LeaseMessage {
-    /// The first link protocol in which the caller's [login](Caller::login) may follow a message.
-    const LOGIN_PROTOCOL: u8 = 9;
-    /// Their topic on a data link. They are sent as notices.
-    pub const TOPIC: LinkTopic = LinkTopic(1);
-
-    /// Encodes the message for a link with the current protocol.
+    /// Encodes the message, followed by the caller's [login](Caller::login) if it has one.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_for(Self::LOGIN_PROTOCOL)
-    }
-
-    /// Encodes the message for a link with this protocol.
-    pub fn encode_for(&self, protocol: u8) -> Vec<u8> {
         let login = match &self.content {
             LeaseContent::Write(LeaseWrite { caller, .. })
             | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => caller.login.as_ref(),
             _ => None,
         };
         let options = bincode::DefaultOptions::new();
-        let bytes = match login.filter(|_| protocol >= Self::LOGIN_PROTOCOL) {
+        let bytes = match login {
             Some(login) => options.serialize(&(self, login)),
             None => options.serialize(self),
         };

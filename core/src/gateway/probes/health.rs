@@ -2,28 +2,7 @@
 //! itself refuses a probe.
 
 use crate::limits;
-
-/// The outcome of one probe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeResult {
-    /// The instance answered as a healthy one does.
-    Passed,
-    /// It did not answer, or is busy.
-    Failed,
-    /// Its port is closed, or it answered with an error.
-    Refused,
-}
-
-impl ProbeResult {
-    /// The outcome of an HTTP probe with this response status.
-    pub fn of_status(status: Option<u16>) -> Self {
-        match status {
-            Some(200) => Self::Passed,
-            Some(302 | 503) | None => Self::Failed,
-            Some(_) => Self::Refused,
-        }
-    }
-}
+use crate::model::probe::ProbeResult;
 
 /// What the probes of an instance have shown.
 #[derive(Clone, Copy, Debug, Default)]

@@ -323,7 +323,7 @@ fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
     let removal = StoredChange::RemoveSettings(shop());
     assert_eq!(node.write(&key("a"), &removal), Err(RefusalKind::Denied));
     let path = "/o".to_owned();
-    let for_older_releases = ServiceSettings::load(&shop(), &node.core.meta).checks;
+    let for_older_releases = node.core.meta.service_settings(&shop()).checks;
     assert_eq!(for_older_releases["DEFAULT"], InstanceCheck::Http { path });
 }
 
@@ -339,7 +339,7 @@ fn a_threshold_belongs_to_the_key_that_set_it_while_that_may_publish() {
     node.store(&key("b"), &threshold(0.5));
     node.set_key("a", "orders", 1);
     node.store(&key("b"), &threshold(0.25));
-    let settings = ServiceSettings::load(&shop(), &node.core.meta);
+    let settings = node.core.meta.service_settings(&shop());
     assert_eq!(settings.protect_threshold, 0.25);
 }
 

@@ -8,7 +8,6 @@
 //! so a newer body replaces an older one that is still waiting, at no cost. The run queue picks the
 //! next topic, and `delivery.rs` handles the outcome of a push.
 
-mod body;
 mod delivery;
 mod frame;
 mod group;
@@ -38,8 +37,8 @@ use crate::support::budget::ConsumerShare;
 use crate::support::tables::{Seed, SeededMap};
 
 pub use crate::query::topic::TopicKey;
-pub use body::SharedBody;
 pub use frame::{PushContent, PushSuffix};
+pub use rollcall_protocol::support::shared_body::SharedBody;
 pub use subscriber::SubscriberState;
 
 pub(super) use group::SubscriberGroup;

@@ -1,6 +1,6 @@
 //! Tests of requests that wait for their turn.
 
-use rollcall_core::limits::STALL_THRESHOLD;
+use rollcall_cluster::limits::STALL_THRESHOLD;
 
 use super::scripted::{EchoScript, Scripted};
 use super::*;

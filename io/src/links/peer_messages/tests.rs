@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
-use rollcall_core::cluster::link::{Hello, LinkRefusalReason};
-use rollcall_core::cluster::peer_message::PeerPayload;
-use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
-use rollcall_core::model::lifetime::Registered;
-use rollcall_core::model::names::{DataInfoId, Incarnation, RegisterId};
-use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
-use rollcall_core::model::version::DatumVersion;
+use rollcall_cluster::exchange::{ToData, ToSession, Token};
+use rollcall_cluster::link::{Hello, LinkRefusalReason};
+use rollcall_cluster::peer_message::PeerPayload;
+use rollcall_cluster::slots::{Epoch, Slot, TableVersion};
+use rollcall_protocol::model::lifetime::Registered;
+use rollcall_protocol::model::names::{DataInfoId, Incarnation, RegisterId};
+use rollcall_protocol::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_protocol::model::version::DatumVersion;
 
 use super::super::PeerListener;
 use super::super::tests::tls::Authority;
@@ -68,7 +68,7 @@ impl TestDataNode {
                 PeerArrival::Linked(..) => TestArrival::Linked(Direction::Out),
                 PeerArrival::LinkedFrom(_) => TestArrival::Linked(Direction::In),
                 PeerArrival::Message(_, message) => TestArrival::Message(message.epoch.0),
-                PeerArrival::Lease(message) => panic!("unexpected {message:?}"),
+                PeerArrival::Lease(_, message) => panic!("unexpected {message:?}"),
             }));
         }
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::rc::Rc;
 
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 use rustls::Connection;
 
 use super::SocketHandle;

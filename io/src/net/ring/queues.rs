@@ -5,8 +5,8 @@ use std::io;
 use std::os::fd::BorrowedFd;
 
 use io_uring::{cqueue, opcode, squeue};
-use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_cluster::limits;
+use rollcall_protocol::machine::Instant;
 
 use super::operation::{RingOperation, user_data};
 use crate::net::input_lag::ReadRounds;

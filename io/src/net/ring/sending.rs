@@ -3,7 +3,7 @@
 use std::ptr;
 
 use io_uring::{opcode, squeue, types};
-use rollcall_core::limits;
+use rollcall_cluster::limits;
 
 use crate::net::outgoing::InFlightSend;
 

@@ -274,6 +274,6 @@ fn view<'a>(
     id: &'a DataInfoId,
     instances: &'a [Instance],
 ) -> ServiceView<'a> {
-    let settings = ServiceSettings::load(id, &context.node.meta());
+    let settings = context.node.meta().service_settings(id);
     ServiceView { id, settings, instances }
 }

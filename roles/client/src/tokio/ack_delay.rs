@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use ::tokio::sync::watch;
 use ::tokio::task::yield_now;
 use ::tokio::time::{Instant, timeout};
-use rollcall_core::limits;
+use rollcall_client_core::limits;
 
 /// How often the first client yields, plus once per waiting client. On an idle runtime this takes
 /// microseconds.

@@ -177,9 +177,9 @@ mod tests {
 
     use ::tokio::runtime::Builder;
     use ::tokio::task::yield_now;
-    use rollcall_core::model::names::{DataInfoId, Scope};
-    use rollcall_core::protocol::bolt::{Decoded, Head, Protocol, decode};
-    use rollcall_core::protocol::sofa::received_data::{self, Prefix};
+    use rollcall_protocol::bolt::{Decoded, Head, Protocol, decode};
+    use rollcall_protocol::model::names::{DataInfoId, Scope};
+    use rollcall_protocol::sofa::received_data::{self, Prefix};
 
     use super::super::Client;
     use super::*;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use openraft::error::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, BasicNode};
-use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::limits;
-use rollcall_core::meta::bootstrap::{BootstrapConfig, BootstrapStatus, BootstrapStep, next_step};
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterParameters};
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::{Name, NodeId};
+use rollcall_cluster::slots::SlotCount;
 use rollcall_io::host;
+use rollcall_meta_core::bootstrap::{BootstrapConfig, BootstrapStatus, BootstrapStep, next_step};
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterId, ClusterParameters};
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::{Name, NodeId};
 
 use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_to_all};
 use super::node::RaftNode;

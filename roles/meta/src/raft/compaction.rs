@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use rollcall_core::limits;
+use rollcall_meta_core::limits;
 
 /// The entries between two snapshots of a small state. As many are kept in the log for lagging nodes.
 pub(super) const SNAPSHOT_EVERY: u64 = 4_096;

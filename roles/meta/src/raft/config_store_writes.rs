@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use openraft::AsyncRuntime;
-use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
-use rollcall_core::meta::config_store::{ConfigRefusal, NodeSupport};
-use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
+use rollcall_meta_core::config_store::{ConfigRefusal, NodeSupport};
+use rollcall_meta_core::{AppliedCommand, MetaCommand, MetaRefusal};
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::RaftPeers;
 use super::node::RaftNode;

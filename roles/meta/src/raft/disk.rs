@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures_channel::oneshot;
 use openraft::AsyncRuntime;
-use rollcall_core::limits;
+use rollcall_meta_core::limits;
 
 use super::file::{RaftFile, RaftFileError};
 use super::status::LatencyTotals;

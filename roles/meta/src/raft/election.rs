@@ -14,7 +14,7 @@ use std::time::Duration;
 use openraft::error::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
-use rollcall_core::model::names::NodeId;
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::{RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::RaftNode;

@@ -5,13 +5,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 
-use rollcall_core::limits;
-use rollcall_core::meta::cluster::{
-    ClusterCommand, ClusterParameters, ClusterState, CommandResult,
-};
-use rollcall_core::meta::consensus::{
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterParameters, ClusterState, CommandResult};
+use rollcall_meta_core::consensus::{
     ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
 };
+use rollcall_meta_core::limits;
 
 /// The events that the consumer has not taken yet.
 #[derive(Debug, Default)]
@@ -165,9 +163,9 @@ fn size_of_command(command: &ClusterCommand) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::cluster::slots::SlotCount;
-    use rollcall_core::meta::cluster::ClusterId;
-    use rollcall_core::model::names::NodeId;
+    use rollcall_cluster::slots::SlotCount;
+    use rollcall_meta_core::cluster::ClusterId;
+    use rollcall_protocol::model::names::NodeId;
 
     use super::*;
 

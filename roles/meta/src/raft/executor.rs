@@ -13,15 +13,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
-use rollcall_core::limits;
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config_store::NodeSupport;
-use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, LocalLog, ProposalId};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::config_store::NodeSupport;
+use rollcall_meta_core::consensus::{ConsensusEvent, Leadership, LocalLog, ProposalId};
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::file::RaftFile;
 use super::generation::RecoveryPoint;

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rollcall_core::meta::cluster::EncodedState;
 use rollcall_io::file::{read_if_exists, replace};
+use rollcall_meta_core::cluster::EncodedState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 
 use openraft::raft::SnapshotResponse;
 use openraft::{AnyError, ErrorSubject, ErrorVerb, StorageIOError};
-use rollcall_core::limits;
-use rollcall_core::meta::cluster::EncodedState;
+use rollcall_meta_core::cluster::EncodedState;
+use rollcall_meta_core::limits;
 
 use super::network::{ChunkResponse, RaftSnapshotChunk};
 use super::types::{Snapshot, StorageError, TypeConfig, Vote};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, ErrorSubject, ErrorVerb, LogState, RaftLogReader, StorageIOError};
-use rollcall_core::limits;
+use rollcall_meta_core::limits;
 
 use super::disk::RaftDisk;
 use super::file::{RaftFile, RaftFileError};

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use rollcall_core::limits;
+use rollcall_meta_core::limits;
 
 use super::types::LogEntry;
 

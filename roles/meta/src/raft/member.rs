@@ -10,10 +10,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::limits;
-use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, ProposalId};
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::cluster::ClusterCommand;
+use rollcall_meta_core::consensus::{Consensus, ConsensusEvent, ProposalId};
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::disk::RaftDisk;
 use super::generation::RecoveryPoint;

@@ -16,12 +16,12 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, BasicNode, Entry, EntryPayload};
-use rollcall_core::cluster::link::{PieceSize, ProtocolRange};
-use rollcall_core::limits;
-use rollcall_core::meta::bootstrap::BootstrapStatus;
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::config_store::NodeSupport;
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::link::{PieceSize, ProtocolRange};
+use rollcall_meta_core::bootstrap::BootstrapStatus;
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
+use rollcall_meta_core::config_store::NodeSupport;
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::acknowledgements::Acknowledgements;

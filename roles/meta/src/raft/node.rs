@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, BasicNode, Config, RaftMetrics, ServerState, SnapshotPolicy};
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_protocol::model::names::NodeId;
 
 use super::acknowledgements::Acknowledgements;
 use super::ballot::Ballot;

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, BasicNode, RaftMetrics};
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::RaftPeers;
 use super::node::RaftNode;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::error::{ClientWriteError, RaftError};
-use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::consensus::{
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
+use rollcall_meta_core::consensus::{
     Consensus, ConsensusEvent, Leadership, NotCommitted, ProposalId,
 };
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::RaftNode;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
-use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterState, CommandResult, EncodedState};
-use rollcall_core::meta::consensus::LocalLog;
+use rollcall_meta_core::cluster::{ClusterState, CommandResult, EncodedState};
+use rollcall_meta_core::consensus::LocalLog;
+use rollcall_meta_core::limits;
 
 use super::compaction::LogGrowth;
 use super::disk::RaftDisk;

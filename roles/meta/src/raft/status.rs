@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft::LogIdOptionExt;
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::RaftPeers;
 use super::node::RaftNode;

@@ -3,9 +3,9 @@
 use std::future::Future;
 use std::path::{Path, PathBuf};
 
-use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::disk::RaftDisk;
 use super::file::RaftFile;

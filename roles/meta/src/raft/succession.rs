@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::meta::cluster::ClusterState;
-use rollcall_core::model::names::{Name, NodeId};
+use rollcall_meta_core::cluster::ClusterState;
+use rollcall_protocol::model::names::{Name, NodeId};
 
 use super::network::{Declined, RaftPeers, RaftRequest, send_request};
 use super::node::RaftNode;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::limits;
+use rollcall_meta_core::limits;
 
 /// The longest wait for the response to a vote request, an append or a snapshot chunk.
 pub(super) const RPC_TIMEOUT_MAX: Duration = Duration::from_secs(10);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult, EncodedState};
 #[cfg(not(test))]
 pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult, EncodedState};
 
 /// The same runtime, except in simulations, which have their own clock.
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use openraft::{AsyncRuntime, BasicNode, ChangeMembers};
-use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_protocol::model::names::NodeId;
 
 use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::{JOIN_TIMEOUT, RaftNode};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use redb::{
     Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
 };
-use rollcall_core::meta::config_store::{ConfigChange, ConfigEntry, ConfigStore};
+use rollcall_meta_core::config_store::{ConfigChange, ConfigEntry, ConfigStore};
 
 use crate::database::{METADATA, decode, encode, read_metadata};
 

@@ -10,10 +10,10 @@ use std::io::Read;
 use std::ops::RangeInclusive;
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition};
-use rollcall_core::limits;
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigVersion, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };
+use rollcall_meta_core::limits;
 use serde::{Deserialize, Serialize};
 
 use crate::database::{decode, encode, read_metadata};

@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::Arc;
 
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayRule,
     HistoryCursor,
 };
-use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};
-use rollcall_core::model::names::DataInfoId;
+use rollcall_meta_core::{Blacklist, OffApp, OffClient, Switch};
+use rollcall_protocol::model::names::DataInfoId;
 use tempfile::TempDir;
 
 use super::*;
@@ -215,7 +215,7 @@ fn versions_only_grow_over_a_restart() {
     let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));
 
     let version =
-        |applied: Result<rollcall_core::meta::AppliedCommand, _>| applied.map(|it| it.version);
+        |applied: Result<rollcall_meta_core::AppliedCommand, _>| applied.map(|it| it.version);
     assert_eq!((version(turned), version(opened)), (Ok(1_001), Ok(5)));
     assert!(state.apply(put("kept", 4, "old")).is_err());
     assert!(state.apply(put("removed", 7, "old")).is_err());
@@ -585,7 +585,7 @@ fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
 fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits() {
     let directory = TempDir::new().expect("a directory");
     let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a new file");
-    for number in 0..rollcall_core::limits::PROVIDED_VALUES_MAX {
+    for number in 0..rollcall_meta_core::limits::PROVIDED_VALUES_MAX {
         state.apply(put(&number.to_string(), 1, "")).expect("there is room");
     }
     store.replace(&state, None).expect("a working disk");

@@ -165,7 +165,7 @@ impl NodeIo for CoreIo {
     }
 
     fn send_lease(&mut self, node: NodeId, message: &LeaseMessage) -> bool {
-        self.messenger().is_some_and(|it| it.send_lease(node, message))
+        self.messenger().is_some_and(|it| it.send_lease(node, &message.encode()))
     }
 
     fn poll_federation(&mut self) -> bool {

@@ -13,7 +13,7 @@ use crate::query::topic::{Projection, TopicKey};
 use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
 
 use super::PushScheduler;
-use super::body::SharedBody;
+use super::SharedBody;
 
 /// What must be sent after the per-connection bytes of a push.
 #[derive(Debug)]

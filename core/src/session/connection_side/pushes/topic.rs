@@ -10,7 +10,7 @@ use crate::query::topic::TopicKey;
 use crate::session::connection_side::index::{GroupIndex, TopicIndex};
 use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
-use super::body::SharedBody;
+use super::SharedBody;
 
 #[derive(Debug)]
 pub(super) struct PushTopic {

@@ -196,7 +196,7 @@ impl<'a> ListEncoder<'a> {
     }
 
     fn protect_threshold(&self) -> f64 {
-        ServiceSettings::load(self.service, self.meta).protect_threshold
+        self.meta.service_settings(self.service).protect_threshold
     }
 }
 

@@ -4,11 +4,11 @@ use std::fs;
 
 use openraft::{CommittedLeaderId, EntryPayload, Membership, StoredMembership};
 use redb::StorageBackend;
-use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::ClusterState;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
-use rollcall_core::meta::config_store::ConfigBatch;
+use rollcall_cluster::slots::SlotCount;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::ClusterState;
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterId};
+use rollcall_meta_core::config_store::ConfigBatch;
 use tempfile::TempDir;
 
 use super::*;
@@ -320,7 +320,7 @@ fn the_raft_file_format_is_unchanged() {
     let mut written = encode(&Vote::new_committed(3, NODE));
     written.extend(encode(&command(5)));
     written.extend(encode(&meta(4)));
-    written.extend(encode(&rollcall_core::meta::cluster::ClusterState::default()));
+    written.extend(encode(&rollcall_meta_core::cluster::ClusterState::default()));
 
     assert_eq!((SPEC.format, written.len(), crc32fast::hash(&written)), (1, 252, 3_418_849_933));
 }

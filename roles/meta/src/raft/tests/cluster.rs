@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rollcall_core::meta::consensus::{Leadership, NotCommitted};
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::consensus::{Leadership, NotCommitted};
+use rollcall_protocol::model::names::NodeId;
 
 use super::world::{address, run};
 

@@ -25,7 +25,7 @@ use std::thread;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::meta::consensus::{Leadership, NotCommitted};
+use rollcall_meta_core::consensus::{Leadership, NotCommitted};
 
 use super::runtime::Runtime;
 use world::{NODE_COUNT, SimRaftProcess, World};

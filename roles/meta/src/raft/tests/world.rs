@@ -9,15 +9,15 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
-use rollcall_core::meta::consensus::{
-    Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
-};
-use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_io::executor::{WakeHandle, rt, run_control};
 use rollcall_io::raft_runtime::ExecutorRuntime;
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterState, CommandResult};
+use rollcall_meta_core::consensus::{
+    Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 use tempfile::TempDir;
 
 use super::super::node::RaftSetup;

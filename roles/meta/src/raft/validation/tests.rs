@@ -8,9 +8,9 @@ use std::time::Duration;
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::VoteResponse;
 use openraft::{LeaderId, StoredMembership};
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{WakeHandle, run_control};
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_protocol::model::names::NodeId;
 
 use super::super::network::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
 use super::super::node::{RaftNode, RaftSetup};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState};
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterState};
+use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigAuthor, ConfigEntry, ConfigKey, ConfigStore, GrayRule,
 };
-use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_meta_core::{MetaCommand, MetaState};
 
 use super::*;
 use crate::store::SettingsStore;
@@ -105,7 +105,7 @@ fn append(store: &mut SettingsStore, version: ConfigVersion, retention: HistoryR
 fn a_busy_entry_does_not_evict_the_latest_versions_of_the_others() {
     let retention = HistoryRetention { bytes_max: 100_000, ..ALL };
     let noise = |words: u64| -> String {
-        (0..words).map(|it| format!("{:x}", rollcall_core::model::names::mix(it))).collect()
+        (0..words).map(|it| format!("{:x}", rollcall_protocol::model::names::mix(it))).collect()
     };
     for (words, writes) in [(1, 300), (2_000, 20), (20_000, 3)] {
         let directory = tempfile::tempdir().expect("a directory");

@@ -4,8 +4,8 @@
 //! deleted first, so one busy entry cannot evict the history of the others.
 
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
-use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigVersion, HistoryCursor};
+use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
+use rollcall_meta_core::limits;
 
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS, damaged,

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::limits;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, CommandPiece};
-use rollcall_core::meta::config_store::{
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::cluster::{ClusterApplied, ClusterCommand, CommandPiece};
+use rollcall_meta_core::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
     ConfigRefusal, ConfigResult, HistoryCursor,
 };
+use rollcall_meta_core::limits;
 
 use super::super::runtime::Runtime;
 use super::world::{NODE_COUNT, World};

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::meta::consensus::Leadership;
+use rollcall_meta_core::consensus::Leadership;
 
 use super::super::runtime::Runtime;
 use super::network::HEALTHY_LATENCY_MICROS;

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::cluster::link::{Advertised, Roles};
-use rollcall_core::meta::cluster::{ClusterCommand, NodeRecord};
-use rollcall_core::model::names::NodeId;
+use rollcall_cluster::link::{Advertised, Roles};
+use rollcall_meta_core::cluster::{ClusterCommand, NodeRecord};
+use rollcall_protocol::model::names::NodeId;
 
 use super::super::runtime::Runtime;
 use super::world::{NODE_COUNT, World, name};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use openraft::Vote;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
-use rollcall_core::meta::cluster::ClusterState;
-use rollcall_core::meta::consensus::{Leadership, LogIndex};
+use rollcall_meta_core::cluster::ClusterState;
+use rollcall_meta_core::consensus::{Leadership, LogIndex};
 
 use super::super::super::file::RaftFile;
 use super::super::super::network::{RaftRequest, RaftResponse};

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::AsyncOneshotSendExt;
-use rollcall_core::limits;
-use rollcall_core::model::names::NodeId;
+use rollcall_meta_core::limits;
+use rollcall_protocol::model::names::NodeId;
 
 use super::super::super::{RaftPeers, Unreachable};
 use super::super::runtime::Runtime;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::meta::consensus::{Leadership, NotCommitted};
+use rollcall_meta_core::consensus::{Leadership, NotCommitted};
 
 use super::super::runtime::Runtime;
 use super::storage::StorageFault;

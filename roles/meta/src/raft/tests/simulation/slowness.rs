@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
-use rollcall_core::limits;
-use rollcall_core::meta::consensus::Leadership;
+use rollcall_meta_core::consensus::Leadership;
+use rollcall_meta_core::limits;
 
 use super::super::super::RaftTimings;
 use super::super::runtime::Runtime;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::AsyncOneshotSendExt;
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::bootstrap::BootstrapConfig;
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, NotCommitted, ProposalId};
-use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_meta_core::MetaCommand;
+use rollcall_meta_core::bootstrap::BootstrapConfig;
+use rollcall_meta_core::cluster::{ClusterCommand, CommandResult};
+use rollcall_meta_core::consensus::{ConsensusEvent, Leadership, NotCommitted, ProposalId};
+use rollcall_protocol::model::names::{DataInfoId, NodeId};
 
 use super::super::super::member::RaftMember;
 use super::super::super::network::RaftRequest;

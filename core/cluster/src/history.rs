@@ -1,0 +1,32 @@
+//! The history of changes: which instance joined or left a list, when, and why.
+//!
+//! An owner records each change that it makes, and a replica each change that it applies, so no
+//! history travels between nodes or with a slot. A query merges what all nodes hold.
+//!
+//! ```text
+//! Recorder ──► Block ──► frame in a file ──► Search ──► merge
+//! data core              writer thread       query      any node
+//! ```
+
+mod block;
+mod cause;
+mod entry;
+mod frame;
+mod hints;
+mod record;
+mod recorder;
+mod search;
+
+pub use block::{Block, BlockPool, Series};
+pub use cause::Cause;
+pub use entry::{AddressFilter, Change, HistoryEntry, HistoryFilter, Note, OperatorCommand};
+pub use frame::{frame_header, frame_payloads};
+pub use hints::CauseHint;
+pub use hints::{CauseHints, HintKind};
+pub use record::ListEvent;
+pub use record::entries_in;
+pub use recorder::Recorder;
+pub use search::{HistoryPage, Search};
+
+#[cfg(test)]
+mod tests;

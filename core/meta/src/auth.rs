@@ -1,0 +1,454 @@
+//! Access keys: who may publish, subscribe, use configuration entries and run admin commands. While
+//! no key exists, everything is allowed.
+//!
+//! ```text
+//! root secret of the nodes ──────┐
+//! key name and creation time ────┴─► key secret ──► signs registrations, or is a password
+//! ```
+//!
+//! Key secrets are therefore never stored or sent between nodes. The admin settings hold each key's
+//! permissions, and every node derives the secret. A chosen password is stored as a hash.
+
+mod admin_role;
+mod nacos_tokens;
+mod password;
+mod password_queue;
+mod pattern;
+mod provisional;
+mod rotation;
+mod secret_change;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hmac::{Hmac, KeyInit, Mac};
+use serde::{Deserialize, Serialize};
+use sha2::Sha256;
+
+use crate::MetaState;
+use crate::cluster_settings::nacos_tokens_id;
+use crate::limits;
+use rollcall_cluster::link::Secret;
+use rollcall_protocol::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
+use rollcall_protocol::nacos::credentials::is_issued_token;
+use rollcall_protocol::sofa::Credentials;
+use rollcall_protocol::sofa::signer::keyed_mac;
+
+pub use admin_role::AdminRole;
+pub use nacos_tokens::{NacosTokens, SigningKeyError};
+pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
+pub use password_queue::{PasswordJob, PasswordQueue};
+pub use pattern::Pattern;
+pub use provisional::{password_id, password_salt};
+pub use rollcall_protocol::sofa::Signer;
+pub use rotation::{ImportState, KeySecret, TooManySecrets};
+pub use secret_change::SecretChange;
+
+/// The key name for clients without credentials. It can have permissions like any other key.
+pub const ANONYMOUS: &str = "anonymous";
+/// The group under which keys are stored in the admin settings.
+const STORE_GROUP: &str = "ACCESS_KEY";
+/// The derivation label for key secrets. It separates them from other values derived from the root
+/// secret.
+const SECRET_LABEL: &str = "rollcall access key";
+const TOKEN: &str = "token";
+/// Precedes a name that a token carries in Base64, because headers and URLs would alter it.
+const ENCODED_NAME: char = '~';
+
+/// An action on a service or a configuration entry that needs permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Permission {
+    /// Register as a publisher.
+    Publish,
+    /// Receive the list of publishers.
+    Subscribe,
+    /// Read a configuration entry, listen to it and see it in lists.
+    ReadConfig,
+    /// Publish or remove a configuration entry.
+    WriteConfig,
+}
+
+/// The permissions of an access key, as stored in the admin settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessKey {
+    /// The services that the key may publish.
+    pub publish: Vec<Pattern>,
+    /// The services that the key may subscribe to.
+    pub subscribe: Vec<Pattern>,
+    /// The configuration entries that the key may read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_config: Vec<Pattern>,
+    /// The configuration entries that the key may publish and remove.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub write_config: Vec<Pattern>,
+    /// The role on the admin ports. Older builds store only `operates`, which means the highest
+    /// role.
+    #[serde(default)]
+    power: Option<AdminRole>,
+    #[serde(default)]
+    operates: bool,
+    /// The time of the creation or the last rotation in Unix milliseconds, which determines the secret.
+    /// For a chosen password it is usually the [`password_id`] instead.
+    pub born_ms: u64,
+    /// The creation time of a key that was rotated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_ms: Option<u64>,
+    /// Other generations whose clients count as holders of this key, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    aliases: Vec<u64>,
+    /// The hash of a chosen password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_hash: Option<PasswordHash>,
+    /// The secrets that rotations have replaced, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    previous: Vec<KeySecret>,
+    /// Set for a user of Nacos.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported: Option<ImportState>,
+}
+
+impl AccessKey {
+    /// Creates a key with these permissions and this creation time in Unix milliseconds.
+    pub fn new(
+        publish: Vec<Pattern>,
+        subscribe: Vec<Pattern>,
+        power: AdminRole,
+        born_ms: u64,
+    ) -> Self {
+        Self {
+            publish,
+            subscribe,
+            power: Some(power),
+            operates: power == AdminRole::Administer,
+            born_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Sets the configuration entries that the key may read, and those that it may write.
+    #[must_use]
+    pub fn with_config(self, read_config: Vec<Pattern>, write_config: Vec<Pattern>) -> Self {
+        Self { read_config, write_config, ..self }
+    }
+
+    /// Returns the patterns of one permission.
+    pub fn patterns(&self, permission: Permission) -> &[Pattern] {
+        match permission {
+            Permission::Publish => &self.publish,
+            Permission::Subscribe => &self.subscribe,
+            Permission::ReadConfig => &self.read_config,
+            Permission::WriteConfig => &self.write_config,
+        }
+    }
+
+    /// Returns the key's role on the admin ports.
+    pub fn power(&self) -> AdminRole {
+        let legacy_role = || {
+            if self.operates { AdminRole::Administer } else { AdminRole::Nothing }
+        };
+        self.power.unwrap_or_else(legacy_role)
+    }
+
+    /// Returns the id under which the key with this name is stored.
+    pub fn id(name: &str) -> DataInfoId {
+        DataInfoId::new(name, "", STORE_GROUP)
+    }
+
+    /// Returns whether a stored value's id is that of a key.
+    pub fn is_key_id(id: &DataInfoId) -> bool {
+        id.group() == STORE_GROUP
+    }
+
+    /// Returns the key in a stored value, if it is one.
+    pub fn from_stored(id: &DataInfoId, value: &str) -> Option<Self> {
+        Self::is_key_id(id).then(|| serde_json::from_str(value).ok())?
+    }
+
+    /// Returns the key as a stored JSON value.
+    pub fn value(&self) -> Arc<str> {
+        serde_json::to_string(self).expect("strings always serialize to JSON").into()
+    }
+
+    /// Returns the key with this name.
+    pub fn find(settings: &MetaState, name: &str) -> Option<Self> {
+        let stored = settings.provided(&Self::id(name))?;
+        serde_json::from_str(stored.value.as_deref()?).ok()
+    }
+
+    /// Returns whether any key exists.
+    pub fn any_exists(settings: &MetaState) -> bool {
+        settings.values_in(STORE_GROUP).next().is_some()
+    }
+
+    /// Returns all keys by name.
+    pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
+        let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
+            let key = serde_json::from_str(value).ok()?;
+            Some((id.data_id().into(), key))
+        });
+        keys.collect()
+    }
+
+    /// Derives the key's secret.
+    pub fn secret(&self, root: &Secret, name: &str) -> String {
+        derive_secret(root, name, self.born_ms)
+    }
+
+    fn allows(&self, permission: Permission, service: &DataInfoId) -> bool {
+        let mut patterns = self.patterns(permission).iter();
+        patterns.any(|pattern| pattern.covers(service))
+    }
+}
+
+/// Derives the secret that a key got at this time.
+pub fn derive_secret(root: &Secret, name: &str, born_ms: u64) -> String {
+    let birth = born_ms.to_le_bytes().to_vec();
+    URL_SAFE_NO_PAD.encode(root.derive(SECRET_LABEL, &[name.as_bytes().to_vec(), birth]))
+}
+
+/// Returns a stored value as it may leave the nodes: without password hashes and signing keys.
+pub fn public_value(id: &DataInfoId, value: &Arc<str>) -> Option<Arc<str>> {
+    match AccessKey::from_stored(id, value) {
+        Some(mut key) if !key.is_plain() => {
+            key.hide_hashes();
+            Some(key.value())
+        }
+        _ => (*id != nacos_tokens_id()).then(|| Arc::clone(value)),
+    }
+}
+
+/// All access keys, prepared for authentication and authorization.
+#[derive(Default)]
+pub struct AccessKeys {
+    root: Option<Secret>,
+    /// Whether a key is required even while none exists.
+    is_required: bool,
+    by_name: BTreeMap<Box<str>, LoadedKey>,
+    /// The owner of each key's registrations, and the key's name.
+    by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
+    has_passwords: bool,
+    nacos_tokens: Option<NacosTokens>,
+}
+
+struct LoadedKey {
+    key: AccessKey,
+    /// Each secret with the MAC that verifies its signatures.
+    macs: Vec<(KeySecret, Hmac<Sha256>)>,
+}
+
+impl AccessKeys {
+    /// Creates an empty set. Without `root`, no key can be verified.
+    pub fn new(root: Option<Secret>) -> Self {
+        Self { root, ..Self::default() }
+    }
+
+    /// Creates an empty set that allows nothing without a key.
+    pub fn required(root: Option<Secret>) -> Self {
+        Self { is_required: true, ..Self::new(root) }
+    }
+
+    /// Replaces the keys with those in the admin settings.
+    pub fn reload(&mut self, settings: &MetaState) {
+        if let Some(reloaded) = self.reloaded(settings) {
+            *self = reloaded;
+        }
+    }
+
+    /// Returns the keys in the admin settings, or `None` if they are the same as these.
+    pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
+        let keys = AccessKey::all(settings);
+        let known = self.by_name.iter().map(|(name, it)| (name, &it.key));
+        let nacos_tokens = NacosTokens::find(settings);
+        if known.eq(&keys) && nacos_tokens == self.nacos_tokens {
+            return None;
+        }
+        let owners = keys.iter().map(|(name, key)| {
+            let owner = RegistrationOwner::new(name, Some(key.generation()));
+            (owner.tag(), (owner, name.clone()))
+        });
+        let by_tag = owners.collect();
+        let has_passwords = keys.values().any(|key| !key.is_plain());
+        let loaded = keys.into_iter().map(|(name, key)| {
+            let macs = key.secrets(0).filter_map(|secret| {
+                let mac = keyed_mac(&derive_secret(self.root.as_ref()?, &name, secret.born_ms));
+                Some((secret, mac))
+            });
+            let macs = macs.collect();
+            (name, LoadedKey { key, macs })
+        });
+        Some(Self {
+            root: self.root.clone(),
+            is_required: self.is_required,
+            by_name: loaded.collect(),
+            by_tag,
+            has_passwords,
+            nacos_tokens,
+        })
+    }
+
+    /// Returns the key with this name.
+    pub fn find(&self, name: &str) -> Option<&AccessKey> {
+        self.by_name.get(name).map(|loaded| &loaded.key)
+    }
+
+    /// Returns the name of the key whose permissions this owner has.
+    pub fn name_of(&self, owner: RegistrationOwner) -> Option<&str> {
+        let (current, name) = self.by_tag.get(&owner.tag())?;
+        let is_alias = || {
+            let mut aliases = self.find(name).into_iter().flat_map(|key| &key.aliases);
+            aliases.any(|&it| RegistrationOwner::new(name, Some(it)) == owner)
+        };
+        (owner.is_certificate() || owner == *current || is_alias()).then_some(&**name)
+    }
+
+    /// Returns whether access control is off.
+    pub fn is_disabled(&self) -> bool {
+        self.by_name.is_empty() && !self.is_required
+    }
+
+    /// Returns whether this key, or the anonymous key, has the permission on the service.
+    pub fn allows(
+        &self,
+        key_name: Option<&str>,
+        permission: Permission,
+        service: &DataInfoId,
+    ) -> bool {
+        let has = |name| {
+            let loaded = self.by_name.get(name);
+            loaded.is_some_and(|loaded| loaded.key.allows(permission, service))
+        };
+        self.is_disabled() || key_name.is_some_and(has) || has(ANONYMOUS)
+    }
+
+    /// Returns whether a signature's timestamp is close enough to the current time.
+    pub fn is_timely(credentials: &Credentials<'_>, now_ms: u64) -> bool {
+        credentials.timestamp.parse().is_ok_and(|signed_ms: u64| {
+            now_ms.saturating_add(limits::SIGNATURE_SKEW_MS) >= signed_ms
+                && now_ms < signed_ms.saturating_add(limits::SIGNATURE_TTL_MS)
+        })
+    }
+
+    /// Verifies a registration's credentials, and returns the name of the key that signed them.
+    pub fn authenticate(&self, credentials: &Credentials<'_>, now_ms: u64) -> Option<&str> {
+        if !Self::is_timely(credentials, now_ms) {
+            return None;
+        }
+        let text = [credentials.instance_id.as_bytes(), credentials.timestamp.as_bytes()];
+        let signature = STANDARD.decode(credentials.signature.as_bytes()).ok()?;
+        let verified = self.verify_signature(&credentials.access_key, &text, &signature, now_ms);
+        verified.map(|(name, _)| name)
+    }
+
+    /// Returns the time of the named key's derived secret that `given` is.
+    pub fn match_secret(&self, name: &str, given: &str, now_ms: u64) -> Option<u64> {
+        // Compare MACs keyed with each secret, so that the comparison takes constant time.
+        let proof = keyed_mac(given).chain_update(name.as_bytes()).finalize();
+        let verified = self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes(), now_ms);
+        verified.map(|(_, born_ms)| born_ms)
+    }
+
+    /// Returns whether `password` is the current secret of the named key.
+    pub fn has_secret(&self, name: &str, password: &str) -> bool {
+        self.find(name).is_some_and(|key| self.match_secret(name, password, 0) == Some(key.born_ms))
+    }
+
+    /// Returns whether any key may have a chosen password.
+    pub fn has_passwords(&self) -> bool {
+        self.has_passwords
+    }
+
+    /// [`AccessKey::password_claim`] for the named key.
+    pub fn password_claim(&self, name: &str, given: &str, now_ms: u64) -> Option<PasswordClaim> {
+        self.find(name)?.password_claim(self.root.as_ref()?, name, given, now_ms)
+    }
+
+    /// Returns which tokens of Nacos are accepted.
+    pub fn nacos_tokens(&self) -> Option<&NacosTokens> {
+        self.nacos_tokens.as_ref()
+    }
+
+    /// Issues a temporary bearer token if `password` is a derived secret of the named key.
+    #[cfg(test)]
+    fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
+        self.issue_token(name, self.match_secret(name, password, now_ms)?, now_ms)
+    }
+
+    /// Issues a token to the verified holder of the secret with this time. It does not outlive that secret.
+    pub fn issue_token(&self, name: &str, born_ms: u64, now_ms: u64) -> Option<String> {
+        let loaded = self.by_name.get(name)?;
+        let (_, mac) = loaded.macs.iter().find(|(it, _)| it.born_ms == born_ms)?;
+        let ends_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS).to_string();
+        let mac = mac.clone().chain_update(TOKEN).chain_update(&ends_ms);
+        let proof = URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes());
+        let is_safe = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
+        Some(if loaded.key.is_plain() || name.bytes().all(is_safe) {
+            format!("{name}:{ends_ms}:{proof}")
+        } else {
+            format!("{ENCODED_NAME}{}:{ends_ms}:{proof}", URL_SAFE_NO_PAD.encode(name))
+        })
+    }
+
+    /// Returns the name of the key that the first part of a token stands for.
+    pub fn name_in_token<'a>(&'a self, part: &'a str) -> &'a str {
+        let decoded = || {
+            let encoded = part.strip_prefix(ENCODED_NAME).filter(|_| self.find(part).is_none())?;
+            let name = String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()?;
+            Some(&**self.by_name.get_key_value(&*name)?.0)
+        };
+        decoded().unwrap_or(part)
+    }
+
+    /// Returns whether a login at Nacos or at a node may have returned this token.
+    pub fn is_plausible(token: &str, now_ms: u64) -> bool {
+        let latest_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS + limits::SIGNATURE_SKEW_MS);
+        is_issued_token(token) && (!token.contains(':') || Self::has_expired(token, latest_ms))
+    }
+
+    /// Returns whether a bearer token states an expiry that has passed.
+    pub fn has_expired(token: &str, now_ms: u64) -> bool {
+        let ends_ms = token.rsplit(':').nth(1).and_then(|it| it.parse().ok());
+        ends_ms.is_some_and(|ends_ms: u64| ends_ms <= now_ms)
+    }
+
+    /// Verifies a bearer token, and returns the name of its key.
+    pub fn verify_token(&self, token: &str, now_ms: u64) -> Option<&str> {
+        let (rest, proof) = token.rsplit_once(':')?;
+        let (name, ends_ms) = rest.rsplit_once(':')?;
+        if ends_ms.parse::<u64>().ok()? <= now_ms {
+            return None;
+        }
+        let proof = URL_SAFE_NO_PAD.decode(proof).ok()?;
+        let text = [TOKEN.as_bytes(), ends_ms.as_bytes()];
+        let verified = self.verify_signature(self.name_in_token(name), &text, &proof, now_ms);
+        verified.map(|(name, _)| name)
+    }
+
+    /// Returns the key's name, and the time of the secret that has signed.
+    fn verify_signature(
+        &self,
+        name: &str,
+        text: &[&[u8]],
+        signature: &[u8],
+        now_ms: u64,
+    ) -> Option<(&str, u64)> {
+        let (name, loaded) = self.by_name.get_key_value(name)?;
+        let mut valid = loaded.macs.iter().filter(|(it, _)| now_ms < it.until_ms);
+        valid.find_map(|(secret, mac)| {
+            let mut mac = mac.clone();
+            text.iter().for_each(|part| mac.update(part));
+            mac.verify_slice(signature).is_ok().then_some((&**name, secret.born_ms))
+        })
+    }
+}
+
+impl fmt::Debug for AccessKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.by_name.keys()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! The encoding of the cluster state in snapshots.
+//!
+//! Link protocols 1 to 3 know only the fields of the state. The first is an option, so they begin
+//! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
+//! that store, which makes an earlier release fail at once. An upgraded state begins with the byte 3,
+//! the store, the end of its history and the incomplete commands. With the byte 4 instead, its entries
+//! can be records.
+
+use std::fmt;
+
+use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{ClusterState, Uploads};
+use crate::config_store::{CONFIG_PROTOCOL, ConfigStore, EntryLayout, RECORD_PROTOCOL};
+use crate::{MetaState, UPGRADE_PROTOCOL};
+
+const NONE: u8 = 0;
+const SOME: u8 = 1;
+const WITH_CONFIGS: u8 = 2;
+const UPGRADED: u8 = 3;
+const WITH_RECORDS: u8 = 4;
+/// The marker, the store, what an upgrade adds, the two parts of the option, and the other fields.
+const PARTS_MAX: usize = 6;
+
+impl ClusterState {
+    /// Whether an encoded state needs a release that supports configuration entries.
+    pub fn has_configs(encoded: &[u8]) -> bool {
+        protocol_of(encoded) >= CONFIG_PROTOCOL
+    }
+}
+
+/// The first link protocol that can decode a state with this beginning.
+pub(super) fn protocol_of(encoded: &[u8]) -> u8 {
+    match encoded.first() {
+        Some(&WITH_RECORDS) => RECORD_PROTOCOL,
+        Some(&UPGRADED) => UPGRADE_PROTOCOL,
+        Some(&WITH_CONFIGS) => CONFIG_PROTOCOL,
+        _ => 1,
+    }
+}
+
+/// Encodes a state with this store in place of its own.
+pub(super) struct WithStore<'a>(pub(super) &'a ClusterState, pub(super) &'a ConfigStore);
+
+impl Serialize for ClusterState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        WithStore(self, self.settings.configs()).serialize(serializer)
+    }
+}
+
+impl Serialize for WithStore<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(
+            ClusterState { parameters, version, nodes, slots, ended, settings, uploads },
+            store,
+        ) = self;
+        let fields = (parameters, version, nodes, slots, ended, settings);
+        if let Some(cursor) = store.cursor() {
+            let marker = if settings.uses_records() { WITH_RECORDS } else { UPGRADED };
+            (marker, store, (cursor, uploads), fields).serialize(serializer)
+        } else if settings.configs().is_used() {
+            (WITH_CONFIGS, store, fields).serialize(serializer)
+        } else {
+            fields.serialize(serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for ClusterState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(PARTS_MAX, StateVisitor)
+    }
+}
+
+struct StateVisitor;
+
+impl<'de> Visitor<'de> for StateVisitor {
+    type Value = ClusterState;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a cluster state")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClusterState, A::Error> {
+        let (mut tag, mut configs): (u8, _) = (next(&mut parts)?, ConfigStore::default());
+        let mut uploads = Uploads::default();
+        if matches!(tag, WITH_CONFIGS | UPGRADED | WITH_RECORDS) {
+            configs = next(&mut parts)?;
+            if tag == WITH_RECORDS {
+                configs = configs.with_layout(EntryLayout::Record);
+            }
+            if tag != WITH_CONFIGS {
+                let (cursor, incomplete) = next(&mut parts)?;
+                (configs, uploads) = (configs.with_cursor(Some(cursor)), incomplete);
+            }
+            tag = next(&mut parts)?;
+        }
+        let parameters = match tag {
+            NONE => None,
+            SOME => Some(next(&mut parts)?),
+            other => {
+                let found = Unexpected::Unsigned(other.into());
+                return Err(de::Error::invalid_value(found, &self));
+            }
+        };
+        let (version, nodes, slots, ended, settings): (_, _, _, _, MetaState) = next(&mut parts)?;
+        Ok(ClusterState {
+            parameters,
+            version,
+            nodes,
+            slots,
+            ended,
+            settings: settings.with_configs(configs),
+            uploads,
+        })
+    }
+}
+
+fn next<'de, T: DeserializeOwned, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {
+    let part = parts.next_element()?;
+    part.ok_or_else(|| de::Error::custom("a part of the cluster state is missing"))
+}

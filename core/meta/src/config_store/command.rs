@@ -1,0 +1,254 @@
+//! The writes of configuration entries.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::entry::{ConfigEntry, EntryLayout};
+use super::key::ConfigKey;
+use super::refusal::{ConfigPart, ConfigRefusal, MD5_HEX_BYTES};
+use crate::limits;
+use rollcall_protocol::model::names::Name;
+
+/// What a write expects of the entry that it replaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigCondition {
+    /// Nothing.
+    Any,
+    /// There is none.
+    Absent,
+    /// There is one, with this MD5.
+    Md5(Name),
+    /// There is none, or one with this MD5.
+    Md5OrAbsent(Name),
+}
+
+/// An atomic change of the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigCommand {
+    /// Adds or replaces an entry, or the gray version of the same name. The others stay as they are.
+    Put {
+        /// The entry.
+        entry: Arc<ConfigEntry>,
+        /// The condition.
+        expected: ConfigCondition,
+    },
+    /// Removes an entry, if there is one. As in Nacos, its gray versions stay.
+    Remove {
+        /// Its key.
+        key: ConfigKey,
+    },
+    /// Removes an entry that must have a certain content.
+    RemoveIf {
+        /// Its key.
+        key: ConfigKey,
+        /// The MD5 of that content.
+        md5: Name,
+    },
+    /// Adds several entries.
+    PutAll {
+        /// The entries.
+        entries: Vec<Arc<ConfigEntry>>,
+        /// Whether they replace existing entries. Otherwise those stay as they are.
+        overwrite: bool,
+    },
+    /// Changes a gray version, if there is one. Since link protocol 9.
+    Gray {
+        /// The key of its entry.
+        key: ConfigKey,
+        /// Its name.
+        name: Name,
+        /// The condition.
+        expected: ConfigCondition,
+        /// The change.
+        change: GrayChange,
+    },
+    /// Removes an entry and its gray versions. Since link protocol 9.
+    RemoveWithGray {
+        /// Its key.
+        key: ConfigKey,
+        /// The condition for the ordinary version.
+        expected: ConfigCondition,
+    },
+}
+
+/// What happens to a gray version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GrayChange {
+    /// It is removed.
+    Stop,
+    /// A beta gets further addresses. Its time stays that of its content.
+    Widen {
+        /// The addresses, separated by commas.
+        addresses: Name,
+    },
+    /// Its content becomes the ordinary content, and it is removed.
+    Promote {
+        /// The condition for the ordinary version.
+        replaced: ConfigCondition,
+        /// The time, in Unix milliseconds.
+        at_ms: u64,
+    },
+}
+
+/// The commands that one process commits together. Each has its own result.
+///
+/// A process has one batch in flight at a time. The store remembers the results of its last one, so a
+/// batch that is proposed again after a lost response is applied only once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigBatch {
+    /// A random number that identifies the process.
+    pub writer: u64,
+    /// Increases with each batch of that process.
+    pub sequence: u64,
+    /// An earlier proposal of this batch may still be committed.
+    pub is_retry: bool,
+    /// The commands, in order.
+    pub commands: Vec<ConfigCommand>,
+}
+
+impl ConfigCondition {
+    /// The meaning of Nacos's `casMd5`. A blank one is no condition, and Nacos does not compare any
+    /// other if the entry is missing.
+    pub fn from_cas_md5(text: &str) -> Self {
+        if text.trim().is_empty() {
+            Self::Any
+        } else if text.len() == MD5_HEX_BYTES {
+            Self::Md5OrAbsent(text.into())
+        } else {
+            Self::Absent
+        }
+    }
+
+    fn check_size(&self) -> Result<(), ConfigRefusal> {
+        match self {
+            Self::Md5(md5) | Self::Md5OrAbsent(md5) => ConfigPart::Md5.check(md5.len()),
+            Self::Any | Self::Absent => Ok(()),
+        }
+    }
+
+    pub(super) fn is_met_by(&self, stored: Option<&ConfigEntry>) -> bool {
+        match (self, stored) {
+            (Self::Any, _) | (Self::Absent | Self::Md5OrAbsent(_), None) => true,
+            (Self::Absent, Some(_)) | (Self::Md5(_), None) => false,
+            (Self::Md5(md5) | Self::Md5OrAbsent(md5), Some(stored)) => stored.md5() == md5.as_str(),
+        }
+    }
+}
+
+impl ConfigCommand {
+    /// Splits entries into commands of an allowed size.
+    pub fn put_all(
+        entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
+        overwrite: bool,
+    ) -> Vec<Self> {
+        let (mut groups, mut room) = (Vec::<Vec<_>>::new(), 0);
+        for entry in entries {
+            let bytes = entry.encoded_bytes_max();
+            match groups.last_mut() {
+                Some(group) if bytes <= room => group.push(entry),
+                _ => {
+                    groups.push(vec![entry]);
+                    room = limits::CONFIG_BATCH_BYTES_MAX;
+                }
+            }
+            room = room.saturating_sub(bytes);
+        }
+        let command = |entries| Self::PutAll { entries, overwrite };
+        groups.into_iter().map(command).collect()
+    }
+
+    /// The keys of the entries that the command may change.
+    pub fn keys(&self) -> impl Iterator<Item = &ConfigKey> {
+        let removed = match self {
+            Self::Remove { key }
+            | Self::RemoveIf { key, .. }
+            | Self::Gray { key, .. }
+            | Self::RemoveWithGray { key, .. } => Some(key),
+            Self::Put { .. } | Self::PutAll { .. } => None,
+        };
+        self.entries().iter().map(|it| it.key()).chain(removed)
+    }
+
+    /// The entries that the command writes.
+    pub fn entries(&self) -> &[Arc<ConfigEntry>] {
+        match self {
+            Self::Put { entry, .. } => std::slice::from_ref(entry),
+            Self::PutAll { entries, .. } => entries,
+            Self::Remove { .. }
+            | Self::RemoveIf { .. }
+            | Self::Gray { .. }
+            | Self::RemoveWithGray { .. } => &[],
+        }
+    }
+
+    pub(super) fn entries_mut(&mut self) -> &mut [Arc<ConfigEntry>] {
+        match self {
+            Self::Put { entry, .. } => std::slice::from_mut(entry),
+            Self::PutAll { entries, .. } => entries,
+            Self::Remove { .. }
+            | Self::RemoveIf { .. }
+            | Self::Gray { .. }
+            | Self::RemoveWithGray { .. } => &mut [],
+        }
+    }
+
+    /// Encodes the entries that the command writes in this layout. Gray versions stay records.
+    pub fn set_layout(&mut self, layout: EntryLayout) {
+        self.entries_mut().iter_mut().for_each(|it| it.set_layout(layout));
+    }
+
+    /// Whether only a store of [records](crate::MetaCommand::UseRecords) can take the command.
+    pub fn needs_records(&self) -> bool {
+        matches!(self, Self::Gray { .. } | Self::RemoveWithGray { .. })
+            || self.entries().iter().any(|it| it.layout() == EntryLayout::Record)
+    }
+
+    /// Whether only [upgraded](crate::MetaCommand::Upgrade) settings can take the command.
+    pub fn needs_upgrade(&self) -> bool {
+        self.entries().iter().any(|it| it.needs_upgrade())
+    }
+
+    /// An upper bound of the encoded size.
+    pub fn encoded_bytes_max(&self) -> usize {
+        match self {
+            Self::Remove { key }
+            | Self::RemoveIf { key, .. }
+            | Self::RemoveWithGray { key, .. } => key.bytes() + limits::CONFIG_OVERHEAD_BYTES,
+            Self::Gray { key, name, change, .. } => {
+                let addresses = match change {
+                    GrayChange::Widen { addresses } => addresses.len(),
+                    GrayChange::Stop | GrayChange::Promote { .. } => 0,
+                };
+                key.bytes() + name.len() + addresses + limits::CONFIG_OVERHEAD_BYTES
+            }
+            Self::Put { .. } | Self::PutAll { .. } => {
+                let bytes = self.entries().iter().map(|it| it.encoded_bytes_max());
+                bytes.sum::<usize>().max(limits::CONFIG_OVERHEAD_BYTES)
+            }
+        }
+    }
+
+    /// Checks the limits that do not depend on the store.
+    pub fn check_sizes(&self) -> Result<(), ConfigRefusal> {
+        match self {
+            Self::RemoveIf { md5, .. } => ConfigPart::Md5.check(md5.len())?,
+            Self::Put { expected, .. } | Self::RemoveWithGray { expected, .. } => {
+                expected.check_size()?
+            }
+            Self::Gray { expected, change, .. } => {
+                expected.check_size()?;
+                match change {
+                    GrayChange::Stop => {}
+                    GrayChange::Widen { addresses } => {
+                        ConfigPart::BetaAddresses.check(addresses.len())?;
+                    }
+                    GrayChange::Promote { replaced, .. } => replaced.check_size()?,
+                }
+            }
+            Self::Remove { .. } | Self::PutAll { .. } => {}
+        }
+        self.entries().iter().try_for_each(|it| it.check_sizes())?;
+        ConfigPart::Command.check(self.encoded_bytes_max())
+    }
+}

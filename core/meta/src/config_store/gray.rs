@@ -1,0 +1,188 @@
+//! Gray versions: other content of an entry, for the clients that match a rule.
+//!
+//! A gray version is an entry with a [`GrayRule`], so it is stored, limited and recorded like any other.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::refusal::{ConfigPart, ConfigRefusal};
+use crate::limits;
+use rollcall_protocol::model::names::Name;
+
+/// The name of the gray version that selects clients by address.
+pub const BETA: &str = "beta";
+/// Precedes the tag in the name of any other gray version. Names therefore sort in order of precedence.
+const TAG_PREFIX: &str = "tag_";
+/// What a tag may have besides letters and digits.
+const TAG_SYMBOLS: &str = "_-.:";
+
+/// The memory of a parsed address. It decides whether a write fits, so all builds must agree on it.
+const ADDRESS_BYTES: usize = 48;
+
+/// Selects the clients of a gray version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "EncodedRule", from = "EncodedRule")]
+pub struct GrayRule {
+    name: Name,
+    /// The addresses as they were published, or the tag.
+    expression: Name,
+    /// Sorted. Empty for a tag.
+    addresses: Box<[ClientAddress]>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum EncodedRule {
+    Beta(Name),
+    Tag(Name),
+}
+
+/// The address by which a beta selects a client. SDKs let an application declare any text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ClientAddress {
+    /// An IP address, however it was spelled.
+    Ip(IpAddr),
+    /// Any other text.
+    Text(Name),
+}
+
+/// What the rules see of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrayClient {
+    /// The address that it declares, or else that of its connection.
+    pub address: ClientAddress,
+    /// Its tag, or an empty text.
+    pub tag: Name,
+}
+
+/// A text that cannot be a tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid tag: it must have 1 to {} letters, digits or the characters {TAG_SYMBOLS}",
+    limits::CONFIG_GRAY_TAG_CHARS_MAX
+)]
+pub struct InvalidTag;
+
+impl GrayRule {
+    /// The rule of a beta. As in Nacos, the text is split at commas, and its parts are not trimmed.
+    pub fn beta(addresses: &str) -> Result<Self, ConfigRefusal> {
+        ConfigPart::BetaAddresses.check(addresses.len())?;
+        Ok(EncodedRule::Beta(addresses.into()).into())
+    }
+
+    /// The rule for the clients with a tag.
+    pub fn tag(tag: &str) -> Result<Self, InvalidTag> {
+        let is_valid = (1..=limits::CONFIG_GRAY_TAG_CHARS_MAX).contains(&tag.chars().count())
+            && tag.chars().all(|it| it.is_alphanumeric() || TAG_SYMBOLS.contains(it));
+        is_valid.then(|| EncodedRule::Tag(tag.into()).into()).ok_or(InvalidTag)
+    }
+
+    /// Parses the name of a gray version, which is `beta` or `tag_T`. Any other text is taken as the tag T.
+    pub fn name_of(text: &str) -> Result<Name, InvalidTag> {
+        match text {
+            BETA => Ok(BETA.into()),
+            _ => Ok(Self::tag(text.strip_prefix(TAG_PREFIX).unwrap_or(text))?.name),
+        }
+    }
+
+    /// The name of its gray version, which is unique within an entry: `beta` or `tag_T`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The addresses, separated by commas, if this is a beta.
+    pub fn beta_addresses(&self) -> Option<&str> {
+        (self.name == BETA).then_some(self.expression.as_str())
+    }
+
+    /// The tag, unless this is a beta.
+    pub fn selected_tag(&self) -> Option<&str> {
+        (self.name != BETA).then_some(self.expression.as_str())
+    }
+
+    /// The different addresses of a beta.
+    pub fn addresses(&self) -> &[ClientAddress] {
+        &self.addresses
+    }
+
+    /// This beta with further addresses.
+    pub(super) fn widened(&self, addresses: &str) -> Result<Self, ConfigRefusal> {
+        let is_new = |it: &&str| !it.is_empty() && !self.lists(&ClientAddress::parse(it));
+        let added = addresses.split(',').filter(is_new);
+        let all: Vec<_> = [self.expression.as_str()].into_iter().chain(added).collect();
+        Self::beta(&all.join(","))
+    }
+
+    /// The memory that the rule takes, which exceeds its encoded size.
+    pub(super) fn bytes(&self) -> usize {
+        self.name.len() + 2 * self.expression.len() + ADDRESS_BYTES * self.addresses.len()
+    }
+
+    fn lists(&self, address: &ClientAddress) -> bool {
+        self.addresses.binary_search(address).is_ok()
+    }
+
+    pub(super) fn matches(&self, client: &GrayClient) -> bool {
+        self.selected_tag().map_or_else(|| self.lists(&client.address), |tag| client.tag == tag)
+    }
+}
+
+impl From<EncodedRule> for GrayRule {
+    fn from(rule: EncodedRule) -> Self {
+        match rule {
+            EncodedRule::Beta(expression) => {
+                let parts = expression.split(',').filter(|it| !it.is_empty());
+                let mut addresses: Vec<_> = parts.map(ClientAddress::parse).collect();
+                addresses.sort_unstable();
+                addresses.dedup();
+                Self { name: BETA.into(), expression, addresses: addresses.into() }
+            }
+            EncodedRule::Tag(expression) => Self {
+                name: format!("{TAG_PREFIX}{expression}").into(),
+                expression,
+                addresses: Box::default(),
+            },
+        }
+    }
+}
+
+impl From<GrayRule> for EncodedRule {
+    fn from(rule: GrayRule) -> Self {
+        if rule.name == BETA { Self::Beta(rule.expression) } else { Self::Tag(rule.expression) }
+    }
+}
+
+impl ClientAddress {
+    /// The address that a text stands for.
+    pub fn parse(text: &str) -> Self {
+        text.parse::<IpAddr>().map_or_else(|_| Self::Text(text.into()), Self::from)
+    }
+}
+
+impl From<IpAddr> for ClientAddress {
+    fn from(ip: IpAddr) -> Self {
+        Self::Ip(ip.to_canonical())
+    }
+}
+
+impl fmt::Display for ClientAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ip(ip) => ip.fmt(f),
+            Self::Text(text) => text.fmt(f),
+        }
+    }
+}
+
+impl GrayClient {
+    /// A client at `peer` that declares this address and tag. Either may be empty.
+    pub fn new(peer: IpAddr, address: &str, tag: &str) -> Self {
+        let is_declared = (1..=limits::NAME_BYTES_MAX).contains(&address.len());
+        let is_tag = !tag.is_empty() && tag.len() <= limits::NAME_BYTES_MAX;
+        Self {
+            address: if is_declared { ClientAddress::parse(address) } else { peer.into() },
+            tag: if is_tag { tag.into() } else { Name::new() },
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The name of a configuration entry, with the rules of Nacos.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+use rollcall_protocol::model::names::Name;
+
+/// The namespace of a request that names none.
+pub const DEFAULT_NAMESPACE: &str = "public";
+/// What a name may have besides letters and digits.
+const SYMBOLS: &str = "_-.:";
+
+/// Names an entry. Keys are ordered by namespace, then group, then dataId.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ConfigKey {
+    namespace: Name,
+    group: Name,
+    data_id: Name,
+}
+
+/// Why a text cannot be a part of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidConfigKey {
+    /// The group or the dataId is blank.
+    #[error("{part} is required")]
+    Missing {
+        /// The name of the part.
+        part: &'static str,
+    },
+    /// A part is too long.
+    #[error("{part} of {bytes} bytes: limit is {limit}")]
+    TooLong {
+        /// The name of the part.
+        part: &'static str,
+        /// Its length.
+        bytes: usize,
+        /// The maximum length.
+        limit: usize,
+    },
+    /// A part has a character that is not allowed.
+    #[error("invalid {part}: only ASCII letters, digits and the characters {symbols} are allowed")]
+    Character {
+        /// The name of the part.
+        part: &'static str,
+        /// The other characters that it may have.
+        symbols: &'static str,
+    },
+    /// A part has a character that no release of Nacos allows.
+    #[error("invalid {part}: only letters, digits and the characters {SYMBOLS} are allowed")]
+    Symbol {
+        /// The name of the part.
+        part: &'static str,
+    },
+}
+
+impl ConfigKey {
+    /// Accepts the names that any release of Nacos stores. A blank namespace is the default one.
+    pub fn new(namespace: &str, group: &str, data_id: &str) -> Result<Self, InvalidConfigKey> {
+        let namespace = namespace_or_default(namespace);
+        check("dataId", data_id, limits::CONFIG_DATA_ID_BYTES_MAX)?;
+        check("group", group, limits::CONFIG_GROUP_BYTES_MAX)?;
+        check("namespace", namespace, limits::CONFIG_OLDER_NAMESPACE_BYTES_MAX)?;
+        Ok(Self { namespace: namespace.into(), group: group.into(), data_id: data_id.into() })
+    }
+
+    /// Applies the narrower rules of Nacos 2.5.
+    pub fn check_strict(&self) -> Result<(), InvalidConfigKey> {
+        for (part, text, symbols) in [
+            ("dataId", self.data_id(), SYMBOLS),
+            ("group", self.group(), SYMBOLS),
+            ("namespace", self.namespace(), "_-"),
+        ] {
+            if !text.chars().all(|it| it.is_ascii_alphanumeric() || symbols.contains(it)) {
+                return Err(InvalidConfigKey::Character { part, symbols });
+            }
+        }
+        check("namespace", self.namespace(), limits::CONFIG_NAMESPACE_BYTES_MAX)
+    }
+
+    /// The namespace, which is never empty.
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// The namespace as Nacos 1 and 2 write it: empty for the default one.
+    pub fn tenant(&self) -> &str {
+        match self.namespace() {
+            DEFAULT_NAMESPACE => "",
+            other => other,
+        }
+    }
+
+    /// The group.
+    pub fn group(&self) -> &str {
+        &self.group
+    }
+
+    /// The dataId.
+    pub fn data_id(&self) -> &str {
+        &self.data_id
+    }
+
+    /// The total length of the parts.
+    pub(super) fn bytes(&self) -> usize {
+        self.namespace.len() + self.group.len() + self.data_id.len()
+    }
+}
+
+impl fmt::Display for ConfigKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.namespace, self.group, self.data_id)
+    }
+}
+
+pub(super) fn namespace_or_default(namespace: &str) -> &str {
+    if namespace.trim().is_empty() { DEFAULT_NAMESPACE } else { namespace }
+}
+
+fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConfigKey> {
+    let bytes = text.len();
+    if text.trim().is_empty() {
+        return Err(InvalidConfigKey::Missing { part });
+    }
+    if bytes > limit {
+        return Err(InvalidConfigKey::TooLong { part, bytes, limit });
+    }
+    if !text.chars().all(|it| it.is_alphanumeric() || SYMBOLS.contains(it)) {
+        return Err(InvalidConfigKey::Symbol { part });
+    }
+    Ok(())
+}

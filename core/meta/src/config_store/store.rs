@@ -1,0 +1,396 @@
+//! The configuration entries as a deterministic state machine.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::command::{ConfigBatch, ConfigCommand};
+use super::edit::EditRules;
+use super::entry::{ConfigEntry, EntryLayout};
+use super::entry_map::{ConfigChange, Position};
+use super::entry_set::EntrySet;
+use super::key::{ConfigKey, namespace_or_default};
+use super::refusal::{ConfigRefusal, ConfigResult, UnconfirmedEntry};
+use super::version::{ConfigVersion, HistoryCursor};
+use super::write::{BatchContext, ConfigWrite};
+use crate::limits;
+
+/// All configuration entries. A clone shares their memory, and takes microseconds.
+///
+/// A method sees only the ordinary versions, unless it mentions gray ones.
+#[derive(Clone, Default)]
+pub struct ConfigStore {
+    entries: EntrySet,
+    /// The last batch of each recent writer, oldest first.
+    batches: Vec<AppliedBatch>,
+    /// `None` until the settings are upgraded. It is stored beside the encoding of the other fields.
+    cursor: Option<HistoryCursor>,
+    /// Only the replica that a node serves has these. They are neither encoded nor compared.
+    unconfirmed: Option<Arc<Self>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct AppliedBatch {
+    writer: u64,
+    sequence: u64,
+    results: Arc<[ConfigResult]>,
+}
+
+impl ConfigStore {
+    /// Returns the entry with this key.
+    pub fn get(&self, key: &ConfigKey) -> Option<&Arc<ConfigEntry>> {
+        self.entries.ordinary.get(key)
+    }
+
+    /// Returns the ordinary or gray version with this [`ConfigEntry::id`].
+    pub fn find(&self, id: (&ConfigKey, &str)) -> Option<&Arc<ConfigEntry>> {
+        self.entries.find(id)
+    }
+
+    /// The gray versions of an entry, in their order of precedence.
+    pub fn gray_versions<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.entries.gray.all_of(key)
+    }
+
+    /// The gray versions of an entry and then its ordinary one, among which a client
+    /// [chooses](super::GrayClient::choose).
+    pub fn versions<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.entries.versions(key)
+    }
+
+    /// Iterates over the gray versions of all entries, in key order.
+    pub fn iter_gray(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.entries.gray.iter_from(Position::default())
+    }
+
+    /// Iterates over all entries, and then over all gray versions.
+    pub fn iter_with_gray(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.iter().chain(self.iter_gray())
+    }
+
+    /// The number of entries and gray versions.
+    pub fn len_with_gray(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// How written entries are encoded.
+    pub fn layout(&self) -> EntryLayout {
+        self.entries.layout
+    }
+
+    /// Sets how written entries are encoded, after the entries were decoded.
+    #[must_use]
+    pub fn with_layout(mut self, layout: EntryLayout) -> Self {
+        self.entries.layout = layout;
+        self
+    }
+
+    /// Stores entries as records for good, which allows gray versions.
+    pub(crate) fn migrate_to_records(&mut self) {
+        self.entries.migrate_to_records();
+    }
+
+    /// Iterates over all entries, in key order.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.entries.ordinary.iter_from(Position::default())
+    }
+
+    /// Iterates over the entries whose keys follow this one.
+    pub fn iter_after<'a>(
+        &'a self,
+        key: &ConfigKey,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        self.entries.ordinary.iter_from(self.entries.ordinary.seek(|it| it <= key))
+    }
+
+    /// Iterates over the entries of a namespace, in key order.
+    pub fn iter_namespace<'a>(
+        &'a self,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> + use<'a> {
+        let (start, end) = self.range_of(namespace);
+        let count = self.entries.ordinary.count_between(start, end);
+        self.entries.ordinary.iter_from(start).take(count)
+    }
+
+    /// The number of entries in a namespace.
+    pub fn count_in(&self, namespace: &str) -> usize {
+        let (start, end) = self.range_of(namespace);
+        self.entries.ordinary.count_between(start, end)
+    }
+
+    /// Whether a namespace has an entry or a gray version.
+    pub fn has_namespace(&self, namespace: &str) -> bool {
+        [&self.entries.ordinary, &self.entries.gray].into_iter().any(|map| {
+            let first = map.at(map.seek(|key| key.namespace() < namespace));
+            first.is_some_and(|it| it.key().namespace() == namespace)
+        })
+    }
+
+    /// Iterates over the namespaces that have entries, in order, with the number of those.
+    pub fn namespaces(&self) -> impl Iterator<Item = (&str, usize)> {
+        let mut next = Position::default();
+        std::iter::from_fn(move || {
+            let namespace = self.entries.ordinary.at(next)?.key().namespace();
+            let end = self.entries.ordinary.seek(|key| key.namespace() <= namespace);
+            let start = std::mem::replace(&mut next, end);
+            Some((namespace, self.entries.ordinary.count_between(start, end)))
+        })
+    }
+
+    fn range_of(&self, namespace: &str) -> (Position, Position) {
+        let namespace = namespace_or_default(namespace);
+        (
+            self.entries.ordinary.seek(|key| key.namespace() < namespace),
+            self.entries.ordinary.seek(|key| key.namespace() <= namespace),
+        )
+    }
+
+    /// The number of entries.
+    pub fn len(&self) -> usize {
+        self.entries.ordinary.len()
+    }
+
+    /// Whether there are neither entries nor gray versions.
+    pub fn is_empty(&self) -> bool {
+        self.len_with_gray() == 0
+    }
+
+    /// The size of the content of all entries and gray versions.
+    pub fn bytes(&self) -> usize {
+        self.entries.totals().content_bytes
+    }
+
+    /// The memory that all entries and gray versions take on a node.
+    pub fn memory_bytes(&self) -> usize {
+        self.entries.totals().memory_bytes
+    }
+
+    /// Whether only upgraded settings can hold some of the entries.
+    pub fn needs_upgrade(&self) -> bool {
+        self.entries.totals().needing_upgrade > 0
+    }
+
+    /// The end of the history, once it has begun.
+    pub fn cursor(&self) -> Option<HistoryCursor> {
+        self.cursor
+    }
+
+    /// Sets the end of the history, after both were decoded.
+    #[must_use]
+    pub fn with_cursor(self, cursor: Option<HistoryCursor>) -> Self {
+        Self { cursor, ..self }
+    }
+
+    /// Whether this store has recorded changes that follow the last one of `other`.
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
+        self.cursor.is_some_and(|own| match other.cursor {
+            Some(other) => own.history == other.history && own.last_id > other.last_id,
+            None => own.last_id > 0,
+        })
+    }
+
+    /// The versions in this node's Raft log that are not known to be committed, if there are any.
+    pub fn unconfirmed(&self) -> Option<&Self> {
+        self.unconfirmed.as_deref()
+    }
+
+    /// Sets those versions.
+    #[must_use]
+    pub fn with_unconfirmed(self, unconfirmed: Self) -> Self {
+        Self { unconfirmed: (!unconfirmed.is_empty()).then(|| Arc::new(unconfirmed)), ..self }
+    }
+
+    /// Runs the lookup of a client or an operator. It fails if only an unconfirmed version matches: that
+    /// must not be served, and an SDK would erase its local copy of an entry that is reported absent.
+    pub fn read<T>(
+        &self,
+        lookup: impl Fn(&Self) -> Option<T>,
+    ) -> Result<Option<T>, UnconfirmedEntry> {
+        match lookup(self) {
+            None if self.unconfirmed().and_then(lookup).is_some() => Err(UnconfirmedEntry),
+            found => Ok(found),
+        }
+    }
+
+    /// Begins the history, unless it has begun.
+    pub(crate) fn begin_history(&mut self, cursor: HistoryCursor) {
+        self.cursor.get_or_insert(cursor);
+    }
+
+    /// Continues the history under another number.
+    pub(crate) fn rename_history(&mut self, history: u64) {
+        self.cursor = self.cursor.map(|cursor| HistoryCursor { history, ..cursor });
+    }
+
+    /// A copy with other entries and gray versions.
+    pub(crate) fn with_entries(&self, entries: impl IntoIterator<Item = Arc<ConfigEntry>>) -> Self {
+        let store = Self::from_iter(entries).with_layout(self.layout());
+        Self { batches: self.batches.clone(), cursor: self.cursor, ..store }
+    }
+
+    /// Whether the store has been written to. A cluster then needs link protocol 4 for good.
+    pub fn is_used(&self) -> bool {
+        !self.is_empty() || !self.batches.is_empty()
+    }
+
+    /// The changes that lead from these entries and gray versions to those of `after`. It takes little
+    /// time if one store derives from a clone of the other.
+    pub fn changes_to<'a>(&'a self, after: &'a Self) -> impl Iterator<Item = ConfigChange<'a>> {
+        let (before, after) = (&self.entries, &after.entries);
+        before.ordinary.changes_to(&after.ordinary).chain(before.gray.changes_to(&after.gray))
+    }
+
+    /// The command for a cluster that is not upgraded, and so takes no context. This replica decides
+    /// on the kept attributes and on the memory limit instead.
+    pub fn without_context(
+        &self,
+        write: &ConfigWrite,
+        memory_limit: usize,
+    ) -> Result<ConfigCommand, ConfigRefusal> {
+        let (kept, mut command) = (write.context.kept, write.command.clone());
+        let tried = EditRules { kept, memory_limit }.apply(&mut self.entries.clone(), &command);
+        if let Err(refusal @ ConfigRefusal::OutOfMemory { .. }) = tried {
+            return Err(refusal);
+        }
+        for entry in command.entries_mut() {
+            if let Some(stored) = self.get(entry.key()) {
+                entry.succeed(stored, kept);
+            }
+        }
+        Ok(command)
+    }
+
+    /// The result that a write would have once the entries are stored as records.
+    pub fn result_with_records(&self, write: &ConfigWrite, memory_limit: usize) -> ConfigResult {
+        let mut entries = EntrySet { layout: EntryLayout::Record, ..self.entries.clone() };
+        let rules = EditRules { kept: write.context.kept, memory_limit };
+        Ok(rules.apply(&mut entries, &write.command)?.len())
+    }
+
+    /// The results of a batch that need not be applied, because it changes nothing.
+    ///
+    /// A retry must be applied, so that its earlier proposal has no effect if that arrives later.
+    pub fn results_if_unchanged(
+        &self,
+        batch: &ConfigBatch,
+        context: Option<&BatchContext>,
+    ) -> Option<Arc<[ConfigResult]>> {
+        let is_repeated =
+            |it: &AppliedBatch| it.writer == batch.writer && it.sequence >= batch.sequence;
+        if batch.is_retry || self.batches.iter().any(is_repeated) {
+            return None;
+        }
+        let results = self.clone().apply_batch(batch, context, &mut drop);
+        results.iter().all(|it| !matches!(it, Ok(1..))).then_some(results)
+    }
+
+    /// Applies a command.
+    pub(crate) fn apply(&mut self, command: &ConfigCommand) -> ConfigResult {
+        Ok(EditRules::default().apply(&mut self.entries, command)?.len())
+    }
+
+    /// Applies a batch once. A batch that its writer has given up has no effect and no results. With a
+    /// context, each change becomes a version.
+    pub(crate) fn apply_batch(
+        &mut self,
+        batch: &ConfigBatch,
+        context: Option<&BatchContext>,
+        on_version: &mut dyn FnMut(ConfigVersion),
+    ) -> Arc<[ConfigResult]> {
+        if let Some(index) = self.batches.iter().rposition(|it| it.writer == batch.writer) {
+            let last = &self.batches[index];
+            if last.sequence == batch.sequence {
+                return Arc::clone(&last.results);
+            } else if last.sequence > batch.sequence {
+                return Arc::new([]);
+            }
+            self.batches.remove(index);
+        } else if self.batches.len() >= limits::CONFIG_WRITERS_MAX {
+            self.batches.remove(0);
+        }
+        let apply = |(index, command): (usize, &ConfigCommand)| {
+            let Some((write, memory_limit)) =
+                context.and_then(|it| Some((it.writes.get(index)?, it.memory_limit)))
+            else {
+                return self.apply(command);
+            };
+            let kept = write.kept;
+            let edited = EditRules { kept, memory_limit }.apply(&mut self.entries, command)?;
+            let count = edited.len();
+            if let Some(cursor) = &mut self.cursor {
+                for it in edited {
+                    cursor.last_id = cursor.last_id.saturating_add(1);
+                    on_version(ConfigVersion {
+                        id: cursor.last_id,
+                        key: it.key,
+                        at_ms: write.at_ms,
+                        author: write.author.clone(),
+                        before: it.before,
+                        after: it.after,
+                    });
+                }
+            }
+            Ok(count)
+        };
+        let results: Arc<[_]> = batch.commands.iter().enumerate().map(apply).collect();
+        self.batches.push(AppliedBatch {
+            writer: batch.writer,
+            sequence: batch.sequence,
+            results: Arc::clone(&results),
+        });
+        results
+    }
+}
+
+/// Collects entries that were stored earlier, without checking the limits.
+impl FromIterator<Arc<ConfigEntry>> for ConfigStore {
+    fn from_iter<I: IntoIterator<Item = Arc<ConfigEntry>>>(entries: I) -> Self {
+        let mut store = Self::default();
+        for entry in entries {
+            store.entries.insert(entry);
+        }
+        store
+    }
+}
+
+impl PartialEq for ConfigStore {
+    fn eq(&self, other: &Self) -> bool {
+        self.batches == other.batches
+            && self.cursor == other.cursor
+            && self.layout() == other.layout()
+            && self.changes_to(other).next().is_none()
+    }
+}
+
+impl Eq for ConfigStore {}
+
+impl fmt::Debug for ConfigStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigStore")
+            .field("entries", &self.len())
+            .field("bytes", &self.bytes())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Serialize for ConfigStore {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.iter_with_gray().collect::<Vec<_>>(), &self.batches).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ConfigStore {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (entries, batches): (Vec<Arc<ConfigEntry>>, _) =
+            Deserialize::deserialize(deserializer)?;
+        Ok(Self { batches, ..entries.into_iter().collect() })
+    }
+}

@@ -1,0 +1,122 @@
+//! The versions of configuration entries.
+//!
+//! The replicated state only counts them. Each node derives the same versions from the commands, and
+//! keeps them on its disk.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::entry::ConfigEntry;
+use super::key::ConfigKey;
+use super::write::ConfigAuthor;
+use rollcall_protocol::model::names::Name;
+
+/// The end of a store's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryCursor {
+    /// A random number that tells this history from that of another registry.
+    pub history: u64,
+    /// The id of the latest version, or 0.
+    pub last_id: u64,
+}
+
+/// One change of one entry. It has both sides, so it can be undone after all earlier ones have expired.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigVersion {
+    /// Counts the changes of all entries, from 1. It is the same on every node.
+    pub id: u64,
+    /// The entry's key.
+    pub key: ConfigKey,
+    /// The time of the change, in Unix milliseconds.
+    pub at_ms: u64,
+    /// Who has made it.
+    pub author: ConfigAuthor,
+    /// `None` if it created the entry.
+    pub before: Option<Arc<ConfigEntry>>,
+    /// `None` if it deleted the entry.
+    pub after: Option<Arc<ConfigEntry>>,
+}
+
+/// A [`ConfigVersion`] without content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionSummary {
+    /// The version's id.
+    pub id: u64,
+    /// The entry's key.
+    pub key: ConfigKey,
+    /// The time of the change, in Unix milliseconds.
+    pub at_ms: u64,
+    /// Who has made it.
+    pub author: ConfigAuthor,
+    /// `None` if it created the entry.
+    pub before: Option<EntrySummary>,
+    /// `None` if it deleted the entry.
+    pub after: Option<EntrySummary>,
+    /// The name of the gray version that it changed, or an empty text. Release 0.5.0 lacks the
+    /// field, so it is stored beside the encoding of the others.
+    #[serde(skip)]
+    pub gray_name: Name,
+}
+
+/// An entry without its content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntrySummary {
+    /// The MD5 of the content.
+    pub md5: Name,
+    /// The size of the content.
+    pub bytes: usize,
+    /// The application.
+    pub app: Name,
+}
+
+/// Selects a page of versions, newest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionQuery {
+    /// `None` selects the versions of all entries.
+    pub key: Option<ConfigKey>,
+    /// Selects only lower ids.
+    pub below: Option<u64>,
+    /// The number of versions before the page.
+    pub skip: usize,
+    /// The size of the page, up to [`crate::limits::CONFIG_VERSIONS_PAGE_MAX`].
+    pub limit: usize,
+    /// Whether to set [`VersionPage::may_lack_later`], which reads all later versions.
+    pub checks_gaps: bool,
+}
+
+/// The result of a [`VersionQuery`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionPage {
+    /// The number of versions of the entry, or of all entries, whatever their ids.
+    pub total: usize,
+    /// The page.
+    pub versions: Vec<VersionSummary>,
+    /// The node has missed a version between the first of the page and `below`.
+    pub may_lack_later: bool,
+}
+
+impl ConfigVersion {
+    /// The name of the gray version that it changed, or an empty text.
+    pub fn gray_name(&self) -> &str {
+        self.before.as_ref().or(self.after.as_ref()).map_or("", |it| it.gray_name())
+    }
+
+    /// Leaves out the content.
+    pub fn summary(&self) -> VersionSummary {
+        let of = |entry: &ConfigEntry| EntrySummary {
+            md5: entry.md5().into(),
+            bytes: entry.content().len(),
+            app: entry.attributes().app.clone(),
+        };
+        VersionSummary {
+            id: self.id,
+            key: self.key.clone(),
+            at_ms: self.at_ms,
+            author: self.author.clone(),
+            before: self.before.as_deref().map(of),
+            after: self.after.as_deref().map(of),
+            gray_name: self.gray_name().into(),
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! A command about configuration entries, with what is known about its request.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::ConfigCommand;
+use super::entry::KeptAttributes;
+use rollcall_protocol::model::names::Name;
+
+/// Who has made a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigAuthor {
+    /// The name of the access key or certificate, or another kind of credential. Empty without one.
+    pub name: Name,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
+    /// The protocol of the request, as in logs and metrics.
+    pub protocol: Name,
+}
+
+/// The circumstances of one command.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteContext {
+    /// Who has requested it.
+    pub author: ConfigAuthor,
+    /// When, in Unix milliseconds.
+    pub at_ms: u64,
+    /// Applies to each entry of the command.
+    pub kept: KeptAttributes,
+}
+
+/// A request to change the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigWrite {
+    /// The change.
+    pub command: ConfigCommand,
+    /// Its circumstances.
+    pub context: WriteContext,
+}
+
+/// The circumstances of a batch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchContext {
+    /// One for each command.
+    pub writes: Vec<WriteContext>,
+    /// The memory to which the store may grow. The proposer sets it, so every node decides alike.
+    pub memory_limit: usize,
+}
+
+impl ConfigWrite {
+    /// A write that sets all attributes.
+    pub fn new(command: ConfigCommand, author: ConfigAuthor, at_ms: u64) -> Self {
+        let kept = KeptAttributes::default();
+        Self { command, context: WriteContext { author, at_ms, kept } }
+    }
+
+    /// Leaves these attributes of an existing entry as they are.
+    #[must_use]
+    pub fn keeping(mut self, kept: KeptAttributes) -> Self {
+        self.context.kept = kept;
+        self
+    }
+}

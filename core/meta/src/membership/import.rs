@@ -1,0 +1,171 @@
+//! Imports the admin settings of a node that ran standalone, before it joins.
+//!
+//! They are imported if the cluster has none of its own, or only a part of these, as after an
+//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup. A node
+//! with configuration entries waits until all nodes of the cluster support them.
+//!
+//! The node records its id for the time of the import. It then resumes after a restart whatever
+//! others have written, and no node joins a new cluster that has only a part of the settings.
+
+use super::Turn;
+use super::event::{Action, Notice};
+use super::proposals::{Proposals, Purpose};
+use crate::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
+use crate::cluster_settings::{importer_id, is_record};
+use crate::config_store::ConfigRefusal;
+use crate::{MetaCommand, MetaRefusal, MetaState};
+
+#[derive(Debug)]
+pub(super) struct SettingsImport {
+    /// `None` when nothing is left to do.
+    standalone: Option<MetaState>,
+    /// A proposal has been committed, so this node knows all that the cluster had before it.
+    is_up_to_date: bool,
+    /// The number of commands in the last batch.
+    lacking: Option<usize>,
+    /// How many commands of that batch may not have been committed.
+    unanswered: usize,
+    /// The record of the import is being removed, or has been.
+    is_ending: bool,
+    /// The last logged reason why the cluster takes no configuration entries yet.
+    obstacle: Option<ClusterRefusal>,
+}
+
+impl SettingsImport {
+    pub(super) fn new(standalone: MetaState) -> Self {
+        let is_empty = lacking(&standalone, &MetaState::default()).is_empty();
+        Self {
+            standalone: (!is_empty).then_some(standalone),
+            is_up_to_date: false,
+            lacking: None,
+            unanswered: 0,
+            is_ending: false,
+            obstacle: None,
+        }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.standalone.is_some()
+    }
+
+    /// `result` is `None` if the command is not known to be committed.
+    pub(super) fn on_result(
+        &mut self,
+        result: Option<CommandResult>,
+        proposals: &mut Proposals,
+        out: &mut Vec<Action>,
+    ) {
+        match result {
+            None => {}
+            Some(Err(refusal)) if is_temporary(&refusal) => {
+                proposals.cancel(Purpose::Import);
+                if self.obstacle.replace(refusal.clone()).as_ref() != Some(&refusal) {
+                    out.push(Action::Log(Notice::Refused(refusal)));
+                }
+            }
+            Some(_) => {
+                self.is_up_to_date = true;
+                self.unanswered = self.unanswered.saturating_sub(1);
+            }
+        }
+    }
+
+    /// Returns whether the import is over.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>) -> bool {
+        let Some(standalone) = &self.standalone else {
+            return true;
+        };
+        let is_founded = turn.has_leader() && turn.state().parameters().is_some();
+        if !is_founded || !turn.proposals.is_idle(Purpose::Import) {
+            return false;
+        }
+        if !self.is_up_to_date {
+            // This incarnation is not a member yet, so the command changes nothing.
+            let (id, incarnation) = (turn.me.id, turn.me.incarnation);
+            let barrier = ClusterCommand::NodeLeft { id, incarnation };
+            turn.proposals.start(Purpose::Import, [barrier]);
+            return false;
+        }
+        let cluster = turn.state().settings();
+        let commands = lacking(standalone, cluster);
+        let was_interrupted = std::mem::take(&mut self.unanswered) > 0;
+        let (me, importer) = (turn.me.id.0.to_string(), cluster.value(&importer_id()));
+        let is_recorded = importer == Some(&me);
+        let can_continue = match self.lacking {
+            None => is_recorded || is_part_of(cluster, standalone),
+            // The cluster refuses what is still lacking after a whole batch.
+            Some(before) => was_interrupted || commands.len() < before,
+        };
+        let has_work = !commands.is_empty() && can_continue;
+        if has_work || is_recorded {
+            let is_beginning = self.lacking.is_none() || was_interrupted;
+            self.is_ending |= !has_work;
+            // A batch follows each change of the record, which takes the room of a value in a full store.
+            let (lacking, batch) = if !has_work {
+                (usize::MAX, vec![record(cluster, None)])
+            } else if importer.is_none() && is_beginning && !self.is_ending {
+                (usize::MAX, vec![record(cluster, Some(me))])
+            } else {
+                (commands.len(), commands)
+            };
+            (self.lacking, self.unanswered) = (Some(lacking), batch.len());
+            let batch = batch.into_iter().map(ClusterCommand::Admin);
+            turn.proposals.start(Purpose::Import, batch);
+            return false;
+        }
+        if !commands.is_empty() || self.lacking.is_none() && !can_continue {
+            turn.out.push(Action::BackUpSettings);
+        } else if self.lacking.is_some() {
+            turn.notify(Notice::Imported);
+        }
+        self.standalone = None;
+        true
+    }
+}
+
+/// Whether the cluster has never served, and has only a part of the settings that it starts with.
+pub(super) fn is_awaited(state: &ClusterState) -> bool {
+    state.slots().is_none() && state.settings().value(&importer_id()).is_some()
+}
+
+/// The command that records the importing node, or that there is none.
+fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
+    let data_info_id = importer_id();
+    let stored = settings.provided(&data_info_id);
+    let version = stored.map_or(1, |it| it.version.saturating_add(1));
+    match importer.map(Into::into) {
+        Some(value) => MetaCommand::Put { data_info_id, version, value },
+        None => MetaCommand::Remove { data_info_id, version },
+    }
+}
+
+fn is_temporary(refusal: &ClusterRefusal) -> bool {
+    use ConfigRefusal::{GrayNotSupported, NotSupportedByAllNodes, NotUpgraded};
+    matches!(
+        refusal,
+        ClusterRefusal::Admin(MetaRefusal::Config(
+            NotSupportedByAllNodes { .. } | NotUpgraded { .. } | GrayNotSupported { .. }
+        ))
+    )
+}
+
+/// The commands that add to `into` what it lacks of `from`. Each cluster has its own records.
+fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
+    let mut commands = from.commands_to_import(into);
+    commands.retain(|command| !command.value_id().is_some_and(is_record));
+    commands
+}
+
+/// Whether `whole` has all the settings of `part`, with the same values.
+fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
+    let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
+    let mut entries = part.configs().iter_with_gray();
+    values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
+        && entries.all(|entry| {
+            let other = whole.configs().find(entry.id());
+            other.is_some_and(|it| it.md5() == entry.md5() && it.gray() == entry.gray())
+        })
+        && lacking(part, whole)
+            .iter()
+            .all(|it| matches!(it, MetaCommand::Upgrade(_) | MetaCommand::UseRecords(_)))
+}

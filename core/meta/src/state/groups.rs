@@ -1,0 +1,210 @@
+//! The stored values by group and by quota, and the persistent instances by address.
+//!
+//! Values are ordered by the hash of their ids, so without this index each question about a group
+//! would scan all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Bound;
+use std::sync::OnceLock;
+
+use super::{MetaState, Provided, Quota};
+use crate::limits::ValueAmount;
+use rollcall_protocol::model::names::DataInfoId;
+use rollcall_protocol::nacos::PersistentInstance;
+
+/// Derived from the values on first use, so it is neither stored nor compared.
+#[derive(Clone, Default)]
+pub(super) struct GroupIndex(OnceLock<Box<Groups>>);
+
+#[derive(Clone, Default)]
+struct Groups {
+    /// Without removals.
+    ids: BTreeMap<Box<str>, BTreeSet<DataInfoId>>,
+    usage: [QuotaUsage; Quota::ALL.len()],
+    /// The persistent instances by the hash of their address. Only the start of a range has no id.
+    addresses: BTreeSet<(u64, Option<DataInfoId>)>,
+}
+
+/// What is stored of one kind.
+#[derive(Clone, Default)]
+pub(super) struct QuotaUsage {
+    pub(super) values: ValueAmount,
+    /// The size of the values' ids.
+    pub(super) id_bytes: usize,
+    /// By version.
+    pub(super) removals: BTreeSet<(i64, DataInfoId)>,
+    pub(super) removal_bytes: usize,
+}
+
+impl PartialEq for GroupIndex {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for GroupIndex {}
+
+impl fmt::Debug for GroupIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+impl GroupIndex {
+    /// Records that `after` has replaced `before`.
+    pub(super) fn on_replaced(
+        &mut self,
+        id: &DataInfoId,
+        before: Option<&Provided>,
+        after: Option<&Provided>,
+    ) {
+        let Some(groups) = self.0.get_mut() else {
+            return;
+        };
+        if let Some(before) = before {
+            groups.remove(id, before);
+        }
+        if let Some(after) = after {
+            groups.add(id, after);
+        }
+    }
+}
+
+impl Groups {
+    fn of(values: &BTreeMap<DataInfoId, Provided>) -> Self {
+        let mut groups = Self::default();
+        for (id, provided) in values {
+            groups.add(id, provided);
+        }
+        groups
+    }
+
+    fn add(&mut self, id: &DataInfoId, provided: &Provided) {
+        let usage = &mut self.usage[Quota::of(id) as usize];
+        let Some(value) = &provided.value else {
+            usage.removals.insert((provided.version, id.clone()));
+            usage.removal_bytes += id.len();
+            return;
+        };
+        usage.values.count += 1;
+        usage.values.bytes += value.len();
+        usage.id_bytes += id.len();
+        self.ids.entry(id.group().into()).or_default().insert(id.clone());
+        if id.group() == PersistentInstance::STORAGE_GROUP {
+            self.addresses.insert((PersistentInstance::address_hash(id), Some(id.clone())));
+        }
+    }
+
+    fn remove(&mut self, id: &DataInfoId, provided: &Provided) {
+        let usage = &mut self.usage[Quota::of(id) as usize];
+        let Some(value) = &provided.value else {
+            usage.removals.remove(&(provided.version, id.clone()));
+            usage.removal_bytes -= id.len();
+            return;
+        };
+        usage.values.count -= 1;
+        usage.values.bytes -= value.len();
+        usage.id_bytes -= id.len();
+        if let Some(ids) = self.ids.get_mut(id.group())
+            && ids.remove(id)
+            && ids.is_empty()
+        {
+            self.ids.remove(id.group());
+        }
+        if id.group() == PersistentInstance::STORAGE_GROUP {
+            self.addresses.remove(&(PersistentInstance::address_hash(id), Some(id.clone())));
+        }
+    }
+}
+
+impl MetaState {
+    /// Returns the value stored under an id, unless it was removed.
+    pub fn value(&self, id: &DataInfoId) -> Option<&str> {
+        self.provided.get(id)?.value.as_deref()
+    }
+
+    /// The number of values and removals.
+    pub fn record_count(&self) -> usize {
+        self.provided.len()
+    }
+
+    /// Iterates over the values of one group, in id order.
+    pub fn values_in<'a>(
+        &'a self,
+        group: &str,
+    ) -> impl Iterator<Item = (&'a DataInfoId, &'a str)> + use<'a> {
+        let ids = self.ids_in(group, Bound::Unbounded);
+        ids.filter_map(move |id| Some((id, self.value(id)?)))
+    }
+
+    /// The ids of [`Self::values_in`] from `start` on.
+    pub fn ids_in<'a>(
+        &'a self,
+        group: &str,
+        start: Bound<&DataInfoId>,
+    ) -> impl Iterator<Item = &'a DataInfoId> + use<'a> {
+        let ids = self.index().ids.get(group);
+        ids.map(|ids| ids.range((start, Bound::Unbounded))).unwrap_or_default()
+    }
+
+    /// The ids whose values are not the same in another state. It takes one pass over both.
+    pub fn ids_differing_from<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = &'a DataInfoId> {
+        let mut theirs = other.provided.iter().peekable();
+        let mut differing = Vec::new();
+        for (id, own) in &self.provided {
+            while let Some((added, _)) = theirs.next_if(|(it, _)| *it < id) {
+                differing.push(added);
+            }
+            let same_id = theirs.next_if(|(it, _)| *it == id);
+            if same_id.is_none_or(|(_, it)| it.value != own.value) {
+                differing.push(id);
+            }
+        }
+        differing.into_iter().chain(theirs.map(|(id, _)| id))
+    }
+
+    /// The ids of the persistent instances that may have the service, host and port of this one.
+    pub fn ids_at_address(&self, of: &PersistentInstance) -> impl Iterator<Item = &DataInfoId> {
+        let hash = PersistentInstance::address_hash(&of.id(0));
+        let from = self.index().addresses.range((hash, None)..);
+        from.map_while(move |(other, id)| id.as_ref().filter(|_| *other == hash))
+    }
+
+    pub(super) fn usage(&self, quota: Quota) -> &QuotaUsage {
+        &self.index().usage[quota as usize]
+    }
+
+    fn index(&self) -> &Groups {
+        self.groups.0.get_or_init(|| Box::new(Groups::of(&self.provided)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::quota::tests::{id, store};
+    use super::*;
+
+    #[test]
+    fn a_group_has_its_current_values_also_after_decoding() {
+        let (mut state, key) = (MetaState::default(), |number| id(Quota::Keys, number));
+        store(&mut state, key(1), Some("first".into())).unwrap();
+        assert_eq!(state.values_in("ACCESS_KEY").count(), 1);
+
+        store(&mut state, key(2), Some("older".into())).unwrap();
+        store(&mut state, key(2), Some("new".into())).unwrap();
+        store(&mut state, id(Quota::Data, 3), Some("other".into())).unwrap();
+        store(&mut state, key(1), None).unwrap();
+
+        let bytes = bincode::serialize(&state).expect("a state");
+        let decoded: MetaState = bincode::deserialize(&bytes).expect("a state");
+        assert_eq!(decoded, state);
+        for state in [state, decoded] {
+            assert!(state.values_in("ACCESS_KEY").eq([(&key(2), "new")]));
+            assert_eq!(state.usage(Quota::Keys).values.bytes, 3);
+        }
+    }
+}

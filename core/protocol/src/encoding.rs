@@ -1,0 +1,9 @@
+//! Byte-level encodings that know nothing of the registry.
+
+pub mod delta;
+#[cfg(feature = "server")]
+pub(crate) mod gzip;
+pub mod hessian;
+pub mod pem;
+pub mod saved_text;
+pub mod varint;

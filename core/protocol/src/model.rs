@@ -1,0 +1,16 @@
+//! The domain types: names, versions, publishers and tombstones.
+
+pub mod boxes;
+pub mod clients;
+pub mod closing;
+pub mod disk;
+pub mod lifetime;
+pub mod listeners;
+pub mod memory;
+pub mod names;
+pub mod probe;
+pub mod publisher;
+pub mod replacement;
+pub mod tombstones;
+pub mod traffic;
+pub mod version;

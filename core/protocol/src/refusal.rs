@@ -1,0 +1,108 @@
+//! A refused request, in terms that every protocol can map to its own error codes.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::nacos::request::NacosRequestError;
+
+/// The class of a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RefusalKind {
+    /// The request is invalid.
+    Malformed,
+    /// The caller lacks a permission or a credential.
+    Denied,
+    /// The caller's address sent too many wrong secrets.
+    Throttled,
+    /// What the request names does not exist.
+    NotFound,
+    /// The request exceeds a size limit.
+    TooLarge,
+    /// A limit on concurrent work or stored data is reached.
+    Busy,
+    /// This node cannot serve the request at present.
+    Unavailable,
+}
+
+impl RefusalKind {
+    /// All kinds, in the order of their declaration.
+    pub const ALL: [Self; 7] = [
+        Self::Malformed,
+        Self::Denied,
+        Self::Throttled,
+        Self::NotFound,
+        Self::TooLarge,
+        Self::Busy,
+        Self::Unavailable,
+    ];
+
+    /// The name in logs and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Malformed => "malformed",
+            Self::Denied => "denied",
+            Self::Throttled => "throttled",
+            Self::NotFound => "not_found",
+            Self::TooLarge => "too_large",
+            Self::Busy => "busy",
+            Self::Unavailable => "unavailable",
+        }
+    }
+
+    /// The HTTP status of such a refusal.
+    pub fn http_status(self) -> u16 {
+        match self {
+            Self::Malformed => 400,
+            Self::Denied => 403,
+            Self::Throttled => 429,
+            Self::NotFound => 404,
+            Self::TooLarge => 413,
+            Self::Busy | Self::Unavailable => 503,
+        }
+    }
+
+    /// The kind that an HTTP error status stands for.
+    pub fn from_http_status(status: u16) -> Self {
+        match status {
+            401 | 403 | 421 => Self::Denied,
+            429 => Self::Throttled,
+            404 => Self::NotFound,
+            413 | 414 | 431 => Self::TooLarge,
+            500.. => Self::Unavailable,
+            _ => Self::Malformed,
+        }
+    }
+}
+
+/// Why a request was refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    /// The class, which selects the error code.
+    pub kind: RefusalKind,
+    /// The text for the client and the log.
+    pub message: String,
+}
+
+impl Refusal {
+    /// Creates a refusal.
+    pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into() }
+    }
+
+    /// The refusal of a credential whose address must wait.
+    pub fn throttled(wait: Duration) -> Self {
+        let seconds = wait.as_secs() + 1;
+        let message = format!(
+            "too many failed authentication attempts from this address; try again in {seconds} s"
+        );
+        Self::new(RefusalKind::Throttled, message)
+    }
+}
+
+impl From<NacosRequestError> for Refusal {
+    fn from(error: NacosRequestError) -> Self {
+        Self::new(RefusalKind::Malformed, error.to_string())
+    }
+}
