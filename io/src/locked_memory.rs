@@ -157,7 +157,7 @@ fn are_rings_charged(limit_bytes: u64) -> bool {
 /// Tests whether `bytes` can be locked, by registering and releasing buffers. They are charged like
 /// rings, but released at once.
 #[expect(unsafe_code, reason = "the kernel pins the registered memory")]
-fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
+pub(crate) fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
     // Each entry is charged, although all name the same pages. Linux 5.8 takes 1,024 entries.
     let entry_bytes = (bytes.div_ceil(1024) as usize).next_multiple_of(REGISTERED_BYTES);
     let pages = MappedPages::new(entry_bytes)?;

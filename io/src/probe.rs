@@ -1,14 +1,14 @@
 //! Selects the runtime and the network transport of a process, by trying what the host allows.
 
+mod runtime_features;
+mod transport_features;
+
 use std::fs;
 use std::io;
 use std::sync::OnceLock;
 
-use io_uring::{IoUring, Probe, opcode};
-
 use crate::locked_memory::{self, Fit, RingSizes, Shortage};
 use crate::runtime::RuntimeBackend;
-use crate::sys::build_ring;
 
 /// How sockets are read and written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ pub fn select(
     let runtime = *SELECTED.get_or_init(|| runtime_of(fit.as_ref()));
     Ok(RuntimeSelection {
         host: match runtime {
-            RuntimeBackend::IoUring(_) => host_with(build_ring(8, 32, true).map(drop)),
+            RuntimeBackend::IoUring(_) => host_with(transport_features::check()),
             RuntimeBackend::Epoll => {
                 HostCapabilities { transport: TransportKind::Plain, ring_refused: None }
             }
@@ -160,13 +160,13 @@ fn host_with(network_ring: io::Result<()>) -> HostCapabilities {
         Ok(()) => HostCapabilities { transport: TransportKind::Ring, ring_refused: None },
         Err(error) => HostCapabilities {
             transport: TransportKind::Plain,
-            ring_refused: Some(format!("the ring transport needs Linux 6.1: {error}")),
+            ring_refused: Some(format!("the ring transport cannot be used: {error}")),
         },
     }
 }
 
 fn try_io_uring(cores: usize) -> Result<Fit, IoUringError> {
-    let check = || check_system_calls().map_err(|error| explain(error, io_uring_disabled()));
+    let check = || runtime_features::check().map_err(|error| explain(error, io_uring_disabled()));
     let is_out_of_memory = |error: &IoUringError| matches!(error, IoUringError::IoUringFails(error) if error.kind() == io::ErrorKind::OutOfMemory);
     let checked = check();
     if checked.as_ref().is_err_and(is_out_of_memory) {
@@ -178,18 +178,9 @@ fn try_io_uring(cores: usize) -> Result<Fit, IoUringError> {
     Ok(locked_memory::fit(cores)?)
 }
 
-/// Makes each of the three system calls, because a filter may refuse any of them and glommio would panic or exit.
-fn check_system_calls() -> io::Result<()> {
-    let ring = IoUring::new(1)?;
-    ring.submit()?;
-    let mut operations = Probe::new();
-    let probed = ring.submitter().register_probe(&mut operations);
-    match probed {
-        // `tee` came with Linux 5.8, and the probe itself with 5.6.
-        Ok(()) if operations.is_supported(opcode::Tee::CODE) => Ok(()),
-        Err(error) if error.raw_os_error() != Some(libc::EINVAL) => Err(error),
-        _ => Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP)),
-    }
+/// Adds the name of a feature to the error with which the kernel refuses it.
+fn refused(feature: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("the kernel refuses {feature}: {error}"))
 }
 
 fn explain(error: io::Error, disabled: Option<u32>) -> IoUringError {
@@ -247,11 +238,11 @@ mod tests {
     }
 
     #[test]
-    fn an_older_kernel_runs_the_plain_transport() {
-        let host = host_with(Err(io::Error::from_raw_os_error(libc::EINVAL)));
+    fn a_refused_feature_leads_to_the_plain_transport() {
+        let host = host_with(Err(refused("buffer rings")(io::ErrorKind::InvalidInput.into())));
 
         assert_eq!(host.transport, TransportKind::Plain);
-        assert!(host.ring_refused.is_some_and(|why| why.contains("6.1")));
+        assert!(host.ring_refused.is_some_and(|why| why.contains("buffer rings")));
     }
 
     #[test]

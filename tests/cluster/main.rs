@@ -33,6 +33,7 @@ mod http;
 mod idle;
 mod inspection;
 mod instances;
+mod io_uring_features;
 mod journal;
 mod large_state;
 mod last_node;
