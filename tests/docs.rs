@@ -1,6 +1,6 @@
 //! Checks the Markdown pages of the repository: links, anchors, images and paths resolve, every page under `docs/` can
-//! be reached from the README, the README stays short, the manual describes one release, and the overview's path of
-//! a publish matches the code.
+//! be reached from the README, the README stays short, the manual describes one release, the overview's path of
+//! a publish matches the code, and units and drop-ins work on systemd 247.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,6 +20,19 @@ const GENERATED: [&str; 6] =
 /// Text in backticks that starts with one of these folders is a path from the repository root.
 const TOP_FOLDERS: [&str; 9] =
     [".cargo", ".ci", "bench", "core", "docs", "io", "roles", "tests", "tuning"];
+/// The directives that are known to exist in systemd 247. Check "Added in version" in its manual before you add one.
+const SYSTEMD_DIRECTIVES: &str = "\
+    After AmbientCapabilities CPUAffinity CapabilityBoundingSet DNS Description Documentation Domains DynamicUser \
+    Environment EnvironmentFile ExecReload ExecStart KillMode LimitCORE LimitMEMLOCK LimitNOFILE LoadCredential \
+    LockPersonality MemoryDenyWriteExecute MemoryHigh MemoryMax NoNewPrivileges NotifyAccess OOMScoreAdjust \
+    PrivateDevices PrivateTmp PrivateUsers ProtectControlGroups ProtectHome ProtectHostname ProtectKernelLogs \
+    ProtectKernelModules ProtectKernelTunables ProtectProc ProtectSystem ReadWritePaths RemoveIPC \
+    RequiresMountsFor Restart RestartPreventExitStatus RestartSec RestrictAddressFamilies RestrictNamespaces \
+    RestrictRealtime RestrictSUIDSGID StartLimitBurst StartLimitIntervalSec StateDirectory StateDirectoryMode \
+    SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStopSec Type UMask User WantedBy Wants \
+    WatchdogSec";
+/// Likewise for specifiers. `%d` needs systemd 251.
+const SYSTEMD_SPECIFIERS: [char; 2] = ['i', 'n'];
 
 /// A link target or a code span, with the number of its line.
 #[derive(Debug)]
@@ -308,6 +321,21 @@ fn release_remarks(markdown: &str) -> Vec<String> {
     words.windows(3).filter(is_remark).map(|words| words.join(" ")).collect()
 }
 
+/// The words of a unit or a drop-in that systemd 247 may not know. It would skip their lines and start the service.
+fn unknown_to_systemd(unit: &str) -> Vec<&str> {
+    let is_unknown = |word: &&str| {
+        let (key, value) = word.split_once('=').unwrap_or(("", word));
+        let is_directive = key.starts_with(char::is_uppercase) && !key.contains('_');
+        let mut specifiers = value.trim_end_matches('%').split('%').skip(1);
+        (is_directive && !SYSTEMD_DIRECTIVES.split(' ').any(|it| it == key))
+            || specifiers.any(|it| !it.starts_with(SYSTEMD_SPECIFIERS))
+    };
+    let sections = ["[Unit]", "[Service]", "[Resolve]"];
+    let start = sections.iter().filter_map(|it| unit.find(it)).min().unwrap_or(unit.len());
+    let lines = unit[start..].lines().filter(|it| !it.starts_with('#'));
+    lines.flat_map(str::split_whitespace).filter(is_unknown).collect()
+}
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -442,4 +470,20 @@ continues` before `io/absent.rs`
         ]
     );
     assert_eq!(manual.unreachable_pages(), ["docs/orphan.md: no link leads here from README.md"]);
+}
+
+#[test]
+fn units_and_guides_work_on_systemd_247() {
+    let too_new = "[Service]\nEnvironment=A=%d/a\nPrivateIPC=yes\nMemoryMax=90%\nUser=a-%i";
+    assert_eq!(unknown_to_systemd(too_new), ["Environment=A=%d/a", "PrivateIPC=yes"]);
+    let units = ["rollcall", "rollcall@"].map(|it| format!("tuning/systemd/{it}.service"));
+    let mut faults = Vec::new();
+    for path in Manual::read().pages.keys().chain(&units) {
+        let text = read(path);
+        // A unit is one block, and every second part of a page is one.
+        let blocks = text.split("```").skip(usize::from(!units.contains(path))).step_by(2);
+        faults.extend(blocks.flat_map(unknown_to_systemd).map(|it| format!("{path}: {it}")));
+    }
+
+    assert_no_faults(&faults);
 }

@@ -63,7 +63,7 @@ fn the_unit_loads_root_only_tls_files_as_credentials() {
         let text = std::fs::read_to_string(certificates.file(file)).expect("it exists");
         host.write(&format!("/etc/rollcall/{file}"), &text);
         unit += &format!("LoadCredential={file}:/etc/rollcall/{file}\n");
-        unit += &format!("Environment=ROLLCALL__TLS__{key}=%d/{file}\n");
+        unit += &format!("Environment=ROLLCALL__TLS__{key}=/run/credentials/%n/{file}\n");
     }
     host.write("/etc/systemd/system/rollcall.service.d/tls.conf", &unit);
     host.systemctl("daemon-reload").expect("systemd reloads");
@@ -104,7 +104,7 @@ printf '%s\n' '[node]' 'bind = "127.0.0.2"' 'cores = 1' '[cluster]' 'name = "pro
     'copies = 1' '[access]' 'open = []' '[tls]' 'http = "require"' 'certificate = "node.pem"' \
     'authority = "nodes-ca.pem"' 'client_authority = "clients-ca.pem"' > rollcall.toml
 printf '%s\n' '[Service]' LoadCredential={secret:$PWD/secret,key:$PWD/node.key} \
-    Environment=ROLLCALL__{CLUSTER__SECRET_FILE=%d/secret,TLS__KEY=%d/key} \
+    Environment=ROLLCALL__{CLUSTER__SECRET_FILE=/run/credentials/%n/secret,TLS__KEY=%d/key} \
     > /etc/systemd/system/rollcall.service.d/secrets.conf
 umask 077
 echo correct-horse-battery-staple > secret
