@@ -23,3 +23,4 @@ mod readme;
 mod rpc;
 mod separate_roles;
 mod service;
+mod system_calls;
