@@ -1,4 +1,4 @@
-# Builds the Debian package and the static binary of a tag, and attaches them to the workflow run.
+# Builds the Debian package and the static binary of a tag for x86-64 and aarch64, and attaches them to its release.
 name: Release build
 
 on:
@@ -10,7 +10,11 @@ permissions:
 
 jobs:
   build:
-    runs-on: ubuntu-latest
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     # The package needs at least the C library that it was built with. The version is rust-version of Cargo.toml.
     container: rust:1.95-bookworm
@@ -29,11 +33,41 @@ jobs:
           program=$(tuning/package/program --static)
           "$program" --version
           strip --strip-debug -o "target/artifacts/rollcall-linux-$(uname -m)" "$program"
-      - name: Write the checksums
-        working-directory: target/artifacts
-        run: sha256sum rollcall* >SHA256SUMS
+      - name: Check that both programs start a node
+        run: |
+          for program in target/package/rollcall target/artifacts/rollcall-linux-*; do
+            "$program" --data-dir "$(mktemp -d)" &
+            timeout 60 sh -c "until $program ready; do sleep 1; done"
+            kill "$!"
+            wait "$!"
+          done
       - uses: actions/upload-artifact@v4
         with:
-          name: rollcall-${{ github.ref_name }}
+          name: rollcall-${{ matrix.runner }}
           path: target/artifacts
           if-no-files-found: error
+
+  # A job of its own, so that no build script runs with a token that can write.
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Write the checksums
+        run: sha256sum rollcall* >SHA256SUMS
+      - name: Attach the files to the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          if gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1; then
+            gh release upload "$GITHUB_REF_NAME" --clobber rollcall* SHA256SUMS
+          else
+            changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/docs/CHANGELOG.md
+            gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." rollcall* SHA256SUMS
+          fi

@@ -23,7 +23,8 @@ const SEND: u64 = 3 << 32;
 const BROADCAST: u64 = 4 << 32;
 const SUBMISSIONS: u32 = 4096;
 const GROUP: u16 = 0;
-const PAGE: usize = 4096;
+/// The largest page size of aarch64.
+const PAGE: usize = 65_536;
 
 /// The request handling of a baseline server.
 pub(super) trait BaselineHandler {
@@ -292,7 +293,7 @@ struct Buffers {
     tail: u16,
 }
 
-#[repr(C, align(4096))]
+#[repr(C, align(65_536))]
 #[derive(Clone)]
 struct Page([u8; PAGE]);
 
