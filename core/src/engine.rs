@@ -266,13 +266,6 @@ impl<O: Observer> Engine<O> {
         }
     }
 
-    /// Records the protocol version of a link that this core has dialed. The driver calls it before
-    /// [`Self::on_linked`].
-    pub fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
-        self.session.set_peer_protocol(node, protocol);
-        self.stored().on_cluster_changed();
-    }
-
     /// This core's link to a peer was established, so its earlier messages to that peer may be lost.
     pub fn on_linked(&mut self, node: NodeId) {
         self.settle();

@@ -27,7 +27,6 @@ use std::sync::Arc;
 
 use crate::admission::WorkProgress;
 use crate::cluster::lagging_peer::LaggingPeer;
-use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
@@ -86,7 +85,6 @@ impl Session {
                 options,
                 meta: MetaState::default(),
                 is_isolated: false,
-                protocols: PeerProtocols::default(),
                 stats: Stats::default(),
             },
         }
@@ -110,15 +108,6 @@ impl Session {
     /// Sets whether an obstacle postpones the ends of grace periods.
     pub(crate) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {
         self.service_side.set_obstacle(now, is_ongoing);
-    }
-
-    /// Records the protocol version of the link to a peer.
-    pub(crate) fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
-        self.context.protocols.set(node, protocol);
-    }
-
-    pub(crate) fn peer_protocols(&self) -> &PeerProtocols {
-        &self.context.protocols
     }
 
     pub(crate) fn is_cluster_node(&self) -> bool {

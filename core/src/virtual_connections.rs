@@ -24,7 +24,6 @@ mod repeats;
 mod replacement;
 mod requests;
 mod revocation;
-mod stored;
 mod traffic;
 mod writes;
 
@@ -54,7 +53,6 @@ use lists::ListCalls;
 use liveness::NodeCondition;
 use queries::PendingLookup;
 use requests::Pending;
-use stored::StoredState;
 use writes::WriteCalls;
 
 /// What the table needs from its driver while it handles an input.
@@ -109,7 +107,6 @@ pub struct GatewayTable<H: GatewayHost> {
     lists: ListCalls<H::Call>,
     lookups: SeededMap<u32, PendingLookup<H::Call>>,
     leases: LeaseState<H::Call>,
-    stored: StoredState,
     condition: NodeCondition,
     swept_at: Instant,
     effects: VecDeque<GatewayEffect<H::Call>>,
@@ -130,7 +127,6 @@ impl<H: GatewayHost> GatewayTable<H> {
             lists: ListCalls::new(options.seed),
             lookups: options.seed.map(),
             leases: LeaseState::new(now, RemovalAllowance::new(&options.memory)),
-            stored: StoredState::default(),
             condition: NodeCondition::default(),
             swept_at: Instant::default(),
             effects: VecDeque::new(),
@@ -162,7 +158,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         peer: SocketAddr,
         local: SocketAddr,
     ) -> Result<ConnectId, Refusal> {
-        let is_internal = matches!(kind, ClientKind::Cache | ClientKind::Stored);
+        let is_internal = matches!(kind, ClientKind::Cache);
         self.open_counted(kind, (peer, local), (!is_internal).then_some(peer.ip()))
     }
 
@@ -176,7 +172,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let holds_file = match kind {
             ClientKind::Grpc | ClientKind::Watch => true,
             ClientKind::Poller => peer.port() != 0,
-            ClientKind::Cache | ClientKind::Lease(_) | ClientKind::Stored => false,
+            ClientKind::Cache | ClientKind::Lease(_) => false,
         };
         let permit = self.host.admit(address, holds_file);
         let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
@@ -294,7 +290,6 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.handle_list_timeouts();
         if self.sweeps_at().is_some_and(|at| at <= now) {
             self.swept_at = now;
-            self.retry_stored();
             let remote = self.connections.iter();
             let remote =
                 remote.filter(|it| matches!(it.kind, ClientKind::Grpc | ClientKind::Poller));

@@ -267,8 +267,8 @@ fn added_in(protocol: u8) -> Json {
 }
 
 #[test]
-fn a_command_that_the_oldest_supported_release_cannot_read_is_held_back() {
-    let file = golden::folder().join(format!("nodes/{}.json", ProtocolRange::SUPPORTED.lowest));
+fn a_command_that_release_0_5_0_cannot_read_is_held_back() {
+    let file = golden::folder().join("nodes/8.json");
     let recorded: Json = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let (key, name) = (ConfigKey::new("", "group", "a").unwrap(), "beta".into());
     let stop =

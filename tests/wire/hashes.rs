@@ -2,13 +2,8 @@
 //! definitions in `docs/architecture/formats.md`. Private hashes have such tests beside their code.
 
 use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
-use rollcall_core::gateway::stored::{StoredHomeCandidate, StoredHomes};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::{dns, json};
-
-/// The result of [`homes`] when the score is a CRC-32.
-const HOMES_BY_CRC: [u64; 12] = [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4];
 
 /// For each of twelve ports, those of the nodes 1 to 5 that consider themselves its home.
 fn homes(is_home: impl Fn(u16, NodeId) -> bool) -> Vec<u64> {
@@ -53,19 +48,4 @@ fn the_home_of_a_lease_is_as_specified() {
     });
 
     assert_eq!(found, [5, 4, 2, 4, 2, 1, 2, 1, 5, 5, 1, 4]);
-}
-
-#[test]
-fn the_home_of_a_persistent_instance_is_as_specified() {
-    let found = homes(|port, me| {
-        let instance = Instance::parse(&format!("10.0.0.7:{port}")).unwrap();
-        let nodes = (1..=5).map(NodeId).map(|node| StoredHomeCandidate {
-            node,
-            is_peer: node != me,
-            is_stopping: false,
-        });
-        StoredHomes(nodes.collect()).is_here(&instance)
-    });
-
-    assert_eq!(found, HOMES_BY_CRC);
 }

@@ -11,9 +11,8 @@ pub const LEASE_TOPIC: LinkTopic = LinkTopic(1);
 /// An event from another node.
 #[derive(Debug)]
 pub enum PeerArrival {
-    /// This core's link to a node is up, with this protocol version. Messages sent before it may
-    /// have been lost.
-    Linked(NodeId, u8),
+    /// This core's link to a node is up. Messages sent before it may have been lost.
+    Linked(NodeId),
     /// The link from a core of another node is up. That core's earlier messages may have been lost.
     LinkedFrom(NodeCore),
     /// A message arrived.

@@ -10,7 +10,6 @@ mod hello;
 mod notice;
 mod older_cluster;
 mod piece_size;
-mod protocols;
 mod refusal;
 mod secret;
 mod silence;
@@ -23,7 +22,6 @@ pub use hello::{
 pub use notice::LinkNotice;
 pub use older_cluster::OlderCluster;
 pub use piece_size::PieceSize;
-pub use protocols::PeerProtocols;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
 pub use rollcall_protocol::support::backoff::Backoff;
 pub use secret::{InvalidSecretLength, Secret};

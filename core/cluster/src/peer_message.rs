@@ -16,7 +16,6 @@ use crate::deadlines::SlotDeadlines;
 use crate::digest::SlotDigests;
 use crate::exchange::{ToData, ToSession};
 use crate::history::CauseHint;
-use crate::link::ProtocolRange;
 use crate::replication::{Position, ReplicationGap, StreamResume, ToReplica};
 use crate::resync::{Resync, VisibleList};
 use crate::slots::{Epoch, Slot, TableVersion};
@@ -134,28 +133,6 @@ pub enum PeerPayload {
 }
 
 impl PeerPayload {
-    /// The lowest supported link protocol version that can carry this payload.
-    pub fn protocol(&self) -> u8 {
-        match self {
-            Self::ToData(_)
-            | Self::Resync(_)
-            | Self::Digests(_)
-            | Self::ToSession(_)
-            | Self::ResyncRequest
-            | Self::ToReplica(_)
-            | Self::ReplicaAck { .. }
-            | Self::ReplicaGap(_)
-            | Self::Sealed { .. }
-            | Self::RecoveryRequest { .. }
-            | Self::RecoveryResponse(_)
-            | Self::Resume(_)
-            | Self::MemoryStatus { .. }
-            | Self::RetainedEntries { .. }
-            | Self::Causes(_) => ProtocolRange::SUPPORTED.lowest,
-            Self::Deadlines(_) | Self::CopyRequest(_) | Self::CopyResponse(_) => 9,
-        }
-    }
-
     /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
         matches!(self, Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_))

@@ -172,11 +172,6 @@ impl Data {
         newest_claim(self.datum(&key.service)?, &key.register_id)
     }
 
-    /// The health in that claim.
-    pub(crate) fn persistent_health(&self, key: &InstanceKey) -> Option<bool> {
-        health_of(self.persistent_claim(key)?)
-    }
-
     /// The health that this node's probes have last shown.
     pub(crate) fn probed_health(&self, key: &InstanceKey) -> Option<bool> {
         let instances = self.state.persistent.services.get(&ring_key(&key.service))?;

@@ -6,16 +6,14 @@
 use std::sync::Arc;
 
 use crate::cluster::slots::{SlotCount, SlotTable};
-use crate::data::Data;
 use crate::gateway::probes::{ProbePolicy, ProbeResult};
 use crate::gateway::stored::{
-    HomePublisher, InstanceChange, InstanceKey, ListingCore, ListingEffect, ListingOptions, Probe,
-    StoredHomes, StoredListing,
+    InstanceChange, InstanceKey, ListingCore, ListingEffect, ListingOptions, Probe, StoredListing,
 };
 use crate::history::Cause;
 use crate::machine::Instant;
 use crate::meta::cluster_settings::absent_nodes_id;
-use crate::meta::{MetaCommand, MetaState, drained};
+use crate::meta::{MetaCommand, MetaState};
 use crate::model::names::DataInfoId;
 use crate::session::{self, Session};
 
@@ -80,18 +78,12 @@ impl<O: Observer> StoredHandler<'_, O> {
         self.0.data.list_persistent_standalone(self.0.now);
     }
 
-    /// Does a slice of the pending work, and returns what the driver must do. The driver then passes
-    /// [`Self::home`] to its gateway table.
+    /// Does a slice of the pending work, and returns what the driver must do.
     pub fn poll(&mut self) -> Vec<ListingEffect> {
         self.update(|listing, core| listing.advance(core));
         let stored = &mut self.0.stored;
         stored.needs_poll = stored.listing.is_busy();
         std::mem::take(&mut stored.listing.effects)
-    }
-
-    /// What this core publishes for the nodes of earlier releases.
-    pub fn home(&mut self) -> &mut HomePublisher {
-        &mut self.0.stored.listing.home
     }
 
     /// Whether the driver must call [`Self::run_round`] at intervals.
@@ -140,16 +132,9 @@ impl<O: Observer> StoredHandler<'_, O> {
         self.on_cluster_changed();
     }
 
-    /// Handles a change of the table, of the degraded slots, or of a peer's link protocol.
-    pub(super) fn on_cluster_changed(&mut self) {
-        self.update(|listing, core| {
-            listing.on_slots_changed();
-            if let Some(table) = core.table {
-                let stopping = Vec::from_iter(drained::stopping_nodes(core.meta(), table));
-                let (me, protocols) = (core.options.me.node, core.session.peer_protocols());
-                listing.set_homes(StoredHomes::of(me, table, &stopping, protocols));
-            }
-        });
+    /// Schedules a review of the instances, after a change of the table, the degraded slots or the links.
+    pub fn on_cluster_changed(&mut self) {
+        self.update(|listing, _| listing.on_slots_changed());
     }
 
     fn outdate_all(&mut self) {
@@ -171,7 +156,6 @@ impl<O: Observer> StoredHandler<'_, O> {
             options: engine.options,
             table: engine.stored.table.as_deref(),
             session: &engine.session,
-            data: &engine.data,
         };
         input(&mut engine.stored.listing, &core);
         engine.stored.needs_poll = true;
@@ -205,7 +189,6 @@ struct CoreView<'a> {
     options: EngineOptions,
     table: Option<&'a SlotTable>,
     session: &'a Session,
-    data: &'a Data,
 }
 
 impl ListingCore for CoreView<'_> {
@@ -228,10 +211,6 @@ impl ListingCore for CoreView<'_> {
         };
         table.row(table.slot_of(service)).owner == self.options.me.node
             || self.session.is_degraded(service)
-    }
-
-    fn listed_health(&self, key: &InstanceKey) -> Option<bool> {
-        self.data.persistent_health(key)
     }
 }
 

@@ -9,7 +9,6 @@
 
 mod author;
 mod change;
-mod homes;
 mod instances;
 mod listing;
 mod settings;
@@ -17,8 +16,6 @@ mod writer;
 
 pub use author::Author;
 pub(crate) use change::{InstanceChange, InstanceKey, RegisteredInstance};
-pub(crate) use homes::HomeRequest;
-pub use homes::{HomePublisher, OWNER_LISTING_PROTOCOL, StoredHomeCandidate, StoredHomes};
 pub(crate) use listing::{ListingCore, StoredListing};
 pub use listing::{ListingEffect, ListingOptions, Probe};
 pub use writer::{StoredChange, StoredWrite, StoredWriter, WriteStep};

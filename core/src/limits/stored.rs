@@ -14,8 +14,6 @@ pub const NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX: usize = 8;
 /// Maximum number of commands for one change of a setting or of a persistent instance: one for
 /// each instance that makes room, and for each concurrent write of the same value that wins.
 pub const STORED_WRITE_STEPS_MAX: usize = 256;
-/// How long a node keeps publishing a persistent instance that has a new home. A home that cannot publish it is removed from the cluster in less time.
-pub const NACOS_PERSISTENT_HANDOVER: Duration = Duration::from_secs(20);
 /// Interval between the rounds in which health probes start.
 pub const PROBE_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of log lines about persistent instances that are not probed or not published, per
@@ -29,6 +27,6 @@ pub const NODE_PORTS_TIMEOUT: Duration = Duration::from_secs(3);
 pub const DEPARTED_NODE_PORTS_TTL: Duration = Duration::from_secs(3_600);
 /// Maximum number of stored values that a core reloads in one turn, and of instances that it reviews.
 pub const STORED_RELOAD_SLICE_MAX: usize = 256;
-/// Maximum number of persistent instances that one round of probes visits or hands over, and that one
+/// Maximum number of persistent instances that one round of probes visits, and that one
 /// write searches for an instance to evict.
 pub const STORED_SCAN_MAX: usize = 10_000;

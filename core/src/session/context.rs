@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use crate::cluster::link::PeerProtocols;
 use crate::meta::{MetaState, RegistrationSide};
 use crate::model::names::{ConnectId, CoreId};
 use crate::model::publisher::Holder;
@@ -22,8 +21,6 @@ pub(super) struct SessionContext {
     pub(super) meta: MetaState,
     /// The node is cut off from its cluster.
     pub(super) is_isolated: bool,
-    /// Which messages each peer understands.
-    pub(super) protocols: PeerProtocols,
     pub(super) stats: Stats,
 }
 

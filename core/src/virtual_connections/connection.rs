@@ -34,8 +34,6 @@ pub enum ClientKind {
     Cache,
     /// The leases of one subject.
     Lease(Box<LeaseClient>),
-    /// The persistent instances whose home is this node.
-    Stored,
 }
 
 impl ClientKind {
@@ -44,7 +42,7 @@ impl ClientKind {
             Self::Grpc => Protocol::NacosGrpc,
             Self::Watch => Protocol::V1,
             Self::Lease(client) if client.is_provider() => Protocol::V1,
-            Self::Poller | Self::Lease(_) | Self::Stored => Protocol::NacosHttp,
+            Self::Poller | Self::Lease(_) => Protocol::NacosHttp,
             Self::Cache => Protocol::Dns,
         }
     }

@@ -58,8 +58,6 @@ pub enum GatewayEffect<C> {
     Close(ConnectId, SocketEndedBy),
     /// Forget a connection.
     Ended(ConnectId),
-    /// Log that the persistent instance with this text is not listed yet.
-    StoredRefused(String, Refusal),
 }
 
 /// One version of a service's list.

@@ -26,7 +26,6 @@ pub(super) struct NodeCondition {
     refuses_connections_until: Instant,
     /// The node is isolated, and other session nodes may be up.
     pub(super) is_cut_off: bool,
-    pub(super) is_stopping: bool,
 }
 
 impl NodeCondition {
@@ -144,9 +143,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.on_lease_event(LeaseEvent::CutOff(is_cut_off));
     }
 
-    /// Takes over no more leases or persistent instances, because the node is shutting down.
+    /// Takes over no more leases, because the node is shutting down.
     pub fn stop(&mut self) {
-        self.condition.is_stopping = true;
         self.on_lease_event(LeaseEvent::Stopping);
     }
 

@@ -32,8 +32,6 @@ pub(super) enum Pending<C> {
     LeaseEnd(Vec<LeaseEffect>),
     /// The deregistration of a lease that no session node holds. Its owner may still list it.
     HomelessLeaseEnd(C),
-    /// A persistent instance.
-    Stored(DataInfoId, RegisterId),
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
@@ -118,9 +116,6 @@ impl<H: GatewayHost> GatewayTable<H> {
                 Pending::Call(call, Reply::Lease(LeaseReply::Unknown)),
                 outcome,
             ),
-            Pending::Stored(service, session_id) => {
-                self.on_stored(number, &(service, session_id), outcome)
-            }
         }
     }
 

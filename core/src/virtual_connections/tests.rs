@@ -172,7 +172,7 @@ impl Node {
                 self.table.on_closed(id, ended_by);
                 format!("close {ended_by:?}")
             }
-            GatewayEffect::Ended(_) | GatewayEffect::StoredRefused(..) => return None,
+            GatewayEffect::Ended(_) => return None,
         })
     }
 }

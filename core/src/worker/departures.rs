@@ -41,9 +41,7 @@ impl Departures {
         gateway::update(host, |table| table.stop());
         host.perform(WorkerEffect::StopAccepting);
         host.engine_mut().enqueue(Event::Draining);
-        let mut clients: Vec<_> = clients_by_age(host).into_iter().map(|(_, id)| id).collect();
-        // That connection closes last, because it must withdraw the instances that are removed meanwhile.
-        clients.sort_by_key(|&id| host.table().publishes_stored(id));
+        let clients: Vec<_> = clients_by_age(host).into_iter().map(|(_, id)| id).collect();
         self.handover = Some(ClientHandover::new(turn_time(host), duration, clients));
     }
 

@@ -153,8 +153,8 @@ impl PeerDriver {
         match arrival {
             // An outgoing link carries only this core's messages, so the other cores need no
             // notice.
-            PeerArrival::Linked(node, protocol) => {
-                host.engine_mut().set_peer_protocol(node, protocol);
+            PeerArrival::Linked(node) => {
+                host.engine_mut().stored().on_cluster_changed();
                 host.engine_mut().on_linked(node);
                 gateway::on_lease_event(host, LeaseEvent::Linked(node));
             }

@@ -64,7 +64,6 @@ impl ProbeRounds {
         for effect in host.engine_mut().stored().poll() {
             host.perform(WorkerEffect::Listing(effect));
         }
-        host.update_table(|table, engine| table.publish_stored(engine.stored().home()));
         if self.next == NextRound::Unscheduled && host.engine_mut().stored().needs_rounds() {
             self.next = NextRound::At(host.read_monotonic() + limits::PROBE_ROUND_INTERVAL);
         }

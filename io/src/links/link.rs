@@ -154,7 +154,7 @@ impl NodeLink {
                 Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
                 None => limits::LINK_FRAME_BYTES_MAX,
             },
-            encoder: RefCell::new(PeerEncoder::new(peer.protocol)),
+            encoder: RefCell::default(),
             decoder: RefCell::default(),
             peer: Rc::new(peer),
             direction,

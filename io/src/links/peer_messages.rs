@@ -214,7 +214,7 @@ impl PeerMessenger {
 
     /// Queues an encoded lease message. Returns false if no link is up, or its queue is full.
     pub fn send_lease(&self, node: NodeId, message: &[u8]) -> bool {
-        self.links.protocol(node).is_some() && self.links.notify(node, LEASE_TOPIC, message).is_ok()
+        self.links.notify(node, LEASE_TOPIC, message).is_ok()
     }
 
     /// Whether nothing has arrived.
@@ -366,7 +366,7 @@ impl LinkObserver for Rc<PeerQueues> {
         }
         let mut inbox = self.inbox.borrow_mut();
         if link.direction == Direction::Out {
-            inbox.arrivals.push(PeerArrival::Linked(node, link.protocol));
+            inbox.arrivals.push(PeerArrival::Linked(node));
         } else if let Some(core) = link.hello.purpose.data_core() {
             inbox.supersede_previous(&link.hello);
             inbox.arrivals.push(PeerArrival::LinkedFrom(NodeCore { node, core }));

@@ -92,22 +92,6 @@ pub(crate) async fn resolve_local(
     Ok(matcher.finish())
 }
 
-/// The names of this node's services with publishers in the tenant and group of `of`, for a node of
-/// release 0.5.0.
-pub(crate) async fn local_names(
-    node: &dyn AdminNode,
-    of: &DataInfoId,
-) -> Result<Vec<String>, QueryError> {
-    let mut names = Vec::new();
-    for_each_service(node, |id, has_publishers| {
-        if has_publishers && (id.instance_id(), id.group()) == (of.instance_id(), of.group()) {
-            names.push(id.data_id().to_owned());
-        }
-    })
-    .await?;
-    Ok(names)
-}
-
 /// Visits each service that this node stores, possibly twice, and tells whether it has publishers.
 /// On an isolated node that includes the services of its own clients, which may have reached no
 /// owner.

@@ -9,7 +9,6 @@ mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
 use rollcall_core::meta::config_store::ConfigKey;
@@ -31,8 +30,7 @@ pub enum AdminPeerQuery {
     Registrations(RegistrationKinds, DataInfoId),
     /// A service with all its publishers, if the peer stores it.
     Datum(DataInfoId),
-    /// The names of the peer's services that have publishers, in the tenant and group of this id.
-    /// Only release 0.5.0 asks this, when the directories leave a slot unread.
+    /// Keeps the indexes of the later variants. No supported release sends it.
     Services(DataInfoId),
     /// The peer's part of a survey.
     Console(Survey),
@@ -50,19 +48,6 @@ pub enum AdminPeerQuery {
     History(HistoryQuery),
 }
 
-impl AdminPeerQuery {
-    /// The lowest supported link protocol that has this query.
-    pub fn protocol(&self) -> u8 {
-        match self {
-            Self::Overrides(OverrideQuery::ReplicatedPublishers(..))
-            | Self::Console(
-                Survey::Pressure | Survey::ServiceFrom(..) | Survey::ListenersAfter(..),
-            ) => 9,
-            _ => ProtocolRange::SUPPORTED.lowest,
-        }
-    }
-}
-
 /// Why a request to another node has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerError {
@@ -70,8 +55,6 @@ pub enum PeerError {
     Unreachable,
     /// The response did not arrive in time.
     TimedOut,
-    /// The link's protocol does not have the request, so it was not sent.
-    OlderNode,
     /// The request exceeds the frame limit, so it was not sent.
     Oversized,
     /// The response would be incomplete or too large, or a relay has failed. The link carries no reason.
@@ -125,8 +108,7 @@ pub enum OverrideQuery {
     Retired,
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),
-    /// Like `Publishers`, to a replica. Release 0.5.0 would answer that query from an incomplete
-    /// copy.
+    /// Like `Publishers`, to a replica.
     ReplicatedPublishers(DataInfoId, Option<InstanceAddress>),
 }
 
@@ -158,8 +140,7 @@ pub struct RegistrationKinds {
 /// A query that is sent to every node, and whose results are merged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Survey {
-    /// Keeps the indexes of the later variants. Release 0.5.0 sends it after a scan has failed, and
-    /// treats a refusal like that failure.
+    /// Keeps the indexes of the later variants. No supported release sends it.
     Retired(String, String),
     /// The publishers and subscribers of one service.
     Service(DataInfoId),

@@ -221,11 +221,6 @@ impl Gateway {
                 }
             }
             GatewayEffect::Ended(id) => self.on_ended(id),
-            GatewayEffect::StoredRefused(text, refusal) => {
-                if self.stored_log.allow().is_some() {
-                    tracing::warn!(target: "rollcall::nacos::persistent", reason = %refusal, text, "cannot publish a persistent instance; retrying");
-                }
-            }
         }
     }
 

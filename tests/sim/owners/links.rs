@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
+use rollcall_core::cluster::link::{Backoff, PeerSilence};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
 use rollcall_core::cluster::send_queue::SendQueue;
 use rollcall_core::cluster::slots::{Slot, SlotTable};
@@ -42,7 +42,6 @@ pub(super) struct InFlight {
 
 /// The sender's state of a link that is up.
 pub(super) struct LinkConnection {
-    pub(super) protocol: u8,
     pub(super) queue: SendQueue,
     /// When the link has written all that it took from the queue.
     pub(super) free_at: Instant,
@@ -54,15 +53,14 @@ pub(super) struct LinkConnection {
 }
 
 impl LinkConnection {
-    fn new(protocol: u8) -> Self {
+    fn new() -> Self {
         Self {
-            protocol,
             queue: SendQueue::default(),
             free_at: Instant::default(),
             sent_bytes: 0,
             requests: SentRequests::default(),
             lists: QueuedLists::default(),
-            encoder: PeerEncoder::new(protocol),
+            encoder: PeerEncoder::default(),
             decoder: PeerDecoder::default(),
         }
     }
@@ -205,15 +203,9 @@ impl SimWorld {
         if self.paused_since(to, core).is_some() {
             return;
         }
-        let is_older = self.scenario.has_older_node && (from == 0 || to == 0);
-        let protocol = if is_older {
-            ProtocolRange::SUPPORTED.lowest
-        } else {
-            ProtocolRange::SUPPORTED.highest
-        };
         let link = self.links.get(from, core, to);
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
-        link.connection = Some(Box::new(LinkConnection::new(protocol)));
+        link.connection = Some(Box::new(LinkConnection::new()));
         link.in_flight.retain(|item| item.arrives_at <= now);
         if down_for > Duration::from_secs(2) {
             self.exemptions.link_outages.push(([from, to], now - down_for..now));
@@ -226,7 +218,7 @@ impl SimWorld {
         };
         self.links.push((from, core, to), linked);
         let peer = self.node_ids[to];
-        self.core_mut(from, core).wake().from_links.push(PeerArrival::Linked(peer, protocol));
+        self.core_mut(from, core).wake().from_links.push(PeerArrival::Linked(peer));
     }
 
     pub(super) fn send(

@@ -322,12 +322,12 @@ impl SimWorld {
         core: CoreId,
         arrival: &PeerArrival,
     ) -> bool {
-        let (Some(OmittedRule::ResentAfterLink), &PeerArrival::Linked(peer, protocol)) =
+        let (Some(OmittedRule::ResentAfterLink), &PeerArrival::Linked(peer)) =
             (self.omitted, arrival)
         else {
             return false;
         };
-        self.core_mut(node, core).engine.set_peer_protocol(peer, protocol);
+        self.core_mut(node, core).engine.stored().on_cluster_changed();
         self.inject(node, core, data::Event::Linked(peer));
         true
     }

@@ -135,8 +135,6 @@ pub(crate) struct Scenario {
     pub(crate) has_disk_faults: bool,
     /// Whether the data links between two nodes have little bandwidth at times.
     pub(crate) has_slow_links: bool,
-    /// Whether the links of the first node use the oldest supported protocol.
-    pub(crate) has_older_node: bool,
     pub(crate) has_remote_center: bool,
     /// Whether there are clients of all other protocols beside those of Bolt.
     pub(crate) has_fleet: bool,
@@ -245,7 +243,6 @@ impl Scenario {
             is_standalone: true,
             slots: SlotCount::DEFAULT,
             has_operators: false,
-            has_older_node: false,
             ..self
         }
     }
@@ -279,7 +276,6 @@ impl Scenario {
             has_stops: random.chance(200),
             has_disk_faults: random.chance(200) && !has_remote_center,
             has_slow_links: seed % 3 == 1,
-            has_older_node: seed % 5 == 2,
             has_remote_center,
             has_fleet: Random::new(seed ^ 0x6a7e).chance(250),
 
@@ -305,7 +301,6 @@ impl Scenario {
             has_stops: false,
             has_disk_faults: false,
             has_slow_links: false,
-            has_older_node: false,
             has_remote_center: false,
             has_fleet: false,
             has_long_ttl: false,

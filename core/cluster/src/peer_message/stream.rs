@@ -6,14 +6,10 @@
 
 use super::PeerMessage;
 use super::compact::{CompactDecoder, CompactEncoder};
-use crate::link::ProtocolRange;
 
 /// The encoder for the peer messages sent over one link.
-#[derive(Debug)]
-pub struct PeerEncoder {
-    protocol: u8,
-    compact: CompactEncoder,
-}
+#[derive(Debug, Default)]
+pub struct PeerEncoder(CompactEncoder);
 
 /// The decoder for the peer messages received over one link.
 #[derive(Debug, Default)]
@@ -23,23 +19,10 @@ pub struct PeerDecoder(CompactDecoder);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MalformedPeerFrame;
 
-impl Default for PeerEncoder {
-    fn default() -> Self {
-        Self::new(ProtocolRange::SUPPORTED.highest)
-    }
-}
-
 impl PeerEncoder {
-    /// Creates the encoder for a link with this protocol version.
-    pub fn new(protocol: u8) -> Self {
-        Self { protocol, compact: CompactEncoder::default() }
-    }
-
-    /// Appends a message, unless the link's protocol lacks it.
+    /// Appends a message.
     pub fn encode(&mut self, message: &PeerMessage, out: &mut Vec<u8>) {
-        if message.content.protocol() <= self.protocol {
-            self.compact.encode(message, out);
-        }
+        self.0.encode(message, out);
     }
 }
 

@@ -24,7 +24,6 @@ use crate::protocol::nacos::{
 
 use super::author::Author;
 use super::change::{InstanceChange, InstanceKey, RegisteredInstance};
-use super::homes::{HomePublisher, StoredHomes};
 use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
 
@@ -72,8 +71,6 @@ pub(crate) trait ListingCore {
     fn has(&self, service: &DataInfoId) -> bool;
     /// Whether this node owns a service, or serves it in degraded mode.
     fn serves(&self, service: &DataInfoId) -> bool;
-    /// The health of an instance in this node's copy of its service.
-    fn listed_health(&self, key: &InstanceKey) -> Option<bool>;
 }
 
 /// The stored instances of one core.
@@ -83,7 +80,6 @@ pub(crate) struct StoredListing {
     pub(crate) changes: Vec<(InstanceKey, InstanceChange)>,
     /// For the driver.
     pub(crate) effects: Vec<ListingEffect>,
-    pub(crate) home: HomePublisher,
     options: ListingOptions,
     guard: Guard,
     /// By the ids of their stored values.
@@ -166,14 +162,6 @@ impl StoredListing {
         self.needs_review = true;
     }
 
-    pub(crate) fn set_homes(&mut self, homes: StoredHomes) {
-        if self.home.set_homes(homes) {
-            // Restarting a running review could keep it from ever ending.
-            self.needs_review |= self.review_from.is_some();
-            self.review_from.get_or_insert(Bound::Unbounded);
-        }
-    }
-
     /// Reads a slice of the outdated values, and reviews a slice of the instances.
     pub(crate) fn advance(&mut self, core: &impl ListingCore) {
         let slice = limits::STORED_RELOAD_SLICE_MAX;
@@ -190,7 +178,6 @@ impl StoredListing {
 
     /// Starts the probes that are due. Without a policy, they wait.
     pub(crate) fn run_round(&mut self, now: Instant, policy: Option<&ProbePolicy>) {
-        self.home.drop_moved(now);
         if self.review_from.is_none() && std::mem::take(&mut self.needs_review) {
             self.review_from = Some(Bound::Unbounded);
         }
@@ -209,7 +196,6 @@ impl StoredListing {
                 listed.probes = Some(ProbeHealth::default());
                 let (is_healthy, cause) = (listed.instance().healthy, Cause::Registered);
                 self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
-                self.home.set_health(id, is_healthy, cause);
             }
             has_started
         });
@@ -223,7 +209,6 @@ impl StoredListing {
         {
             let cause = if is_healthy { Cause::ProbePassed } else { Cause::ProbeFailed };
             self.changes.push((listed.key.clone(), InstanceChange::Health(is_healthy, cause)));
-            self.home.set_health(&probe.id, is_healthy, cause);
         }
     }
 
@@ -286,15 +271,10 @@ impl StoredListing {
         };
         self.changes.push((key.clone(), InstanceChange::Registered(registered)));
         if let Some(listed) = self.instances.get_mut(id).filter(|it| it.key == key) {
-            let mut published_health = self.home.health(id);
             if listed.instance().healthy != instance.healthy {
                 listed.probes = listed.probes.and(Some(ProbeHealth::default()));
-                published_health = published_health.and(Some(instance.healthy));
             }
             (listed.record, listed.skipped) = (record, None);
-            if let Some(is_healthy) = published_health {
-                listed.publish(id, is_healthy, &self.guard, &mut self.home);
-            }
             return;
         }
         self.remove(id, Cause::Replaced);
@@ -302,7 +282,7 @@ impl StoredListing {
         self.instances.insert(id.clone(), Box::new(listed));
     }
 
-    /// Starts or ends this node's probes of an instance, and its work as the home.
+    /// Starts or ends this node's probes of an instance.
     fn review(&mut self, id: &DataInfoId, core: &impl ListingCore) {
         let Some(listed) = self.instances.get_mut(id) else {
             return;
@@ -311,13 +291,7 @@ impl StoredListing {
         listed.is_served = core.serves(&listed.key.service);
         self.served_count += usize::from(listed.is_served);
         let address = address_of(listed.instance());
-        let is_home = self.home.review(core.now(), id, listed.instance());
-        if is_home && self.home.health(id).is_none() {
-            let inherited = address.and_then(|_| core.listed_health(&listed.key));
-            let is_healthy = inherited.unwrap_or(listed.instance().healthy);
-            listed.publish(id, is_healthy, &self.guard, &mut self.home);
-        }
-        match (address.filter(|_| listed.is_served || is_home), listed.probes) {
+        match (address.filter(|_| listed.is_served), listed.probes) {
             (Some(address), None) => {
                 listed.probes = Some(ProbeHealth::default());
                 self.schedule.insert(id.clone(), address.ip().to_canonical(), core.now());
@@ -337,7 +311,6 @@ impl StoredListing {
         };
         self.served_count -= usize::from(listed.is_served);
         self.schedule.remove(id);
-        self.home.remove(id, cause);
         // A replaced state may have the same instance under another id, which was read first.
         let successor = (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX)
             .map(|number| listed.record.persistent.id(number))
@@ -365,13 +338,6 @@ impl ListedInstance {
         let others = AddressRecords::in_other_clusters(&self.record.persistent, meta);
         let key_name = self.record.key_name();
         others.iter().any(|(_, it)| it.key_name() == key_name)
-    }
-
-    fn publish(&self, id: &DataInfoId, healthy: bool, guard: &Guard, home: &mut HomePublisher) {
-        if let Some(grant) = Author::grant(self.record.author.as_ref(), guard, &self.key.service) {
-            let instance = Instance { healthy, ..self.instance().clone() };
-            home.publish(id, grant, instance);
-        }
     }
 
     /// Returns whether a probe starts.

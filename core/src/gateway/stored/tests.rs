@@ -50,10 +50,6 @@ impl ListingCore for Core {
     fn serves(&self, _: &DataInfoId) -> bool {
         true
     }
-
-    fn listed_health(&self, _: &InstanceKey) -> Option<bool> {
-        Some(false)
-    }
 }
 
 impl Node {
@@ -369,30 +365,6 @@ fn failed_probes_make_an_instance_unhealthy_until_they_are_turned_off() {
     assert_eq!(node.effects(), ["healthy false"]);
     node.store(&Author::default(), &check(InstanceCheck::None));
     assert_eq!(node.round(), ["healthy true"]);
-}
-
-#[test]
-fn a_home_publishes_the_listed_health_and_stops_some_time_after_the_last_older_node() {
-    let mut node = Node::with_keys(&[]);
-    node.store(&Author::default(), &register(AT));
-    assert!(node.listing.home.is_empty());
-    let me = StoredHomeCandidate { node: NodeId(1), is_peer: false, is_stopping: false };
-
-    for homes in [vec![me], Vec::new()] {
-        node.listing.set_homes(StoredHomes(homes));
-        node.listing.advance(&node.core);
-    }
-
-    for _ in 0..4 {
-        assert!(!node.listing.home.is_empty());
-        node.round();
-    }
-    let [HomeRequest::Publish(_, _, text, _), HomeRequest::Remove(_, _, Cause::Moved)] =
-        &node.listing.home.requests[..]
-    else {
-        panic!("{:?}", node.listing.home);
-    };
-    assert_eq!(text, "10.0.0.7:80?nacos.healthy=false");
 }
 
 #[test]

@@ -2,14 +2,11 @@
 
 use super::*;
 
-const PROTOCOLS: [u8; 2] = [8, 9];
-
 /// Two nodes with presence links, of which the first dials the second.
-async fn linked(protocol: u8, first_id: Option<u64>) -> (TestLinkNode, TestLinkNode) {
+async fn linked(first_id: Option<u64>) -> (TestLinkNode, TestLinkNode) {
     let start = |node, cluster_id| {
         TestLinkNode::custom(node, LinkPurpose::PRESENCE, |identity| {
             identity.cluster_id = cluster_id;
-            identity.protocols.highest = protocol;
         })
     };
     let (one, other) = (start(1, first_id), start(2, None));
@@ -22,58 +19,52 @@ async fn linked(protocol: u8, first_id: Option<u64>) -> (TestLinkNode, TestLinkN
 #[test]
 fn a_link_carries_nothing_once_its_nodes_are_in_different_clusters() {
     run(|| async {
-        for protocol in PROTOCOLS {
-            let (one, other) = linked(protocol, Some(7)).await;
+        let (one, other) = linked(Some(7)).await;
 
-            other.local.set_cluster(8, 0);
-            let there = one.links.request(NodeId(2), ECHO, b"there", SOON).await;
-            let back = other.links.request(NodeId(1), ECHO, b"back", SOON).await;
+        other.local.set_cluster(8, 0);
+        let there = one.links.request(NodeId(2), ECHO, b"there", SOON).await;
+        let back = other.links.request(NodeId(1), ECHO, b"back", SOON).await;
 
-            assert!(there.is_err() && back.is_err(), "{there:?} {back:?}");
-            let address = other.address.to_string();
-            until(|| one.links.foreign_cluster_at(&address) == Some(8)).await;
-            assert!(one.links.all().is_empty() && other.links.all().is_empty());
+        assert!(there.is_err() && back.is_err(), "{there:?} {back:?}");
+        let address = other.address.to_string();
+        until(|| one.links.foreign_cluster_at(&address) == Some(8)).await;
+        assert!(one.links.all().is_empty() && other.links.all().is_empty());
 
-            other.local.set_cluster(7, 0);
-            one.reaches(2).await;
-            assert_eq!(one.links.foreign_cluster_at(&address), None);
-        }
+        other.local.set_cluster(7, 0);
+        one.reaches(2).await;
+        assert_eq!(one.links.foreign_cluster_at(&address), None);
     });
 }
 
 #[test]
 fn an_idle_link_closes_when_its_nodes_found_two_clusters() {
     run(|| async {
-        for protocol in PROTOCOLS {
-            let (one, other) = linked(protocol, None).await;
+        let (one, other) = linked(None).await;
 
-            one.local.set_cluster(7, 0);
-            other.local.set_cluster(8, 0);
-            let notice = one.links.notify(NodeId(2), ECHO, b"unverified");
+        one.local.set_cluster(7, 0);
+        other.local.set_cluster(8, 0);
+        let notice = one.links.notify(NodeId(2), ECHO, b"unverified");
 
-            assert_eq!(notice, Err(SendError::NotConnected));
-            until(|| one.links.all().is_empty() && other.links.all().is_empty()).await;
-        }
+        assert_eq!(notice, Err(SendError::NotConnected));
+        until(|| one.links.all().is_empty() && other.links.all().is_empty()).await;
     });
 }
 
 #[test]
 fn a_member_answers_a_joining_node_and_asks_it_only_once_it_has_joined() {
     run(|| async {
-        for protocol in PROTOCOLS {
-            let (member, joining) = linked(protocol, Some(7)).await;
+        let (member, joining) = linked(Some(7)).await;
 
-            let answered = joining.links.request(NodeId(1), ECHO, b"in", SOON).await;
-            let early = member.links.request(NodeId(2), ECHO, b"out", SOON).await;
-            joining.local.set_cluster(7, 0);
-            member.reaches(2).await;
+        let answered = joining.links.request(NodeId(1), ECHO, b"in", SOON).await;
+        let early = member.links.request(NodeId(2), ECHO, b"out", SOON).await;
+        joining.local.set_cluster(7, 0);
+        member.reaches(2).await;
 
-            assert_eq!(answered.as_deref(), Ok(&b"in"[..]));
-            assert_eq!(early, Err(SendError::NotConnected.into()));
-            assert_eq!(member.links.protocol(NodeId(2)), Some(protocol));
-            assert_eq!(member.local.link_table().counts().reconnects, 0);
-            assert_eq!(member.service.0.get(), 0, "a service saw a link notice");
-        }
+        assert_eq!(answered.as_deref(), Ok(&b"in"[..]));
+        assert_eq!(early, Err(SendError::NotConnected.into()));
+        assert_eq!(member.links.protocol(NodeId(2)), Some(ProtocolRange::SUPPORTED.highest));
+        assert_eq!(member.local.link_table().counts().reconnects, 0);
+        assert_eq!(member.service.0.get(), 0, "a service saw a link notice");
     });
 }
 
@@ -116,9 +107,11 @@ fn another_name_or_generation_is_not_a_foreign_cluster_id() {
 fn a_link_below_the_required_protocol_closes_and_its_peer_is_remembered() {
     run(|| async {
         let old = TestLinkNode::custom(1, LinkPurpose::PRESENCE, |identity| {
-            identity.protocols.highest = 8;
+            identity.protocols = ProtocolRange { lowest: 8, highest: 8 };
         });
-        let new = TestLinkNode::custom(2, LinkPurpose::PRESENCE, |_| {});
+        let new = TestLinkNode::custom(2, LinkPurpose::PRESENCE, |identity| {
+            identity.protocols.lowest = 8;
+        });
         old.connect_to(&new);
         new.reaches(1).await;
 

@@ -42,11 +42,7 @@ pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Ve
         AdminPeerQuery::Balance(query) => return nacos::moves::answer(&*node, query).await,
         AdminPeerQuery::Catalog(query) => return catalog::answer_peer(&*node, query).await,
         AdminPeerQuery::History(query) => return history::answer(&*node, query).await,
-        AdminPeerQuery::Services(of) => {
-            let names = dns_names::local_names(&*node, &of).await.ok()?;
-            let json = to_vec(&names).ok()?;
-            return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);
-        }
+        AdminPeerQuery::Services(_) => return None,
         AdminPeerQuery::Named(sought) => {
             let found = dns_names::resolve_local(&*node, &sought).await.ok()?;
             return to_vec(&found).ok();

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_the_binary_layout_of_link_protocol_8() {
+    fn the_binary_layout_of_a_page_never_changes() {
         let next = Some(ScanPosition { core: 3, after: PageCursor::at(9) });
         let page = Page { rows: vec!["row"], next, lost: BTreeSet::new() };
 

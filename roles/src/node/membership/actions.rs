@@ -17,7 +17,8 @@ use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW};
 use super::notices;
 
-/// A `HealthSummary` from the leader, without a response.
+/// A `HealthSummary` from the leader, without a response. Only release 0.6.0 chooses this topic and the
+/// next, for a peer whose protocol it does not know.
 pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(6);
 /// A `HealthReport` and then its `condition` field, to the leader, without a response.
 pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
@@ -25,8 +26,6 @@ pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
 pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
 /// A `HealthSummary` and then its `loads` field. It replaces [`HEALTH_SUMMARY`].
 pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
-/// The link protocol that has the two topics with loads.
-const LOAD_PROTOCOL: u8 = 9;
 
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
@@ -68,7 +67,7 @@ impl ClusterMember {
             }
             Action::RenewLease(leader) => self.renew_lease(leader),
             Action::SendReport(leader, report) => self.send_report(leader, &report),
-            Action::SendSummary(nodes, summary) => self.send_summary(nodes, &summary),
+            Action::SendSummary(nodes, summary) => self.send_summary(&nodes, &summary),
             Action::ProbeCore(core) => self.node.send(core, ToCore::Probe),
             Action::ProbePorts(node) => rt::spawn(Rc::clone(self).probe_ports(node)),
             Action::SetUnreachable(nodes) => {
@@ -144,21 +143,13 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        if self.links.protocol(leader) >= Some(LOAD_PROTOCOL) {
-            let body = encode(&(report, report.condition, report.load));
-            self.send_health(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
-        } else {
-            let body = encode(&(report, report.condition));
-            self.send_health(&[leader], HEALTH_REPORT_WITH_CONDITION, &body);
-        }
+        let body = encode(&(report, report.condition, report.load));
+        self.send_health(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
     }
 
-    fn send_summary(&self, nodes: Vec<NodeId>, summary: &HealthSummary) {
-        let is_current = |node: &NodeId| self.links.protocol(*node) >= Some(LOAD_PROTOCOL);
-        let (current, older): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_current);
+    fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
         let with_loads = encode(&(summary, &summary.loads));
-        self.send_health(&current, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
-        self.send_health(&older, HEALTH_SUMMARY, &encode(summary));
+        self.send_health(nodes, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
     }
 
     fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {

@@ -9,8 +9,7 @@ use rollcall_core::meta::config_store::{ConfigRefusal, NodeSupport};
 use super::member::ClusterMember;
 
 impl ClusterMember {
-    /// Checks the linked nodes before a command is proposed. The leader checks all nodes, but a leader
-    /// of an earlier release could not even decode the command.
+    /// Holds back a gray command until `UseRecords` is applied. For that one, the leader checks all nodes.
     pub(super) fn check_config_support(
         &self,
         command: &ClusterCommand,
@@ -19,10 +18,7 @@ impl ClusterMember {
             ClusterCommand::Admin(it) if !self.state().settings().excludes_releases_with(it) => {
                 Ok(())
             }
-            ClusterCommand::Admin(MetaCommand::UseRecords(_)) => {
-                let links = self.local.link_table().links();
-                NodeSupport::check_gray(links.iter().map(|it| NodeSupport::of(&it.hello.identity)))
-            }
+            ClusterCommand::Admin(MetaCommand::UseRecords(_)) => Ok(()),
             // The leader could not check a command that it gets in pieces.
             ClusterCommand::Admin(_) => Err(NodeSupport::unconfirmed()),
             _ => Ok(()),

@@ -43,7 +43,7 @@ pub(super) struct FollowRequest {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FollowResponse {
     pub(super) leader: Option<NodeId>,
-    /// Always empty, but release 0.5.0 cannot decode a response without it.
+    /// Always empty, but release 0.6.0 cannot decode a response without it.
     pub(super) changes: ClusterChanges,
 }
 

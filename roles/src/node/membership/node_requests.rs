@@ -11,9 +11,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::api::peer_queries;
 use rollcall_admin::{AdminPeerQuery, LatePeers, PeerError, Pending};
-use rollcall_core::cluster::link::ProtocolRange;
 use rollcall_core::gateway::probes::NodePorts;
-use rollcall_core::gateway::stored::OWNER_LISTING_PROTOCOL;
 use rollcall_core::limits;
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::{DataInfoId, NodeId};
@@ -73,15 +71,6 @@ enum NodeRequestKind {
 }
 
 impl NodeRequestKind {
-    /// The lowest supported link protocol that has this request.
-    fn protocol(&self) -> u8 {
-        match self {
-            Self::AdminQuery(query) => query.protocol(),
-            Self::Applied(_) => OWNER_LISTING_PROTOCOL,
-            _ => ProtocolRange::SUPPORTED.lowest,
-        }
-    }
-
     /// Whether the request changes nothing, and a client may be waiting for it.
     fn is_client_read(&self) -> bool {
         matches!(
@@ -279,10 +268,6 @@ impl ClusterMember {
         node: NodeId,
         request: &NodeRequest,
     ) -> Result<Vec<u8>, PeerError> {
-        let protocol = self.links.protocol(node);
-        if protocol.is_some_and(|it| it < request.kind.protocol()) {
-            return Err(PeerError::OlderNode);
-        }
         let (body, timeout) = (encode(request), request.kind.timeout());
         let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
         Ok(answer?)

@@ -63,9 +63,7 @@ impl SimWorld {
             return false;
         };
         let row = table.row(table.slot_of(&self.fleet.services[list.service]));
-        // The oldest link protocol has no request for a copy.
-        let can_ask = |&other: &usize| !self.scenario.has_older_node || (node == 0) == (other == 0);
-        let mut holders = row.holders().skip(1).map(node_index).filter(can_ask);
+        let mut holders = row.holders().skip(1).map(node_index);
         self.outage.active_kind().is_some_and(OutageKind::hits_group)
             && !self.outage.second.has_struck
             && holders.any(|it| self.is_running(it) && self.network.is_connected(node, it))

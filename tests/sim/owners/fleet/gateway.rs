@@ -370,7 +370,7 @@ impl SimWorld {
                     listeners.close(ListenerId::Stream(id));
                     apps.remove(&id).map(|app| Delivery::Closed(app, target, id))
                 }
-                GatewayEffect::Probe(_) | GatewayEffect::StoredRefused(..) => None,
+                GatewayEffect::Probe(_) => None,
             };
             self.fleet.inbox.extend(delivery);
         }

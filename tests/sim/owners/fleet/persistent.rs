@@ -147,10 +147,6 @@ impl SimWorld {
         probed.are_listed |= is_detected(probed.stored_at);
         for unknown_at in &mut probed.health_unknown_at {
             unknown_at.take_if(|at| is_detected(*at));
-            // Beside an older node, a new home without a copy starts from the registered health.
-            if self.scenario.has_older_node && quiet_for.is_zero() {
-                *unknown_at = Some(now);
-            }
         }
         if !probed.are_listed {
             return Ok(());

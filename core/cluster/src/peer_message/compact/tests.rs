@@ -215,18 +215,15 @@ fn put(number: u64, bytes: usize) -> PeerMessage {
 }
 
 #[test]
-fn every_protocol_delivers_exactly_the_messages_that_it_has() {
-    for protocol in [8, 9] {
-        let (mut encoder, mut decoder) = (PeerEncoder::new(protocol), PeerDecoder::default());
-        let mut generator = Generator(0);
-        for _ in 0..2_000 {
-            let mut messages = generator.list(Generator::message);
+fn every_message_is_decoded_as_it_was_encoded() {
+    let (mut encoder, mut decoder) = (PeerEncoder::default(), PeerDecoder::default());
+    let mut generator = Generator(0);
+    for _ in 0..2_000 {
+        let messages = generator.list(Generator::message);
 
-            let frame = encode_frame(&mut encoder, &messages);
+        let frame = encode_frame(&mut encoder, &messages);
 
-            messages.retain(|it| it.content.protocol() <= protocol);
-            assert_eq!(decode_frame(&mut decoder, &frame), Ok(messages));
-        }
+        assert_eq!(decode_frame(&mut decoder, &frame), Ok(messages));
     }
 }
 
@@ -235,7 +232,7 @@ fn the_layout_never_changes() {
     let mut generator = Generator(0);
     let messages: Vec<_> = (0..500).map(|_| generator.message()).collect();
 
-    let frame = encode_frame(&mut PeerEncoder::new(8), &messages);
+    let frame = encode_frame(&mut PeerEncoder::default(), &messages);
 
     assert_eq!((frame.len(), crc32fast::hash(&frame)), (319_660, 1_565_193_966));
 }
@@ -243,7 +240,7 @@ fn the_layout_never_changes() {
 #[test]
 fn a_long_message_may_be_discarded() {
     for is_discarded in [false, true] {
-        let (mut encoder, mut decoder) = (PeerEncoder::new(8), PeerDecoder::default());
+        let (mut encoder, mut decoder) = (PeerEncoder::default(), PeerDecoder::default());
         let long = |number| put(number, limits::POOLED_BUFFER_BYTES_MAX);
         for (is_long, message) in [
             (false, put(1, 20)),
@@ -270,14 +267,14 @@ fn a_list_costs_little_more_than_its_ids_and_strings() {
     };
     let list = [message(7, PeerPayload::ToSession(snapshot))];
 
-    let bytes = encode_frame(&mut PeerEncoder::new(8), &list).len();
+    let bytes = encode_frame(&mut PeerEncoder::default(), &list).len();
 
     assert!((100 * 216..100 * 240).contains(&bytes), "{bytes}");
 }
 
 #[test]
 fn a_control_message_takes_a_few_bytes() {
-    let (mut encoder, position) = (PeerEncoder::new(8), Position(9));
+    let (mut encoder, position) = (PeerEncoder::default(), Position(9));
     encode_frame(&mut encoder, &[put(1, 20)]);
     let empty_snapshot = ToReplica::SnapshotPart {
         attempt: 1,
@@ -300,7 +297,7 @@ fn a_control_message_takes_a_few_bytes() {
 fn a_truncated_message_is_an_error_and_a_damaged_one_never_panics() {
     let mut generator = Generator(0);
     for _ in 0..300 {
-        let mut frame = encode_frame(&mut PeerEncoder::new(8), &[generator.message()]);
+        let mut frame = encode_frame(&mut PeerEncoder::default(), &[generator.message()]);
         for _ in 0..20 {
             let len = 1 + generator.below(frame.len() as u64 - 1) as usize;
             let decoded = decode_frame(&mut PeerDecoder::default(), &frame[..len]);
