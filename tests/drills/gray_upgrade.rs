@@ -1,18 +1,17 @@
-//! Gray releases and release 0.5.0 exclude each other: its nodes block the first gray version, and
-//! nothing but that version prevents a rollback.
+//! A full restart from release 0.5.0 keeps all config entries, and nothing but the first gray version
+//! prevents a return to that release.
 
 use std::io;
 use std::path::Path;
 
-use rollcall_tests::cluster::leader;
+use rollcall_tests::cluster::concurrently;
 use rollcall_tests::config_store::{self, GROUP, V1};
-use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::{
     Cli, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http, previous_release, program, wait_for,
 };
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 const SHOP: &str = "shop.yml";
 const BETA_IP: &str = "10.0.0.1";
@@ -84,46 +83,10 @@ fn write_entries(node: &Rollcall, stage: &str) {
     assert_eq!([&read["tags"], &read["encryptedDataKey"]], ["a,b", &format!("key-{stage}")]);
 }
 
-fn replace(nodes: &mut [Rollcall], index: usize, binary: &Path) {
-    assert!(nodes[index].stop().success());
-    nodes[index].restart_with_binary(binary);
-    wait_until_healthy(nodes);
-}
-
 fn replace_all(nodes: &mut [Rollcall], binary: &Path) {
-    (0..nodes.len()).for_each(|index| replace(nodes, index, binary));
-}
-
-/// Restarts the leader until the node `index` leads, or until it follows.
-fn arrange(nodes: &mut [Rollcall], index: usize, must_lead: bool) {
-    loop {
-        let current = leader(nodes);
-        if (current == index) == must_lead {
-            return;
-        }
-        assert!(nodes[current].stop().success());
-        eventually("another node leads", || {
-            let mut others = nodes.iter().enumerate().filter(|(it, _)| *it != current);
-            others.any(|(_, node)| node.metric("rollcall_raft_leads") == 1)
-        });
-        nodes[current].restart();
-        wait_until_healthy(nodes);
-    }
-}
-
-/// Asserts that each way to start a gray release is refused with this text.
-fn assert_gray_writes_are_refused(node: &Rollcall, why: &str) {
-    let form = format!("dataId={SHOP}&group={GROUP}&content=gray");
-    let over_http = http::send(node.nacos(), "POST", V1, &format!("betaIps: {BETA_IP}\r\n"), &form);
-    assert!(over_http.status == 503 && over_http.body.contains(why), "{over_http:?}");
-
-    let request = json!({"dataId": SHOP, "group": GROUP, "content": "gray", "additionMap": {"tag": "canary"}});
-    let response =
-        NacosGrpcClient::connect(node.nacos_grpc()).call("ConfigPublishRequest", &request);
-    assert!(response["resultCode"] == 500 && response.to_string().contains(why), "{response}");
-
-    let result = config(node, &format!("gray start {SHOP} gray --ips {BETA_IP}")).result();
-    assert!(result.as_ref().is_err_and(|it| it.contains(why)), "{result:?}");
+    concurrently(nodes.iter_mut(), |node| assert!(node.stop().success()));
+    concurrently(nodes.iter_mut(), |node| node.restart_with_binary(binary));
+    wait_until_healthy(nodes);
 }
 
 fn stop_absent_beta(node: &Rollcall) {
@@ -132,31 +95,9 @@ fn stop_absent_beta(node: &Rollcall) {
     assert!(reply.status == 200 && reply.json()["data"] == true, "{reply:?}");
 }
 
-/// Upgrades all nodes but one, and tries gray writes while that one leads and while it follows.
-/// Returns its index.
-fn run_mixed_cluster(cluster: &Cluster, nodes: &mut [Rollcall]) -> usize {
-    let old = leader(nodes);
-    let upgraded = [1, 2].map(|it| (old + it) % nodes.len());
-    upgraded.into_iter().for_each(|index| replace(nodes, index, program::binary()));
-    let why = format!(
-        "gray releases need Rollcall 0.6 or later on every node of the cluster: n{old} ({}) runs an older release",
-        cluster.peer_addresses[old]
-    );
-    for (must_lead, stage) in [(true, "leader"), (false, "follower")] {
-        arrange(nodes, old, must_lead);
-        for index in upgraded {
-            assert_gray_writes_are_refused(&nodes[index], &why);
-            stop_absent_beta(&nodes[index]);
-        }
-        write_entries(&nodes[upgraded[0]], stage);
-        assert_eq!(leader(nodes) == old, must_lead, "the leader has changed");
-    }
-    old
-}
-
 /// Asserts that release 0.5.0 runs neither as a further node nor in place of a member.
-fn assert_previous_release_is_excluded(cluster: &Cluster, nodes: &mut [Rollcall]) {
-    let previous = previous_release::binary();
+fn assert_0_5_0_is_excluded(cluster: &Cluster, nodes: &mut [Rollcall]) {
+    let previous = previous_release::binary_0_5();
     let guest = Rollcall::launch(cluster.non_meta_options("old-guest").with_binary(previous));
     eventually("the guest logs why it cannot join", || {
         guest.log().iter().any(|line| line.contains("upgrade the older node"))
@@ -178,33 +119,32 @@ fn assert_previous_release_is_excluded(cluster: &Cluster, nodes: &mut [Rollcall]
 }
 
 #[test]
-fn the_previous_release_blocks_gray_versions_and_only_the_first_of_them_prevents_a_rollback() {
-    let (previous, current) = (previous_release::binary(), program::binary());
+fn a_full_restart_from_0_5_0_keeps_all_entries_and_only_a_gray_version_prevents_a_rollback() {
+    let (previous, current) = (previous_release::binary_0_5(), program::binary());
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with(|_, options| options.with_nacos().with_binary(previous));
     write_entries(&nodes[0], "old");
     let first = Contents::of(&nodes[0], VERSIONS_EACH);
 
-    let old = run_mixed_cluster(&cluster, &mut nodes);
-    replace(&mut nodes, old, current);
-    // Gray writes that change nothing must not end the support of 0.5.0 either.
+    replace_all(&mut nodes, current);
+    // Gray writes that change nothing must not raise the stored format.
     nodes.iter().for_each(stop_absent_beta);
     let line = format!("gray start {SHOP} gray --ips {BETA_IP} --if-md5 {:032}", 0);
     let conflict = config(&nodes[0], &line).result();
     assert!(conflict.as_ref().is_err_and(|it| it.contains("expected MD5")), "{conflict:?}");
     write_entries(&nodes[0], "new");
-    let upgraded = Contents::of(&nodes[0], 4 * VERSIONS_EACH);
+    let upgraded = Contents::of(&nodes[0], 2 * VERSIONS_EACH);
     assert!(upgraded.versions.ends_with(&first.versions), "{upgraded:#?}");
 
     replace_all(&mut nodes, previous);
     upgraded.assert_on(&nodes);
     write_entries(&nodes[0], "back");
-    let rolled_back = Contents::of(&nodes[0], 5 * VERSIONS_EACH);
+    let rolled_back = Contents::of(&nodes[0], 3 * VERSIONS_EACH);
 
     replace_all(&mut nodes, current);
     config(&nodes[0], &format!("gray start {SHOP} gray --ips {BETA_IP}")).ok();
     rolled_back.assert_on(&nodes);
-    assert_previous_release_is_excluded(&cluster, &mut nodes);
+    assert_0_5_0_is_excluded(&cluster, &mut nodes);
     rolled_back.assert_on(&nodes);
     for node in &nodes {
         assert_eq!(config(node, &format!("gray get {SHOP}")).ok(), "gray");

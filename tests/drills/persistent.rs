@@ -19,7 +19,7 @@ use rollcall_tests::{
 const SERVICES_WITH_DEAD: usize = 24;
 const WRITERS: usize = 48;
 const READ_INTERVAL: Duration = Duration::from_millis(5);
-/// After this time, no handover or grace period keeps an instance listed.
+/// After this time, no grace period keeps an instance listed.
 const RETENTION: Duration = limits::RESTART_GRACE.saturating_add(Duration::from_secs(10));
 
 /// The health of each instance of a service.
@@ -30,8 +30,6 @@ struct Population {
     services: usize,
     living: Vec<SocketAddr>,
     dead: SocketAddr,
-    /// A node of the previous release starts from the registered health when it becomes a home.
-    checks_health: bool,
 }
 
 impl Population {
@@ -40,7 +38,6 @@ impl Population {
             services,
             living: (0..instances_each).map(start_provider).collect(),
             dead: free_port(own_ip(99)),
-            checks_health: true,
         };
         // Among all instances, the probes would take minutes to reach the dead ones.
         population.store(nodes, 0..SERVICES_WITH_DEAD);
@@ -83,9 +80,7 @@ impl Population {
     fn check(&self, server: SocketAddr, service: usize) {
         let listed = wait_for("the list is served", || list(server, service));
         let mut wrong = self.expected(service);
-        wrong.retain(|address, health| {
-            listed.get(address).is_none_or(|it| self.checks_health && it != health)
-        });
+        wrong.retain(|address, health| listed.get(address).is_none_or(|it| it != health));
         assert!(wrong.is_empty(), "service {service} at {server} lacks {wrong:?}");
         assert_eq!(listed.len(), self.living.len());
     }
@@ -179,11 +174,10 @@ fn kill_and_start(node: &mut Rollcall) {
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_keep_every_instance_listed() {
-    let (previous, cluster) = (previous_release::binary(), Cluster::new().full_size());
+    let (previous, cluster) = (previous_release::binary_0_6(), Cluster::new().full_size());
     let mut nodes = cluster.start_all_with(|_, it| it.with_nacos().with_binary(previous));
-    let mut population = Population::register(&nodes, SERVICES_WITH_DEAD, 10);
+    let population = Population::register(&nodes, SERVICES_WITH_DEAD, 10);
     let added = start_provider(10);
-    population.checks_health = false;
 
     for binary in [program::binary(), previous] {
         for index in 0..nodes.len() {

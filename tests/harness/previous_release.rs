@@ -7,13 +7,13 @@ use std::sync::OnceLock;
 
 use crate::drivers::run;
 
-/// The binary of 0.5.0: `ROLLCALL_PREVIOUS_BINARY`, or a release build that is kept in `target/releases`.
+/// The binary of 0.5.0: `ROLLCALL_0_5_BINARY`, or a release build that is kept in `target/releases`.
 ///
 /// The build may download crates, so call this before entering a virtual network.
-pub fn binary() -> &'static Path {
+pub fn binary_0_5() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
-        find_or_build("ROLLCALL_PREVIOUS_BINARY", "6038967edbfc6149d7673762a21d513babccbbf2")
+        find_or_build("ROLLCALL_0_5_BINARY", "6038967edbfc6149d7673762a21d513babccbbf2")
     })
 }
 
