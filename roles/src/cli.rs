@@ -19,12 +19,12 @@ pub mod inspect;
 mod instance;
 pub mod journal;
 mod no_match;
-pub mod output;
 mod output_file;
-mod password_text;
 mod service_unit;
 pub mod shell;
 pub mod sofaregistry;
 pub mod status;
 pub(crate) mod table;
 pub mod top;
+
+pub use rollcall_base::output;

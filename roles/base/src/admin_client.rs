@@ -1,7 +1,9 @@
 //! The HTTP client that all commands share: one blocking request per connection, without a runtime.
 
 mod error;
+mod failover;
 pub mod port_hint;
+mod query;
 mod response;
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -15,6 +17,8 @@ use serde::de::DeserializeOwned;
 use crate::config::{Config, MaskedString};
 
 pub use error::Error;
+pub use failover::FailoverNodes;
+pub use query::escaped;
 pub use response::AdminResponse;
 
 /// The timeout for connecting, sending and queries. The node may query its peers, which have three

@@ -4,4 +4,5 @@
 
 pub mod archive;
 pub mod feed;
+pub mod import_report;
 pub mod kind;

@@ -13,6 +13,7 @@ pub mod host;
 pub mod http;
 pub mod log;
 pub mod messages;
+pub mod output;
 pub mod process;
 pub mod text;
 pub mod tls;

@@ -1,4 +1,5 @@
 //! Prepares the text that commands, the console and the log show to people.
 
 pub mod near_matches;
+pub mod password_text;
 pub mod printable;

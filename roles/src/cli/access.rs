@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::Path;
 
 use rollcall_base::http::time::utc;
+use rollcall_base::text::password_text::likely_mistakes;
 use rollcall_core::encoding::saved_text;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,7 +16,6 @@ use crate::cli::args::{KeyPermissions, PeriodEnd};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
-use crate::cli::password_text::likely_mistakes;
 
 /// More than any password or signing key, so the node refuses what is cut off here.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;

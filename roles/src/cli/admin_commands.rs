@@ -14,6 +14,8 @@ use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::{self, ClusterStatus, StatusError};
 
+pub(crate) use rollcall_base::admin_client::escaped;
+
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const READINESS_PATH: &str = "/readyz";
@@ -332,17 +334,6 @@ pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
     let secret =
         secret.map_or_else(|| "password    set".to_owned(), |it| format!("secret key  {it}"));
     [format!("access key  {name}"), secret]
-}
-
-/// Percent-encodes a value for a URL's query string.
-pub(crate) fn escaped(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The client through which commands reach a node. The commands add their requests as methods.
 
+use std::borrow::{Borrow, BorrowMut};
 use std::ops::{Deref, DerefMut};
 
 use rollcall_base::admin_client::{AdminClient, AdminResponse};
@@ -48,6 +49,18 @@ impl Deref for CommandClient {
 
 impl DerefMut for CommandClient {
     fn deref_mut(&mut self) -> &mut AdminClient {
+        &mut self.0
+    }
+}
+
+impl Borrow<AdminClient> for CommandClient {
+    fn borrow(&self) -> &AdminClient {
+        &self.0
+    }
+}
+
+impl BorrowMut<AdminClient> for CommandClient {
+    fn borrow_mut(&mut self) -> &mut AdminClient {
         &mut self.0
     }
 }

@@ -1,11 +1,11 @@
 //! A registry client for the shell, over the `/v1` HTTP API.
 
-mod nodes;
 mod publish;
 mod subscribe;
 
 use std::time::Duration;
 
+use rollcall_base::admin_client::FailoverNodes;
 use rollcall_core::model::names::DataInfoId;
 
 use crate::cli::admin_commands::escaped;
@@ -13,9 +13,11 @@ use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
 use crate::cli::status::StatusError;
 
-pub use nodes::Nodes;
 pub use publish::publish;
 pub use subscribe::subscribe;
+
+/// The nodes of a long-running command.
+pub type Nodes = FailoverNodes<CommandClient>;
 
 /// The delay before a request is retried that no node could serve.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

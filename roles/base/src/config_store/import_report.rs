@@ -1,0 +1,58 @@
+//! What a batch of config entries does to the store. The admin API reports it, and commands read it.
+
+use serde::{Deserialize, Serialize};
+
+/// What an import does with one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ImportAction {
+    /// The entry does not exist, and is created.
+    Create,
+    /// The entry exists with the same content and attributes, which is no conflict.
+    Unchanged,
+    /// The entry exists, differs and is replaced.
+    Overwrite,
+    /// The entry exists, differs and is kept.
+    Skip,
+    /// The entry exists and differs, so nothing is stored.
+    Abort,
+}
+
+/// What a batch does to the store as this node has it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportReport {
+    /// One action for each entry, in order.
+    pub actions: Vec<ImportAction>,
+    /// How much the contents grow.
+    pub added_bytes: i64,
+    /// The room in the store before the batch.
+    pub free_entries: usize,
+    /// The free bytes in the store before the batch.
+    pub free_bytes: usize,
+    /// How much the memory of the entries grows. An earlier release does not report memory.
+    #[serde(default)]
+    pub added_memory_bytes: i64,
+    /// The memory that is free for the batch.
+    #[serde(default)]
+    pub free_memory_bytes: usize,
+}
+
+impl ImportReport {
+    /// Why the store cannot take all of the entries.
+    pub fn lack_of_room(&self) -> Option<String> {
+        let entries = self.actions.iter().filter(|it| **it == ImportAction::Create).count();
+        let [bytes, memory] = [self.added_bytes, self.added_memory_bytes]
+            .map(|it| usize::try_from(it).unwrap_or_default());
+        if entries > self.free_entries || bytes > self.free_bytes {
+            return Some(format!(
+                "the import adds {entries} entries and {bytes} bytes, but the store has room for {} entries and {} bytes",
+                self.free_entries, self.free_bytes
+            ));
+        }
+        (memory > self.free_memory_bytes).then(|| format!(
+            "the import takes {memory} bytes of memory, but the memory budget of the smallest node has room for {}; delete entries or add memory",
+            self.free_memory_bytes
+        ))
+    }
+}

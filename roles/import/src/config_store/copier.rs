@@ -1,0 +1,237 @@
+//! Copies one version of a config entry, unless it was changed in Rollcall. Every write is conditional.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
+use rollcall_core::migration::mapping;
+use serde_json::{Value, json};
+
+use super::entry::EntryName;
+use crate::fields::text;
+use crate::job::ImportJob;
+use crate::lock::locked;
+use crate::tally::{CopyOutcome, ItemKind};
+use crate::target::query;
+use crate::{Fallible, StatusError};
+
+/// The fields of an entry in the admin API that are copied and compared.
+const FIELDS: &[&str] = &["content", "type", "app", "description", "tags", "encryptedDataKey"];
+/// Those of a gray version.
+const GRAY_FIELDS: &[&str] = &["content", "encryptedDataKey", "betaIps", "grayTag"];
+
+/// An entry's ordinary version, or one of its gray versions.
+#[derive(Clone, Copy)]
+pub(super) struct VersionName<'a> {
+    pub(super) entry: &'a EntryName,
+    /// `beta` or `tag_T`, or empty for the ordinary version.
+    pub(super) gray: &'a str,
+}
+
+/// What would make a version in Rollcall equal to that in Nacos.
+#[derive(Clone, Copy)]
+pub(super) enum VersionChange<'a> {
+    /// Nacos has this record.
+    Write(&'a Value),
+    /// Nacos has confirmed that it has no such version.
+    Remove {
+        /// Why the copy has to stay for now.
+        obstacle: Option<&'a str>,
+    },
+}
+
+impl VersionName<'_> {
+    /// Its name in reports. The ledger uses it too, so it must never change.
+    pub(super) fn label(self) -> String {
+        match self.gray {
+            "" => self.entry.to_string(),
+            gray => format!("{gray} of {}", self.entry),
+        }
+    }
+
+    /// Whether a row of Rollcall is a copy that nobody has changed there.
+    pub(super) fn is_unchanged_copy(self, job: &ImportJob<'_>, row: &Value) -> bool {
+        self.mark(job).is_some_and(|it| it.rollcall == rollcall_version(job, row))
+    }
+
+    fn is_gray(self) -> bool {
+        !self.gray.is_empty()
+    }
+
+    fn kind(self) -> ItemKind {
+        if self.is_gray() { ItemKind::Gray } else { ItemKind::Config }
+    }
+
+    fn mark(self, job: &ImportJob<'_>) -> Option<CopyMark> {
+        job.mark(self.kind(), &self.label())
+    }
+
+    fn set_mark(self, job: &ImportJob<'_>, nacos: Option<u64>, rollcall: Option<u64>) {
+        let mark = nacos.zip(rollcall).map(|(nacos, rollcall)| CopyMark { nacos, rollcall });
+        job.set_mark(self.kind(), &self.label(), mark);
+    }
+
+    fn fields(self) -> &'static [&'static str] {
+        if self.is_gray() { GRAY_FIELDS } else { FIELDS }
+    }
+
+    fn digest(self, record: &Value) -> u64 {
+        fingerprint(&Vec::from_iter(self.fields().iter().map(|it| text(&record[it]))))
+    }
+
+    /// The version of a record of Nacos.
+    ///
+    /// Not every Nacos returns the time of a gray version, so a digest stands in for it. The role `read` can see the ledger, so that
+    /// has only 8 bits. After a collision, a conflict is reported as a change in Rollcall; neither is overwritten.
+    fn nacos_version(self, record: &Value) -> u64 {
+        match self.is_gray() {
+            true => 1 + self.digest(record) % 256,
+            false => record["modifiedMs"].as_u64().unwrap_or_default(),
+        }
+    }
+
+    fn entry_query(self) -> String {
+        let EntryName { namespace, group, data_id } = self.entry;
+        query(&[("namespace", namespace), ("group", group), ("dataId", data_id)])
+    }
+
+    fn query(self) -> String {
+        match self.gray {
+            "" => self.entry_query(),
+            gray => format!("{}&{}", self.entry_query(), query(&[("gray", gray)])),
+        }
+    }
+
+    fn find(self, job: &ImportJob<'_>) -> Fallible<Option<Value>> {
+        job.target.find(&format!("/api/config?{}", self.query()))
+    }
+
+    /// Replaces the `current` version. The rule in the body selects a gray version.
+    fn replace(self, job: &ImportJob<'_>, mut body: Value, current: &Value) -> Fallible {
+        body["ifMd5"] = current["md5"].clone();
+        job.change(&format!("/api/config/set?{}&via=import-nacos", self.entry_query()), &body)
+    }
+
+    fn remove(self, job: &ImportJob<'_>, current: &Value) -> Fallible {
+        let action = if self.is_gray() { "gray/stop" } else { "delete" };
+        let (names, md5) = (self.query(), text(&current["md5"]));
+        let path = format!("/api/config/{action}?{names}&via=import-nacos&ifMd5={md5}");
+        job.change(&path, &Value::Null)
+    }
+}
+
+/// The version of a row of Rollcall. It does not depend on the content, because the role `read` can see the ledger.
+fn rollcall_version(job: &ImportJob<'_>, row: &Value) -> u64 {
+    // Widening a beta keeps its time.
+    job.version(&format!("{}{}", row["modifiedMs"], text(&row["betaIps"])))
+}
+
+#[derive(Default)]
+pub(super) struct VersionCopier {
+    /// The digests of writes whose response was lost, by label. Such a write is not a change made in Rollcall.
+    unconfirmed: Mutex<BTreeMap<String, u64>>,
+}
+
+impl VersionCopier {
+    /// Whether an import has written this version, or may have.
+    pub(super) fn has_copied(&self, job: &ImportJob<'_>, name: VersionName<'_>) -> bool {
+        name.mark(job).is_some() || locked(&self.unconfirmed).contains_key(&name.label())
+    }
+
+    pub(super) fn copy(
+        &self,
+        job: &ImportJob<'_>,
+        name: VersionName<'_>,
+        change: VersionChange<'_>,
+    ) -> Fallible<CopyOutcome> {
+        let (record, obstacle) = match change {
+            VersionChange::Write(record) => (Some(record), None),
+            VersionChange::Remove { obstacle } => (None, obstacle),
+        };
+        let current = name.find(job)?;
+        let nacos = record.map(|it| name.nacos_version(it));
+        let rollcall = current.as_ref().map(|it| rollcall_version(job, it));
+        let stored = current.as_ref().map(|it| name.digest(it));
+        let attempted = locked(&self.unconfirmed).remove(&name.label());
+        if record.map(|it| name.digest(it)) == stored {
+            name.set_mark(job, nacos, rollcall);
+            return Ok(CopyOutcome::Unchanged);
+        }
+        if attempted.is_some() && attempted == stored {
+            name.set_mark(job, Some(0), rollcall);
+        }
+        match (CopyStep::decide(name.mark(job), nacos, rollcall), record, &current) {
+            (CopyStep::Follow, Some(record), _) => {
+                locked(&self.unconfirmed).insert(name.label(), name.digest(record));
+                write(job, name, record, current.as_ref())?;
+                let is_written =
+                    |it: &Value| ["content", "betaIps"].iter().all(|f| it[f] == record[f]);
+                let written = name.find(job)?.filter(is_written);
+                // Anything else is a later change, or comes from a node that lags.
+                if written.is_some() {
+                    locked(&self.unconfirmed).remove(&name.label());
+                }
+                name.set_mark(job, nacos, Some(written.map_or(0, |it| rollcall_version(job, &it))));
+                Ok(CopyOutcome::Copied)
+            }
+            (CopyStep::Follow, None, Some(current)) => {
+                if let Some(why) = obstacle {
+                    return Ok(CopyOutcome::Failed(why.to_owned()));
+                }
+                name.remove(job, current)?;
+                name.set_mark(job, None, None);
+                Ok(CopyOutcome::Deleted)
+            }
+            (CopyStep::Conflict, Some(record), Some(current))
+                if name.entry.group == mapping::GROUP && !name.is_gray() =>
+            {
+                merge(job, name, record, current)
+            }
+            (CopyStep::Conflict, ..) => Ok(CopyOutcome::conflict()),
+            // From now on it exists only in Rollcall.
+            (CopyStep::Keep, None, _) if name.is_gray() => {
+                name.set_mark(job, None, None);
+                Ok(CopyOutcome::Kept)
+            }
+            _ => Ok(CopyOutcome::Kept),
+        }
+    }
+}
+
+fn write(
+    job: &ImportJob<'_>,
+    name: VersionName<'_>,
+    record: &Value,
+    current: Option<&Value>,
+) -> Fallible {
+    if let Some(current) = current.filter(|_| !job.args.dry_run) {
+        let body = Value::from_iter(name.fields().iter().map(|&it| (it, record[it].clone())));
+        return name.replace(job, body, current);
+    }
+    let path =
+        format!("/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}", job.args.dry_run);
+    let report = job.target.post(&path, &json!({"configs": [record]}))?;
+    if job.args.dry_run {
+        job.tally.plan_config(&report);
+    }
+    if current.is_none() && report["actions"][0] == "skip" {
+        return Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()));
+    }
+    Ok(())
+}
+
+fn merge(
+    job: &ImportJob<'_>,
+    name: VersionName<'_>,
+    record: &Value,
+    current: &Value,
+) -> Fallible<CopyOutcome> {
+    let Some(merged) = mapping::merge(text(&current["content"]), text(&record["content"])) else {
+        return Ok(CopyOutcome::conflict());
+    };
+    if current["content"] == merged {
+        return Ok(CopyOutcome::Unchanged);
+    }
+    name.replace(job, json!({"content": merged}), current)?;
+    Ok(CopyOutcome::Copied)
+}

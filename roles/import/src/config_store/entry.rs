@@ -1,0 +1,97 @@
+//! The name of a config entry, and its ordinary version in Nacos.
+
+use std::fmt;
+
+use rollcall_base::config_store::kind::known_kind;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
+use rollcall_core::migration;
+use rollcall_core::migration::ledger::fingerprint;
+use serde_json::{Value, json};
+
+use crate::fields::text;
+use crate::job::ImportJob;
+use crate::routes::NacosRoute;
+use crate::{Fallible, StatusError};
+
+/// An entry as Nacos has returned it.
+pub(super) struct SourceEntry {
+    /// The entry as a record of the admin API.
+    pub(super) record: Value,
+    pub(super) hashes: ContentHashes,
+}
+
+/// What shows whether the content of an entry has changed.
+#[derive(Clone, PartialEq)]
+pub(super) struct ContentHashes {
+    /// The hash that Nacos has stored. Before Nacos 3, a search leaves it empty.
+    pub(super) md5: String,
+    pub(super) fingerprint: u64,
+}
+
+impl ContentHashes {
+    pub(super) fn of(row: &Value) -> Self {
+        Self {
+            md5: text(&row["md5"]).to_owned(),
+            fingerprint: fingerprint(&[text(&row["content"])]),
+        }
+    }
+}
+
+/// The namespace of Rollcall that holds the entries of a tenant.
+pub(super) fn namespace_of(tenant: &str) -> &str {
+    if tenant.is_empty() { DEFAULT_NAMESPACE } else { tenant }
+}
+
+/// The name of an entry, which Rollcall may yet refuse.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EntryName {
+    pub(super) namespace: String,
+    pub(super) group: String,
+    pub(super) data_id: String,
+}
+
+impl fmt::Display for EntryName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.namespace, self.group, self.data_id)
+    }
+}
+
+impl EntryName {
+    pub(super) fn new(namespace: &str, row: &Value) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            group: text(&row["group"]).to_owned(),
+            data_id: text(&row["dataId"]).to_owned(),
+        }
+    }
+
+    /// The entry that `pairs` names in Nacos. The route reads the database, so no gray rule applies to it.
+    pub(super) fn read(
+        &self,
+        job: &ImportJob<'_>,
+        pairs: &[(&str, &str)],
+    ) -> Fallible<Option<SourceEntry>> {
+        let entry = job.source.get(NacosRoute::Entry, pairs)?;
+        if entry.is_null() {
+            return Ok(None);
+        }
+        let (content, data_key) = stored_content(&entry)?;
+        let record = json!({
+            "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,
+            "type": known_kind(text(&entry["type"])).unwrap_or("text"), "app": text(&entry["appName"]),
+            "description": text(&entry["desc"]), "tags": text(&entry["configTags"]), "encryptedDataKey": data_key,
+            "createdMs": entry["createTime"].as_u64(), "modifiedMs": entry["modifyTime"].as_u64(),
+        });
+        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry) }))
+    }
+}
+
+/// The content and the data key of a version that Nacos has returned, unless it has decrypted the content.
+pub(super) fn stored_content(version: &Value) -> Fallible<(&str, &str)> {
+    let (content, data_key) = (text(&version["content"]), text(&version["encryptedDataKey"]));
+    if !data_key.is_empty() && migration::is_decrypted(content, text(&version["md5"])) {
+        let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
+        return Err(StatusError::Refused(why.to_owned()));
+    }
+    Ok((content, data_key))
+}

@@ -1,0 +1,108 @@
+//! The Rollcall nodes that an import writes to. A request fails over to the next node.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use rollcall_base::admin_client::{AdminClient, FailoverNodes, escaped};
+use rollcall_core::limits;
+use rollcall_core::model::names::DataInfoId;
+use serde_json::{Value, json};
+
+use super::Fallible;
+use super::fields::{rows, text};
+use super::lock::locked;
+
+/// Writes a JSON body in a form that fits in a request of the admin API.
+pub type BodyEncoder = fn(&Value) -> String;
+
+pub(super) struct ImportTarget {
+    nodes: Mutex<FailoverNodes<AdminClient>>,
+    encode: BodyEncoder,
+}
+
+impl ImportTarget {
+    pub(super) fn new(clients: Vec<AdminClient>, encode: BodyEncoder) -> Self {
+        Self { nodes: Mutex::new(FailoverNodes::new(clients)), encode }
+    }
+
+    pub(super) fn request<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&AdminClient) -> Fallible<T>,
+    ) -> Fallible<T> {
+        let mut nodes = locked(&self.nodes).clone();
+        let first = nodes.current().to_owned();
+        nodes.set_timeout(timeout);
+        let result = nodes.request(send);
+        // Another thread may have switched to another node meanwhile.
+        let mut shared = locked(&self.nodes);
+        if shared.current() == first {
+            *shared = nodes;
+        }
+        result
+    }
+
+    pub(super) fn get(&self, path: &str) -> Fallible<Value> {
+        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| node.request_json("GET", path, ""))
+    }
+
+    /// Like [`Self::get`], for something that may not exist.
+    pub(super) fn find(&self, path: &str) -> Fallible<Option<Value>> {
+        self.request(limits::IMPORT_SHORT_TIMEOUT, |node| match node.send("GET", path, "")? {
+            response if response.status == 404 => Ok(None),
+            response => node.parse(&response.accept(node, path)?),
+        })
+    }
+
+    /// Returns the data of the response. Its warnings only describe what the import is meant to do.
+    pub(super) fn post(&self, path: &str, body: &Value) -> Fallible<Value> {
+        let body = if body.is_null() { String::new() } else { (self.encode)(body) };
+        self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
+            let response: Value = node.request_json("POST", path, &body)?;
+            match response["success"] == true {
+                true => Ok(response["data"].clone()),
+                false => Err(node.unexpected("the change is not confirmed")),
+            }
+        })
+    }
+
+    /// All stored values.
+    pub(super) fn values(&self) -> Fallible<BTreeMap<DataInfoId, String>> {
+        self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
+            let backup: Value = node.request_json("GET", "/api/operators?configs=false", "")?;
+            let values =
+                rows(&backup["values"]).map_err(|_| node.unexpected("missing field `values`"))?;
+            Ok(values
+                .iter()
+                .map(|it| (id_in(it, "dataId"), text(&it["data"]).to_owned()))
+                .collect())
+        })
+    }
+
+    /// Stores values, and removes those that are `None`.
+    pub(super) fn store(&self, values: &[(&DataInfoId, Option<&str>)]) -> Fallible {
+        let (mut stored, mut removed) = (Vec::new(), Vec::new());
+        for (id, data) in values {
+            match data {
+                Some(data) => stored.push(json!({"dataId": id.data_id(), "instanceId": id.instance_id(), "group": id.group(), "data": data})),
+                None => removed.push([id.data_id(), id.instance_id(), id.group()]),
+            }
+        }
+        self.post("/api/operators", &json!({"values": stored, "removedValues": removed})).map(drop)
+    }
+}
+
+/// The id in a row of the admin API, which has its name in `field`.
+pub(super) fn id_in(row: &Value, field: &str) -> DataInfoId {
+    DataInfoId::new(text(&row[field]), text(&row["instanceId"]), text(&row["group"]))
+}
+
+/// The parameters that name a service.
+pub(super) fn service_query(id: &DataInfoId) -> String {
+    query(&[("service", id.data_id()), ("instanceId", id.instance_id()), ("group", id.group())])
+}
+
+pub(super) fn query(pairs: &[(&str, &str)]) -> String {
+    Vec::from_iter(pairs.iter().map(|(name, value)| format!("{name}={}", escaped(value)))).join("&")
+}
