@@ -17,11 +17,12 @@ use rollcall_core::protocol::nacos::tools::{grouped_name, namespace_name};
 use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde_json::Value;
 
-use super::fields::{rows, text};
+use super::Fallible;
 use super::job::{ImportJob, in_parallel};
+use super::response::decode;
+use super::response::nacos::{NamespaceRow, OverviewRow, PushSwitch};
 use super::routes::NacosRoute;
 use super::tally::ItemKind;
-use super::{Fallible, StatusError};
 
 use clients::{ClientIndex, UNREAD_CLIENTS};
 use service::{ServiceOverview, TrackedService};
@@ -48,7 +49,7 @@ pub(super) struct NacosCatalog {
     /// When the overviews arrived.
     pub(super) read_at: Instant,
     /// The rows of the created namespaces.
-    pub(super) namespaces: Vec<Value>,
+    pub(super) namespaces: Vec<NamespaceRow>,
     pub(super) services: BTreeMap<DataInfoId, Arc<SourceService>>,
     /// The namespaces that this round could not list. They keep the services of earlier rounds.
     pub(super) unread_namespaces: BTreeSet<String>,
@@ -144,7 +145,7 @@ impl CatalogReader {
     fn round(&mut self, job: &ImportJob<'_>) -> Fallible<NacosCatalog> {
         let (started, version) = (Instant::now(), job.source.major_version()?);
         self.read_switches(job)?;
-        let is_frozen = version >= 2 && self.switches["pushEnabled"] == false;
+        let is_frozen = version >= 2 && is_push_disabled(&self.switches);
         self.read_clients(job, is_frozen)?;
 
         let namespaces = job.source.namespaces()?;
@@ -183,12 +184,10 @@ impl CatalogReader {
     }
 
     fn read_switches(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let read = job.source.get(NacosRoute::Switches, &[]).and_then(|it| match it["pushEnabled"]
-            .is_boolean()
-        {
-            true => Ok(it),
-            false => Err(missing("pushEnabled")),
-        });
+        let read = job
+            .source
+            .get(NacosRoute::Switches, &[])
+            .and_then(|it| decode::<PushSwitch>(&it).map(|_| it));
         if let Some(switches) = unless_refused(job, "a catalog that may be frozen", read)? {
             self.switches = switches;
         }
@@ -301,8 +300,9 @@ impl CatalogReader {
 }
 
 fn list(job: &ImportJob<'_>, namespace: &str) -> Fallible<Vec<ServiceOverview>> {
-    let listed = job.source.get_all(NacosRoute::Overview, &[("namespaceId", namespace)])?;
-    rows(&listed)?.iter().map(|row| ServiceOverview::parse(namespace, row)).collect()
+    let listed: Vec<OverviewRow> =
+        job.source.get_all(NacosRoute::Overview, &[("namespaceId", namespace)])?;
+    listed.into_iter().map(|row| ServiceOverview::parse(namespace, row)).collect()
 }
 
 /// Records a refusal as a problem of the instances of `name`. An unavailable server ends the round.
@@ -324,14 +324,8 @@ pub(super) fn unless_refused<T>(
     }
 }
 
-/// The error for a response without a required field.
-pub(super) fn missing(field: &str) -> StatusError {
-    StatusError::Refused(format!("unexpected response: {field} is missing"))
-}
-
-/// A string that a row must have.
-pub(super) fn required(row: &Value, field: &str) -> Fallible<String> {
-    row[field].as_str().map(str::to_owned).ok_or_else(|| missing(field))
+fn is_push_disabled(switches: &Value) -> bool {
+    decode::<PushSwitch>(switches).is_ok_and(|it| !it.push_enabled)
 }
 
 /// Besides the overviews, a round reads the switches and the state.
@@ -342,7 +336,7 @@ fn round_interval(namespaces: usize, instances: usize) -> Duration {
 
 fn has_udp_pushes(switches: &Value, version: u32) -> bool {
     let is_reached = |(name, value): (&String, &Value)| {
-        let major = text(value).split('.').next().and_then(|it| it.parse::<u32>().ok());
+        let major = value.as_str().and_then(|it| it.split('.').next()?.parse::<u32>().ok());
         // Nacos 1 has no way to change the version for C#.
         let is_fixed = version < 2 && name == "pushCSharpVersion";
         name.starts_with("push")
@@ -350,7 +344,7 @@ fn has_udp_pushes(switches: &Value, version: u32) -> bool {
             && !is_fixed
             && major.is_some_and(|it| it < UNREACHED_VERSION)
     };
-    switches["pushEnabled"] != false && switches.as_object().into_iter().flatten().any(is_reached)
+    !is_push_disabled(switches) && switches.as_object().into_iter().flatten().any(is_reached)
 }
 
 #[cfg(test)]
@@ -358,6 +352,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::response::sample;
 
     #[test]
     fn a_restart_waits_for_all_clients_but_not_for_all_details() {
@@ -392,7 +387,7 @@ mod tests {
             let due = reader.due_services(now);
             for id in &due {
                 let details = service::ServiceDetails {
-                    settings: json!({"service": {}}),
+                    settings: sample(json!({"service": {}})),
                     instances: Vec::new(),
                 };
                 reader

@@ -15,8 +15,8 @@ use rollcall_base::output::warn;
 use rollcall_base::text::near_matches;
 use rollcall_core::limits;
 
-use super::fields::{rows, text};
 use super::job::{ImportJob, in_parallel};
+use super::response::admin::VersionRecordPage;
 use super::tally::CopyOutcome;
 use super::tally::ItemKind::{Config, Gray};
 use super::{Fallible, StatusError};
@@ -144,20 +144,20 @@ impl ConfigCopier {
     /// Schedules the entries that an earlier run has copied, because Nacos may have deleted them since.
     fn find_earlier_copies(&mut self, job: &ImportJob<'_>) -> Fallible {
         for (entry, row) in HeldGrays::read(job)?.iter() {
-            if (VersionName { entry, gray: text(&row["gray"]) }).is_unchanged_copy(job, row) {
+            if (VersionName { entry, gray: &row.gray }).is_unchanged_copy(job, row) {
                 self.schedule.on_reported(Instant::now(), entry.clone());
             }
         }
         let mut path = "/api/configs".to_owned();
         loop {
-            let page = job.target.get(&path)?;
-            for row in rows(&page["configs"])? {
-                let name = EntryName::new(text(&row["namespace"]), row);
+            let page: VersionRecordPage = job.target.get(&path)?;
+            for row in &page.configs {
+                let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
                 if (VersionName { entry: &name, gray: "" }).is_unchanged_copy(job, row) {
                     self.schedule.on_reported(Instant::now(), name);
                 }
             }
-            let Some(next) = page["next"].as_str() else {
+            let Some(next) = page.next.0.as_deref() else {
                 return Ok(());
             };
             path = format!("/api/configs?after={}", escaped(next));
@@ -168,8 +168,7 @@ impl ConfigCopier {
 /// The labels of the gray versions in Rollcall for which the import has no outcome.
 pub(super) fn gray_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
     let held = HeldGrays::read(job)?;
-    let labels =
-        held.iter().map(|(entry, row)| VersionName { entry, gray: text(&row["gray"]) }.label());
+    let labels = held.iter().map(|(entry, row)| VersionName { entry, gray: &row.gray }.label());
     Ok(labels.filter(|it| !job.tally.has_outcome(Gray, it)).collect())
 }
 

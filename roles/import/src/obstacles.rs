@@ -3,8 +3,8 @@
 use rollcall_core::{auth, limits};
 
 use super::catalog::NacosCatalog;
-use super::fields::{rows, text};
 use super::job::ImportJob;
+use super::response::admin::ClusterFaults;
 use super::{Fallible, tokens};
 
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes the health, offline states, weights and metadata in its lists; \
@@ -37,9 +37,8 @@ fn checked(what: &str, result: Fallible<Option<String>>) -> Option<String> {
 }
 
 fn of_keys(job: &ImportJob<'_>) -> Fallible<Option<String>> {
-    let listed = job.target.get("/api/access")?;
-    let keys = rows(&listed)?;
-    let is_open = keys.is_empty() || keys.iter().any(|it| it["accessKey"] == auth::ANONYMOUS);
+    let keys = job.target.keys()?;
+    let is_open = keys.is_empty() || keys.iter().any(|it| &*it.access_key == auth::ANONYMOUS);
     if is_open || job.source.requires_login(&job.source.check()?)? {
         return Ok(None);
     }
@@ -48,9 +47,9 @@ fn of_keys(job: &ImportJob<'_>) -> Fallible<Option<String>> {
 
 /// The faults include stopped pushes, and the overload includes a reached connection limit.
 fn of_cluster(job: &ImportJob<'_>) -> Fallible<Option<String>> {
-    let status = job.target.get("/api/cluster")?;
-    let overload = status["overload"].as_array().into_iter().flatten();
-    let reasons = Vec::from_iter(rows(&status["faults"])?.iter().chain(overload).map(text));
+    let status: ClusterFaults = job.target.get("/api/cluster")?;
+    let overload = status.overload.iter().flatten();
+    let reasons = Vec::from_iter(status.faults.iter().chain(overload).map(|it| &**it));
     Ok((!reasons.is_empty()).then(|| format!("Rollcall is degraded: {}", reasons.join("; "))))
 }
 

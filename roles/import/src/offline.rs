@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::fields::{rows, text};
 use super::job::ImportJob;
 use super::placeholders::read_list;
+use super::response::admin::OverrideRows;
 use super::tally::{CopyOutcome, ItemKind::Offline};
-use super::target::{id_in, service_query};
+use super::target::service_query;
 
 type ServiceAddress = (DataInfoId, InstanceAddress);
 
@@ -226,10 +226,10 @@ fn states_in(catalog: &NacosCatalog) -> BTreeMap<ServiceAddress, bool> {
 
 /// The states that the overrides in Rollcall set.
 fn read_overrides(job: &ImportJob<'_>) -> Fallible<BTreeMap<ServiceAddress, bool>> {
-    let listed = job.target.get("/api/instances/overrides")?;
-    let states = rows(&listed["overrides"])?.iter().filter_map(|it| {
-        let address: InstanceAddress = text(&it["address"]).parse().ok()?;
-        Some(((id_in(it, "service"), address), it["enabled"].as_bool()?))
+    let listed: OverrideRows = job.target.get("/api/instances/overrides")?;
+    let states = listed.overrides.iter().filter_map(|it| {
+        let address: InstanceAddress = it.address.parse().ok()?;
+        Some(((it.id(), address), it.enabled.0?))
     });
     Ok(states.collect())
 }

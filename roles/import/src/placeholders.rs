@@ -20,10 +20,13 @@ use serde_json::Value;
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::fields::{rows, text};
 use super::job::{ImportJob, in_parallel, in_parallel_for};
+use super::response::admin::{
+    AddedKeySecret, RecentChangeRows, ServedInstances, ServiceVersionRows,
+};
+use super::response::decode;
 use super::tally::ItemKind;
-use super::target::{id_in, query, service_query};
+use super::target::{query, service_query};
 
 /// The least age of the catalog that causes a warning.
 const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
@@ -55,7 +58,7 @@ pub(super) struct PlaceholderKeeper {
     /// Since when every round has left leases unsent.
     behind_since: Option<Instant>,
     /// The time of each removal in the history that the mirror has seen.
-    removals: BTreeMap<(DataInfoId, String), Value>,
+    removals: BTreeMap<(DataInfoId, String), Option<u64>>,
     started_at: Instant,
     catalog_at: Option<Instant>,
     /// When the catalog was last too old, until the end of that is reported.
@@ -179,14 +182,12 @@ impl PlaceholderKeeper {
         {
             self.credential = None;
         }
-        if self.credential.is_none()
-            && !leases.is_empty()
-            && !rows(&job.target.get("/api/access")?)?.is_empty()
-        {
+        if self.credential.is_none() && !leases.is_empty() && !job.target.keys()?.is_empty() {
             let key =
                 job.target.post(&format!("/api/access/add?name={KEY}&publish=*"), &Value::Null)?;
+            let key: AddedKeySecret = decode(&key)?;
             self.credential_at = Instant::now();
-            self.credential = Some(MaskedString::new(format!("{KEY}:{}", text(&key["secretKey"]))));
+            self.credential = Some(MaskedString::new(format!("{KEY}:{}", &*key.secret_key)));
             report(&format!(
                 "the placeholders belong to the access key {KEY}; remove it after the migration"
             ));
@@ -240,10 +241,10 @@ impl PlaceholderKeeper {
     }
 
     fn find_changed_lists(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let listing = job.target.get("/api/services?sort=name")?;
-        let services = rows(&listing["services"])?.iter();
+        let listing: ServiceVersionRows = job.target.get("/api/services?sort=name")?;
+        let services = listing.services.iter();
         let current: BTreeMap<_, _> =
-            services.map(|it| (id_in(it, "service"), text(&it["version"]).to_owned())).collect();
+            services.map(|it| (it.id(), it.version.to_string())).collect();
         let changed = current
             .keys()
             .chain(self.versions.keys())
@@ -296,16 +297,18 @@ impl PlaceholderKeeper {
 
     /// Finds the clients that came and went between two rounds or two runs. Without the history, their placeholders expire.
     fn read_removals(&mut self, job: &ImportJob<'_>, since: &str) {
-        let Ok(history) = job.target.get(&format!("/api/history?since={since}")) else {
+        let Ok(RecentChangeRows { entries }) =
+            job.target.get(&format!("/api/history?since={since}"))
+        else {
             return;
         };
         let before = std::mem::take(&mut self.removals);
-        for entry in history["entries"].as_array().into_iter().flatten() {
-            let at = (id_in(entry, "service"), text(&entry["address"]).to_owned());
-            match (text(&entry["change"]), text(&entry["cause"])) {
+        for entry in entries {
+            let at = (entry.id(), entry.address.to_string());
+            match (&*entry.change, &*entry.cause) {
                 // No placeholder ends in these ways.
                 ("removed", "deregistered" | "connection closed") => {
-                    self.removals.insert(at, entry["timeMs"].clone())
+                    self.removals.insert(at, entry.time_ms.0)
                 }
                 ("added", _) => self.removals.remove(&at),
                 _ => None,
@@ -338,11 +341,12 @@ fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
 }
 
 pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
-    let listed = job.target.get(&format!("/api/instances?{}", service_query(id)))?;
-    let instances = rows(&listed["instances"])?.iter().filter_map(|it| {
+    let listed: ServedInstances =
+        job.target.get(&format!("/api/instances?{}", service_query(id)))?;
+    let instances = listed.instances.iter().filter_map(|it| {
         Some(ListedInstance {
-            placeholder: it["placeholder"].as_str().map(str::to_owned),
-            instance: Instance::parse(text(&it["value"]))?,
+            placeholder: it.placeholder.0.clone(),
+            instance: Instance::parse(&it.value)?,
         })
     });
     Ok(instances.collect())

@@ -11,11 +11,10 @@ use serde_json::json;
 
 use super::catalog::NacosCatalog;
 use super::comparison::{ListComparison, ListPair, ListVerdict, SETTLING_TIME_MAX};
-use super::fields::rows;
 use super::job::{ImportJob, in_parallel};
 use super::placeholders::read_list;
 use super::progress::{REPORT_INTERVAL, abridged};
-use super::target::id_in;
+use super::response::admin::ServiceVersionRows;
 use super::{Fallible, obstacles};
 
 #[derive(Default)]
@@ -121,8 +120,8 @@ pub(super) fn compare_lists(
     let services = match comparison.services() {
         Some(services) => services,
         None => {
-            let listing = job.target.get("/api/services?sort=name")?;
-            let listed = rows(&listing["services"])?.iter().map(|it| id_in(it, "service"));
+            let listing: ServiceVersionRows = job.target.get("/api/services?sort=name")?;
+            let listed = listing.services.iter().map(|it| it.id());
             listed.chain(catalog.services.keys().cloned()).collect()
         }
     };

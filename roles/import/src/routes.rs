@@ -7,10 +7,15 @@ use std::collections::BTreeMap;
 use rollcall_base::config::redaction::redact;
 use serde_json::{Value, json};
 
+use super::response::nacos::{
+    BetaRule, BetaV3, CatalogInstances, CatalogSettings, ClusterDetailV3, EntryRow, EntryVersion,
+    HistoryRow, NamespaceRow, PageSize, PermissionRow, ResultCode, RoleRow, RowPage, UserRow,
+};
+use super::response::{decode, parse};
 use super::target::query;
 
 /// The codes with which Nacos confirms that it has no such resource, and no such service.
-const ABSENT_CODES: [u64; 2] = [20_004, 21_008];
+const ABSENT_CODES: [i64; 2] = [20_004, 21_008];
 
 /// A family of paths. `V1` includes the few that Nacos 2 has only under `v2`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +115,7 @@ impl NacosRoute {
         body: &[u8],
     ) -> Result<Option<Value>, String> {
         let parsed = serde_json::from_slice::<Value>(body).ok();
-        let code = parsed.as_ref().and_then(|it| it["code"].as_u64());
+        let code = parsed.as_ref().and_then(code_in);
         let is_absent = match (self, api) {
             (Self::Entry, SourceApi::V1) => status == 200 && body.trim_ascii().is_empty(),
             (Self::Settings | Self::Instances, SourceApi::V1) => status == 404,
@@ -159,8 +164,9 @@ impl NacosRoute {
             Self::EntryNames => translate_entries(&mut result)?,
             Self::EntrySearch => translate_entries(result.get_mut("pageItems")?)?,
             Self::Beta if result.is_object() => {
-                let rule: Value = serde_json::from_str(result["grayRule"].as_str()?).ok()?;
-                result["betaIps"] = rule["expr"].clone();
+                let beta: BetaV3 = decode(&result).ok()?;
+                let rule: BetaRule = parse(beta.gray_rule.as_bytes())?;
+                result.as_object_mut()?.insert("betaIps".to_owned(), rule.expr.into());
             }
             Self::Published => {
                 for row in result.as_array_mut()? {
@@ -177,24 +183,26 @@ impl NacosRoute {
 
     /// Whether a result has the fields whose absence would delete or blank a copy.
     fn is_well_formed(self, result: &Value) -> bool {
-        let page = &result["pageItems"];
         match self {
             Self::State | Self::ServiceNames | Self::Switches => result.is_object(),
             Self::Overview | Self::Clients | Self::Published => result.is_array(),
             // Every Nacos has the default namespace, and the user who reads the list.
-            Self::Namespaces => has_columns(result, &["namespace"]) && result.get(0).is_some(),
-            Self::Users => has_columns(page, &["username"]) && page.get(0).is_some(),
-            Self::Roles => has_columns(page, &["username", "role"]),
-            Self::Permissions => has_columns(page, &["role", "resource", "action"]),
-            Self::Instances => result["list"].is_array(),
-            Self::Settings => result["service"].is_object(),
-            Self::EntryNames => has_columns(result, &["dataId", "group"]),
-            Self::EntrySearch => has_columns(page, &["dataId", "group"]),
-            Self::Entry => result["content"].is_string(),
-            Self::Beta => {
-                result.is_null() || (result["content"].is_string() && result["betaIps"].is_string())
+            Self::Namespaces => decode::<Vec<NamespaceRow>>(result).is_ok_and(|it| !it.is_empty()),
+            Self::Users => {
+                decode::<RowPage<UserRow>>(result).is_ok_and(|it| !it.page_items.is_empty())
             }
-            Self::History => page.is_array(),
+            Self::Roles => decode::<RowPage<RoleRow>>(result).is_ok(),
+            Self::Permissions => decode::<RowPage<PermissionRow>>(result).is_ok(),
+            Self::Instances => decode::<CatalogInstances>(result).is_ok(),
+            Self::Settings => decode::<CatalogSettings>(result).is_ok(),
+            Self::EntryNames => decode::<Vec<EntryRow>>(result).is_ok(),
+            Self::EntrySearch => decode::<RowPage<EntryRow>>(result).is_ok(),
+            Self::Entry => decode::<EntryVersion>(result).is_ok(),
+            Self::History => decode::<RowPage<HistoryRow>>(result).is_ok(),
+            Self::Beta => {
+                result.is_null()
+                    || decode::<EntryVersion>(result).is_ok_and(|it| it.beta_ips.0.is_some())
+            }
             Self::HistoryRecord => result.is_object(),
         }
     }
@@ -207,35 +215,37 @@ pub(super) fn is_unknown_path(status: u16) -> bool {
 
 /// Whether a page has fewer rows than its list.
 pub(super) fn is_partial(page: &Value) -> bool {
-    let count = page["pageItems"].as_array().map_or(0, Vec::len);
-    page["totalCount"].as_u64().is_some_and(|total| total > count as u64)
+    decode::<PageSize>(page).is_ok_and(|size| {
+        let count = size.page_items.map_or(0, |it| it.len());
+        size.total_count.0.is_some_and(|total| total > count as u64)
+    })
 }
 
 fn unwrapped(mut body: Value) -> Result<Value, String> {
-    if let Some(code) = body["code"].as_i64().filter(|it| ![0, 200].contains(it)) {
+    if let Some(code) = code_in(&body).filter(|it| ![0, 200].contains(it)) {
         return Err(format!("error code {code}; check the log of Nacos"));
     }
     body.get_mut("data").map(Value::take).ok_or_else(|| "the response has no data".to_owned())
 }
 
-fn has_columns(list: &Value, columns: &[&str]) -> bool {
-    let is_whole = |row: &Value| columns.iter().all(|&it| row[it].is_string());
-    list.as_array().is_some_and(|rows| rows.iter().all(is_whole))
+fn code_in(body: &Value) -> Option<i64> {
+    decode::<ResultCode>(body).ok()?.code.0
 }
 
 fn translate_settings(mut service: Value) -> Option<Value> {
     let by_name = service.as_object_mut()?.remove("clusterMap")?;
     let clusters = by_name.as_object().into_iter().flatten().map(|(name, it)| {
-        json!({
+        let it: ClusterDetailV3 = decode(it).ok()?;
+        Some(json!({
             "name": name,
-            "healthChecker": it["healthChecker"],
-            "defaultCheckPort": it["healthyCheckPort"],
-            "useIPPort4Check": it["useInstancePortForCheck"],
-            "metadata": it["metadata"],
-        })
+            "healthChecker": it.health_checker,
+            "defaultCheckPort": it.healthy_check_port,
+            "useIPPort4Check": it.use_instance_port_for_check,
+            "metadata": it.metadata,
+        }))
     });
     rename(&mut service, "serviceName", "name");
-    Some(json!({"service": service, "clusters": Value::from_iter(clusters)}))
+    Some(json!({"service": service, "clusters": clusters.collect::<Option<Value>>()?}))
 }
 
 fn translate_entries(list: &mut Value) -> Option<()> {

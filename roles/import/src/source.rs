@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 use rollcall_core::limits;
 use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::fields::{rows, text};
 use super::lock::locked;
+use super::response::decode;
+use super::response::nacos::{EntryVersion, NacosServerState, NamespaceRow, UsedNamespaces};
 use super::routes::{NacosRoute, SourceApi, is_partial};
 use super::target::query;
 use super::{Fallible, ImportOptions, StatusError};
@@ -51,7 +53,7 @@ pub(super) struct NacosLogin {
 #[derive(Clone)]
 pub(super) struct NacosNamespaces {
     /// The rows of the created ones.
-    pub(super) created: Vec<Value>,
+    pub(super) created: Vec<NamespaceRow>,
     /// Their ids, `public`, those that only services use, and the added ones.
     pub(super) ids: BTreeSet<String>,
     /// Whether Nacos lists those that only services use. Nacos 3 does not.
@@ -72,17 +74,17 @@ impl NacosSource {
     }
 
     /// The state of the server. Callers check it after they read, so that nothing counts that came from Rollcall itself.
-    pub(super) fn check(&self) -> Fallible<Value> {
-        let state = self.get(NacosRoute::State, &[])?;
+    pub(super) fn check(&self) -> Fallible<NacosServerState> {
+        let state: NacosServerState = self.get(NacosRoute::State, &[])?;
         let mut facts = locked(&self.facts);
-        facts.leads_to_rollcall = state.get("rollcall_version").is_some();
+        facts.leads_to_rollcall = state.rollcall_version.0.is_some();
         let why = if facts.leads_to_rollcall {
             "leads to Rollcall, not to Nacos"
-        } else if state.get("version").is_none() {
+        } else if state.version.0.is_none() {
             "is not a Nacos server"
         } else {
             facts.major_version = Some(major_version(&state, facts.apis.get(&NacosRoute::State)));
-            facts.has_gray_history = has_gray_history(text(&state["version"]));
+            facts.has_gray_history = has_gray_history(state.release());
             return Ok(state);
         };
         facts.namespaces = None;
@@ -110,8 +112,8 @@ impl NacosSource {
     }
 
     /// Whether clients need a password.
-    pub(super) fn requires_login(&self, state: &Value) -> Fallible<bool> {
-        match state["auth_enabled"].as_str() {
+    pub(super) fn requires_login(&self, state: &NacosServerState) -> Fallible<bool> {
+        match state.auth_enabled.0.as_deref() {
             // Nacos 3 also reports this if only its admin API needs a login, which is the default.
             Some("true") if self.major_version()? >= 3 => {
                 let probe = "v3/client/ns/instance/list?serviceName=rollcall-import-nacos";
@@ -162,15 +164,14 @@ impl NacosSource {
     }
 
     fn read_namespaces(&self) -> Fallible<NacosNamespaces> {
-        let mut created = rows(&self.get(NacosRoute::Namespaces, &[])?)?.clone();
-        created.retain(|it| !["", PUBLIC_NAMESPACE].contains(&text(&it["namespace"])));
-        let names = self.find(NacosRoute::ServiceNames, &[])?.unwrap_or_default();
-        let used =
-            ["META-INF/services", "services"].into_iter().find_map(|it| names[it].as_object());
+        let mut created: Vec<NamespaceRow> = self.get(NacosRoute::Namespaces, &[])?;
+        created.retain(|it| !["", PUBLIC_NAMESPACE].contains(&it.namespace.as_str()));
+        let names: Option<UsedNamespaces> = self.find(NacosRoute::ServiceNames, &[])?;
+        let used = names.and_then(|it| it.relocated.0.or(it.services.0));
         let ids = created
             .iter()
-            .map(|it| text(&it["namespace"]))
-            .chain(used.into_iter().flatten().map(|(id, _)| id.as_str()))
+            .map(|it| it.namespace.as_str())
+            .chain(used.iter().flatten().map(|(id, _)| id.as_str()))
             .chain([PUBLIC_NAMESPACE])
             .filter(|it| !it.is_empty())
             .map(str::to_owned)
@@ -179,12 +180,20 @@ impl NacosSource {
     }
 
     /// Reads a list as one page. Lists are unsorted, so pages could miss a row.
-    pub(super) fn get_all(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
+    pub(super) fn get_all<T: DeserializeOwned>(
+        &self,
+        route: NacosRoute,
+        pairs: &[(&str, &str)],
+    ) -> Fallible<T> {
+        decode(&self.get_all_json(route, pairs)?)
+    }
+
+    fn get_all_json(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
         let size = limits::IMPORT_ROWS_MAX.to_string();
         let pairs = [pairs, &[("pageNo", "1"), ("pageSize", &size)]].concat();
         // Nacos counts the rows before it reads them, so a deletion can make one page look partial.
         for _ in 0..2 {
-            let page = self.get(route, &pairs)?;
+            let page = self.get_json(route, &pairs)?;
             if !is_partial(&page) {
                 return Ok(page);
             }
@@ -192,9 +201,17 @@ impl NacosSource {
         Err(StatusError::Refused(format!("{} returned only a part of a list", self.url())))
     }
 
-    /// The result of a route. It is null if Nacos confirms that the item is absent.
-    pub(super) fn get(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
-        if let Some(result) = self.find(route, pairs)? {
+    /// The result of a route. `T` is an `Option` if Nacos can confirm that the item is absent.
+    pub(super) fn get<T: DeserializeOwned>(
+        &self,
+        route: NacosRoute,
+        pairs: &[(&str, &str)],
+    ) -> Fallible<T> {
+        decode(&self.get_json(route, pairs)?)
+    }
+
+    fn get_json(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
+        if let Some(result) = self.find_json(route, pairs)? {
             return Ok(result);
         }
         let paths = Vec::from_iter(self.apis(route)?.iter().filter_map(|&it| route.path(it)));
@@ -205,12 +222,16 @@ impl NacosSource {
         )))
     }
 
-    /// Like [`Self::get`], for a route that this Nacos may lack.
-    pub(super) fn find(
+    /// Like [`Self::get`], for a route that this Nacos may lack. An absent item is `None` too.
+    pub(super) fn find<T: DeserializeOwned>(
         &self,
         route: NacosRoute,
         pairs: &[(&str, &str)],
-    ) -> Fallible<Option<Value>> {
+    ) -> Fallible<Option<T>> {
+        decode(&self.find_json(route, pairs)?.unwrap_or_default())
+    }
+
+    fn find_json(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Option<Value>> {
         for &api in self.apis(route)? {
             let Some(path) = route.path(api) else {
                 continue;
@@ -230,8 +251,12 @@ impl NacosSource {
         Ok(None)
     }
 
-    /// The version by tag of the entry that `pairs` names. It is null if Nacos confirms that the version is absent.
-    pub(super) fn get_tagged(&self, pairs: &[(&str, &str)], tag: &str) -> Fallible<Value> {
+    /// The version by tag of the entry that `pairs` names. It is `None` if Nacos confirms that the version is absent.
+    pub(super) fn get_tagged(
+        &self,
+        pairs: &[(&str, &str)],
+        tag: &str,
+    ) -> Fallible<Option<EntryVersion>> {
         let (path, parameters) = (tagged::PATH, query(&[pairs, &[("tag", tag)]].concat()));
         let response = self.transport.get_outside_beta(&format!("{path}?{parameters}"))?;
         tagged::interpret(&response).map_err(|why| {
@@ -270,8 +295,8 @@ fn has_gray_history(version: &str) -> bool {
 }
 
 /// A custom build may report no number. The API that has served its state then decides.
-fn major_version(state: &Value, api: Option<&SourceApi>) -> u32 {
-    let reported = text(&state["version"]).split('.').next().and_then(|it| it.parse().ok());
+fn major_version(state: &NacosServerState, api: Option<&SourceApi>) -> u32 {
+    let reported = state.release().split('.').next().and_then(|it| it.parse().ok());
     reported.unwrap_or(if api == Some(&SourceApi::V3) { 3 } else { 2 })
 }
 

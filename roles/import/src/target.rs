@@ -7,11 +7,13 @@ use std::time::Duration;
 use rollcall_base::admin_client::{AdminClient, FailoverNodes, escaped};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Fallible;
-use super::fields::{rows, text};
 use super::lock::locked;
+use super::response::admin::{BackupValues, ChangeConfirmation, KeyRow};
+use super::response::decode;
 
 /// Writes a JSON body in a form that fits in a request of the admin API.
 pub type BodyEncoder = fn(&Value) -> String;
@@ -43,12 +45,20 @@ impl ImportTarget {
         result
     }
 
-    pub(super) fn get(&self, path: &str) -> Fallible<Value> {
+    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Fallible<T> {
+        decode(&self.get_json(path)?)
+    }
+
+    fn get_json(&self, path: &str) -> Fallible<Value> {
         self.request(limits::IMPORT_SHORT_TIMEOUT, |node| node.request_json("GET", path, ""))
     }
 
     /// Like [`Self::get`], for something that may not exist.
-    pub(super) fn find(&self, path: &str) -> Fallible<Option<Value>> {
+    pub(super) fn find<T: DeserializeOwned>(&self, path: &str) -> Fallible<Option<T>> {
+        decode(&self.find_json(path)?.unwrap_or_default())
+    }
+
+    fn find_json(&self, path: &str) -> Fallible<Option<Value>> {
         self.request(limits::IMPORT_SHORT_TIMEOUT, |node| match node.send("GET", path, "")? {
             response if response.status == 404 => Ok(None),
             response => node.parse(&response.accept(node, path)?),
@@ -60,23 +70,25 @@ impl ImportTarget {
         let body = if body.is_null() { String::new() } else { (self.encode)(body) };
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let response: Value = node.request_json("POST", path, &body)?;
-            match response["success"] == true {
-                true => Ok(response["data"].clone()),
-                false => Err(node.unexpected("the change is not confirmed")),
+            match decode(&response) {
+                Ok(ChangeConfirmation { success: true, data }) => Ok(data),
+                _ => Err(node.unexpected("the change is not confirmed")),
             }
         })
+    }
+
+    /// All access keys.
+    pub(super) fn keys(&self) -> Fallible<Vec<KeyRow>> {
+        self.get("/api/access")
     }
 
     /// All stored values.
     pub(super) fn values(&self) -> Fallible<BTreeMap<DataInfoId, String>> {
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let backup: Value = node.request_json("GET", "/api/operators?configs=false", "")?;
-            let values =
-                rows(&backup["values"]).map_err(|_| node.unexpected("missing field `values`"))?;
-            Ok(values
-                .iter()
-                .map(|it| (id_in(it, "dataId"), text(&it["data"]).to_owned()))
-                .collect())
+            let BackupValues { values } =
+                decode(&backup).map_err(|_| node.unexpected("missing field `values`"))?;
+            Ok(values.iter().map(|it| (it.id(), it.data.to_string())).collect())
         })
     }
 
@@ -91,11 +103,6 @@ impl ImportTarget {
         }
         self.post("/api/operators", &json!({"values": stored, "removedValues": removed})).map(drop)
     }
-}
-
-/// The id in a row of the admin API, which has its name in `field`.
-pub(super) fn id_in(row: &Value, field: &str) -> DataInfoId {
-    DataInfoId::new(text(&row[field]), text(&row["instanceId"]), text(&row["group"]))
 }
 
 /// The parameters that name a service.

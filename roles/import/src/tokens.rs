@@ -6,11 +6,10 @@ use rollcall_base::config::MaskedString;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
-use serde_json::Value;
 
 use super::Fallible;
-use super::fields::rows;
 use super::job::ImportJob;
+use super::response::admin::TokenAcceptance;
 
 /// With tokens of this lifetime, clients log in again while their placeholders last.
 const SHORT_TTL_MAX: Duration = Duration::from_secs(60);
@@ -30,13 +29,13 @@ pub(super) fn refusal(job: &ImportJob<'_>) -> Fallible<Option<String>> {
     if login.ttl <= SHORT_TTL_MAX {
         return Ok(None);
     }
-    if rows(&job.target.get("/api/access")?)?.is_empty() {
+    if job.target.keys()?.is_empty() {
         return Ok(Some(
             "the tokens of Nacos cannot be checked until its users are imported".to_owned(),
         ));
     }
-    let setting = job.target.get("/api/access/nacos-tokens")?;
-    if setting["accepted"] != true {
+    let setting: TokenAcceptance = job.target.get("/api/access/nacos-tokens")?;
+    if setting.accepted.0 != Some(true) {
         return Ok(Some(format!(
             "Rollcall does not accept the tokens of Nacos; run {ACCEPT_COMMAND}"
         )));
@@ -79,8 +78,8 @@ fn is_allowed(job: &ImportJob<'_>, path: &str, token: Option<&str>) -> Fallible<
 }
 
 /// A warning if a token that is issued at `now_ms` outlives the setting.
-fn early_end(setting: &Value, ttl: Duration, now_ms: u64) -> Option<String> {
-    let left = Duration::from_millis(setting["untilMs"].as_u64()?.saturating_sub(now_ms));
+fn early_end(setting: &TokenAcceptance, ttl: Duration, now_ms: u64) -> Option<String> {
+    let left = Duration::from_millis(setting.until_ms.0?.saturating_sub(now_ms));
     (left < ttl).then(|| {
         format!(
             "clients keep a token of Nacos for {} minutes, which is longer than Rollcall accepts it; run {ACCEPT_COMMAND} with a later --until",
@@ -92,10 +91,11 @@ fn early_end(setting: &Value, ttl: Duration, now_ms: u64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::response::sample;
 
     #[test]
     fn tokens_must_be_accepted_for_their_whole_lifetime() {
-        let setting = serde_json::json!({"accepted": true, "untilMs": 601_000});
+        let setting = sample(serde_json::json!({"accepted": true, "untilMs": 601_000}));
         let warns = |now_ms| early_end(&setting, Duration::from_secs(600), now_ms).is_some();
 
         assert_eq!([1_000, 1_001, 700_000].map(warns), [false, true, true]);

@@ -11,8 +11,10 @@ use rollcall_core::migration::ledger::CopyMark;
 use rollcall_core::migration::permissions::UserPatterns;
 use serde_json::{Value, json};
 
-use super::fields::{rows, text};
 use super::job::ImportJob;
+use super::response::admin::{ImportedKey, KeyRow};
+use super::response::decode;
+use super::response::nacos::{PermissionRow, RoleRow, RowPage, UserRow};
 use super::routes::NacosRoute;
 use super::tally::{CopyOutcome, ItemKind::User};
 use super::{Fallible, StatusError};
@@ -37,15 +39,14 @@ impl UserCopier {
             return Ok(());
         }
         let state = job.source.check()?;
-        let keys = job.target.get("/api/access")?;
-        let keys: BTreeMap<_, _> =
-            rows(&keys)?.iter().map(|it| (text(&it["accessKey"]), it)).collect();
+        let keys = job.target.keys()?;
+        let keys: BTreeMap<_, _> = keys.iter().map(|it| (&*it.access_key, it)).collect();
         if job.source.requires_login(&state)? {
             match read(job) {
                 Ok(users) => self.copy(job, users, &keys)?,
                 Err(error) => job.tally.record(User, "*", CopyOutcome::of(Err(error))?),
             }
-            if !job.args.dry_run && rows(&job.target.get("/api/access")?)?.is_empty() {
+            if !job.args.dry_run && job.target.keys()?.is_empty() {
                 let why = "stopped, because Nacos requires a login and Rollcall has no access key to protect the copies";
                 return Err(StatusError::Refused(why.to_owned()));
             }
@@ -66,7 +67,7 @@ impl UserCopier {
         &mut self,
         job: &ImportJob<'_>,
         users: BTreeMap<String, Value>,
-        keys: &BTreeMap<&str, &Value>,
+        keys: &BTreeMap<&str, &KeyRow>,
     ) -> Fallible {
         let mark = Some(CopyMark { nacos: 0, rollcall: job.version("") });
         let path =
@@ -83,17 +84,19 @@ impl UserCopier {
                 self.removed.insert(name.clone());
                 self.sent.remove(name);
             } else if !self.sent.contains_key(name) || !keys.contains_key(&**name) {
-                let result = job.target.post(&path, user).map(|data| {
-                    self.sent.insert(name.clone(), user.clone());
-                    let outcome = match text(&data["outcome"]) {
-                        "created" | "updated" => CopyOutcome::Copied,
-                        "unchanged" => CopyOutcome::Unchanged,
-                        // Without a mark, the user is imported once the other key is removed.
-                        _ => return CopyOutcome::conflict(),
-                    };
-                    job.set_mark(User, name, mark);
-                    outcome
-                });
+                let result = job.target.post(&path, user).and_then(|it| decode(&it)).map(
+                    |data: ImportedKey| {
+                        self.sent.insert(name.clone(), user.clone());
+                        let outcome = match &*data.outcome {
+                            "created" | "updated" => CopyOutcome::Copied,
+                            "unchanged" => CopyOutcome::Unchanged,
+                            // Without a mark, the user is imported once the other key is removed.
+                            _ => return CopyOutcome::conflict(),
+                        };
+                        job.set_mark(User, name, mark);
+                        outcome
+                    },
+                );
                 job.tally.record(User, name, CopyOutcome::of(result)?);
             }
         }
@@ -103,8 +106,8 @@ impl UserCopier {
             keys.iter().filter(|(name, _)| has_survivor && !users.contains_key(**name))
         {
             if job.mark(User, name) == mark
-                && key["imported"] == true
-                && key["changedSinceImport"] != true
+                && key.imported.0 == Some(true)
+                && key.changed_since_import.0 != Some(true)
             {
                 job.change(&format!("/api/access/remove?name={}", escaped(name)), &Value::Null)?;
                 job.set_mark(User, name, None);
@@ -117,11 +120,10 @@ impl UserCopier {
 
 /// The request that imports each user.
 fn read(job: &ImportJob<'_>) -> Fallible<BTreeMap<String, Value>> {
-    let list = |route| rows(&job.source.get_all(route, &[])?["pageItems"]).cloned();
     let tables = UserTables {
-        users: list(NacosRoute::Users)?,
-        roles: list(NacosRoute::Roles)?,
-        permissions: list(NacosRoute::Permissions)?,
+        users: job.source.get_all::<RowPage<_>>(NacosRoute::Users, &[])?.page_items,
+        roles: job.source.get_all::<RowPage<_>>(NacosRoute::Roles, &[])?.page_items,
+        permissions: job.source.get_all::<RowPage<_>>(NacosRoute::Permissions, &[])?.page_items,
     };
     job.source.check()?;
     let UserPlan { requests, problems } = tables.plan(job.source.major_version()? >= 3);
@@ -134,9 +136,9 @@ fn read(job: &ImportJob<'_>) -> Fallible<BTreeMap<String, Value>> {
 
 /// The rows that Nacos has returned.
 struct UserTables {
-    users: Vec<Value>,
-    roles: Vec<Value>,
-    permissions: Vec<Value>,
+    users: Vec<UserRow>,
+    roles: Vec<RoleRow>,
+    permissions: Vec<PermissionRow>,
 }
 
 #[derive(Default)]
@@ -148,28 +150,31 @@ struct UserPlan {
 
 impl UserTables {
     fn plan(mut self, is_nacos_3: bool) -> UserPlan {
-        self.permissions.push(json!({"role": ADMIN_ROLE, "resource": "*", "action": "rw"}));
+        self.permissions.push(PermissionRow {
+            role: ADMIN_ROLE.to_owned(),
+            resource: "*".to_owned(),
+            action: "rw".to_owned(),
+        });
         let mut plan = UserPlan::default();
         for user in &self.users {
-            let (name, mut patterns) = (text(&user["username"]), UserPatterns::default());
+            let (name, mut patterns) = (user.username.as_str(), UserPatterns::default());
             if name.starts_with(LDAP_PREFIX) {
                 plan.problems.insert(name.to_owned(), "LDAP is not supported".to_owned());
                 continue;
             }
-            let own = self.roles.iter().filter(|it| it["username"] == name);
-            let roles = Vec::from_iter(own.map(|it| text(&it["role"])));
+            let own = self.roles.iter().filter(|it| it.username == name);
+            let roles = Vec::from_iter(own.map(|it| it.role.as_str()));
             for permission in roles
                 .iter()
-                .flat_map(|&role| self.permissions.iter().filter(move |it| it["role"] == role))
+                .flat_map(|&role| self.permissions.iter().filter(move |it| it.role == role))
             {
-                let resource = text(&permission["resource"]);
-                if let Err(why) = patterns.add(resource, text(&permission["action"]), is_nacos_3) {
+                let resource = &permission.resource;
+                if let Err(why) = patterns.add(resource, &permission.action, is_nacos_3) {
                     plan.problems.insert(format!("{name}, permission {resource}"), why.to_string());
                 }
             }
             let mut request = json!(patterns);
-            (request["name"], request["passwordHash"]) =
-                (name.into(), text(&user["password"]).into());
+            (request["name"], request["passwordHash"]) = (name.into(), (*user.password).into());
             // As in Nacos, an administrator can take the instances of other users offline.
             if roles.contains(&ADMIN_ROLE) {
                 request["may"] = json!(AdminRole::Operate);
@@ -183,14 +188,19 @@ impl UserTables {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::response::sample;
 
     #[test]
     fn only_an_administrator_may_operate_and_an_ldap_user_is_reported() {
         let users = [("root", ADMIN_ROLE), ("shop", "apps"), ("LDAP_ann", ADMIN_ROLE)];
         let tables = UserTables {
-            users: users.map(|(name, _)| json!({"username": name, "password": "hash"})).into(),
-            roles: users.map(|(name, role)| json!({"username": name, "role": role})).into(),
-            permissions: vec![json!({"role": "apps", "resource": "prod:*:*", "action": "rw"})],
+            users: users
+                .map(|(name, _)| sample(json!({"username": name, "password": "hash"})))
+                .into(),
+            roles: users.map(|(name, role)| sample(json!({"username": name, "role": role}))).into(),
+            permissions: vec![sample(
+                json!({"role": "apps", "resource": "prod:*:*", "action": "rw"}),
+            )],
         };
 
         let UserPlan { requests, problems } = tables.plan(false);

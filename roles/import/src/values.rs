@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 
 use super::Fallible;
 use super::catalog::NacosCatalog;
-use super::fields::text;
 use super::job::{ImportJob, in_parallel};
 use super::tally::{CopyOutcome, ItemKind};
 
@@ -172,10 +171,10 @@ fn values_of(catalog: &NacosCatalog) -> BTreeMap<DataInfoId, Arc<str>> {
     let mut values = BTreeMap::new();
     for row in &catalog.namespaces {
         let info = NamespaceInfo {
-            name: text(&row["namespaceShowName"]).to_owned(),
-            description: row["namespaceDesc"].as_str().map(str::to_owned),
+            name: row.namespace_show_name.to_string(),
+            description: row.namespace_desc.0.clone(),
         };
-        values.insert(namespaces::id(text(&row["namespace"])), json!(info).to_string().into());
+        values.insert(namespaces::id(&row.namespace), json!(info).to_string().into());
     }
     for (id, service) in &catalog.services {
         // A persistent instance must not be probed before its health check is known.

@@ -13,10 +13,10 @@ use serde_json::json;
 use super::catalog::CatalogReader;
 use super::comparison::{BOTH_SIDES_WAIT, ListComparison};
 use super::config_store::gray_only_in_rollcall;
-use super::fields::{rows, text};
 use super::job::ImportJob;
 use super::offline::OfflineCopier;
 use super::readiness::compare_lists;
+use super::response::admin::VersionRecordPage;
 use super::tally::ItemKind;
 use super::{Fallible, NacosImportError, StatusError, copy_once, obstacles};
 
@@ -73,8 +73,8 @@ pub(super) fn run(job: &ImportJob<'_>) -> Result<(), NacosImportError> {
 
 /// The dry run has an outcome for each user of Nacos, or for `*` if it could not list them.
 fn users_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
-    let keys = job.target.get("/api/access")?;
-    let names = rows(&keys)?.iter().map(|it| text(&it["accessKey"]));
+    let keys = job.target.keys()?;
+    let names = keys.iter().map(|it| &*it.access_key);
     let is_known = |name: &str| job.tally.has_outcome(ItemKind::User, name);
     let extra = names
         .filter(|name| ![placeholder::KEY, auth::ANONYMOUS].contains(name))
@@ -99,9 +99,9 @@ fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
     let is_known = |name: &str| job.tally.has_outcome(ItemKind::Config, name);
     let (mut notes, mut path) = (Vec::new(), "/api/configs".to_owned());
     loop {
-        let page = job.target.get(&path)?;
-        for row in rows(&page["configs"])? {
-            let parts @ [namespace, ..] = ["namespace", "group", "dataId"].map(|it| text(&row[it]));
+        let page: VersionRecordPage = job.target.get(&path)?;
+        for row in &page.configs {
+            let parts @ [namespace, ..] = [&*row.namespace, &*row.group, &*row.data_id];
             let is_unlisted = is_known(&format!("{namespace}/*"))
                 || (namespace == DEFAULT_NAMESPACE && is_known("/*"));
             let name = parts.join("/");
@@ -109,7 +109,7 @@ fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
                 notes.push(format!("config entry {name} exists only in Rollcall"));
             }
         }
-        let Some(next) = page["next"].as_str() else {
+        let Some(next) = page.next.0.as_deref() else {
             return Ok(notes);
         };
         path = format!("/api/configs?after={}", escaped(next));

@@ -12,12 +12,12 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_core::protocol::nacos::{Instance, NacosService};
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::location::InstanceLocation;
-use super::{SourceService, label, missing, required, unless_refused};
-use crate::fields::rows;
+use super::{SourceService, label, unless_refused};
 use crate::job::{ImportJob, in_parallel};
+use crate::response::decode;
+use crate::response::nacos::{HostRow, PublishedRow};
 use crate::routes::NacosRoute;
 use crate::{Fallible, StatusError};
 
@@ -74,7 +74,7 @@ impl ClientIndex {
         deadline: Option<Instant>,
     ) -> Fallible {
         let result = match job.source.find(NacosRoute::Clients, &[]) {
-            Ok(Some(ids)) => self.refresh(job, &ids, SEARCH_PACE, deadline),
+            Ok(Some(ids)) => self.refresh(job, ids, SEARCH_PACE, deadline),
             other => other.map(drop),
         };
         if !result.as_ref().is_err_and(StatusError::is_transient) {
@@ -98,21 +98,20 @@ impl ClientIndex {
             ));
         }
         let pace = ClientPace { age_max: job.args.grace / 3, reviews_max: usize::MAX };
-        self.refresh(job, &ids, pace, deadline)
+        self.refresh(job, ids, pace, deadline)
     }
 
     fn refresh(
         &mut self,
         job: &ImportJob<'_>,
-        ids: &Value,
+        ids: Vec<String>,
         pace: ClientPace,
         deadline: Option<Instant>,
     ) -> Fallible {
-        let ids: Option<BTreeSet<_>> = rows(ids)?.iter().map(Value::as_str).collect();
-        let ids = ids.ok_or_else(|| missing("the id of a client"))?;
+        let ids = BTreeSet::from_iter(ids);
         self.clients.retain(|id, _| ids.contains(id.as_str()));
         for id in ids {
-            self.clients.entry(id.to_owned()).or_default();
+            self.clients.entry(id).or_default();
         }
         let (due, mut result) = (self.due(Instant::now(), pace), Ok(()));
         let results = in_parallel(&due, |id| {
@@ -215,22 +214,22 @@ fn correct<'a>(
 
 fn read_published(job: &ImportJob<'_>, id: &str) -> Fallible<Vec<(NacosService, Instance)>> {
     match job.source.get(NacosRoute::Published, &[("clientId", id)])? {
-        Value::Null => Ok(Vec::new()),
-        listed => published_in(id, &listed),
+        None => Ok(Vec::new()),
+        Some(listed) => published_in(id, listed),
     }
 }
 
-fn published_in(id: &str, listed: &Value) -> Fallible<Vec<(NacosService, Instance)>> {
+fn published_in(id: &str, listed: Vec<PublishedRow>) -> Fallible<Vec<(NacosService, Instance)>> {
     let mut published = Vec::new();
-    for row in rows(listed)? {
+    for row in listed {
         let name = NacosService {
-            namespace: namespace_name(&required(row, "namespace")?).to_owned(),
-            group: required(row, "group")?,
-            name: required(row, "serviceName")?,
+            namespace: namespace_name(&row.namespace).to_owned(),
+            group: row.group,
+            name: row.service_name,
         };
-        required(&row["registeredInstance"], "ip")?;
+        decode::<HostRow>(&row.registered_instance)?;
         // An address that Rollcall cannot list must not hold up the others.
-        if let Ok(mut instance) = Instance::deserialize(&row["registeredInstance"]) {
+        if let Ok(mut instance) = Instance::deserialize(&row.registered_instance) {
             instance.ephemeral = !id.ends_with("#false");
             published.push((name, instance));
         }
@@ -243,6 +242,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::response::sample;
 
     #[test]
     fn a_frozen_list_follows_the_clients_and_keeps_its_metadata() {
@@ -266,7 +266,8 @@ mod tests {
         let instance = json!({"ip": "10.0.0.1", "port": 80, "cluster": "east"});
         let listed = json!([{"namespace": "prod", "group": "G", "serviceName": "db", "registeredInstance": instance}]);
         for (id, is_ephemeral) in [("10.0.0.1:80#false", false), ("17_10.0.0.1_5000", true)] {
-            let (_, instance) = published_in(id, &listed).expect("a valid sample").remove(0);
+            let (_, instance) =
+                published_in(id, sample(listed.clone())).expect("a valid sample").remove(0);
             assert_eq!((&*instance.cluster, instance.ephemeral), ("east", is_ephemeral));
         }
     }

@@ -15,10 +15,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::location::InstanceLocation;
-use super::{SourceService, label, missing, required};
+use super::{SourceService, label};
 use crate::Fallible;
-use crate::fields::{rows, text};
 use crate::job::ImportJob;
+use crate::response::decode;
+use crate::response::nacos::{
+    CatalogInstances, CatalogSettings, CheckerHeaders, ClusterHosts, HostRow, OverviewRow,
+    SelectorKind,
+};
 use crate::routes::NacosRoute;
 use crate::tally::ItemKind;
 
@@ -40,8 +44,8 @@ pub(super) struct ServiceOverview {
 
 /// The responses to the requests for one service.
 pub(super) struct ServiceDetails {
-    /// Null if they were not due, or if the service is gone.
-    pub(super) settings: Value,
+    /// `None` if they were not due, or if the service is gone.
+    pub(super) settings: Option<CatalogSettings>,
     pub(super) instances: Vec<Instance>,
 }
 
@@ -75,23 +79,22 @@ impl ServiceOverview {
     }
 
     /// A row of another shape is an error, because it would pass for a service without instances.
-    pub(super) fn parse(namespace: &str, row: &Value) -> Fallible<Self> {
+    pub(super) fn parse(namespace: &str, row: OverviewRow) -> Fallible<Self> {
         let mut overview = Self::empty(NacosService {
             namespace: namespace.to_owned(),
-            group: required(row, "groupName")?,
-            name: required(row, "serviceName")?,
+            group: row.group_name,
+            name: row.service_name,
         });
-        overview.metadata = row["metadata"].clone();
-        let clusters = row["clusterMap"].as_object();
-        for (cluster, listed) in clusters.ok_or_else(|| missing("clusterMap"))? {
+        overview.metadata = row.metadata;
+        for (cluster, listed) in &row.cluster_map {
             overview.clusters.insert(cluster.clone());
-            for host in rows(&listed["hosts"])? {
-                required(host, "ip")?;
-                overview.is_abridged |= host["ephemeral"].is_null();
+            for host in &decode::<ClusterHosts>(listed)?.hosts {
+                let HostRow { ephemeral, valid, .. } = decode(host)?;
+                overview.is_abridged |= ephemeral.is_null();
                 match Instance::deserialize(host) {
                     Ok(instance) => overview.hosts.push(Instance {
                         cluster: cluster.clone(),
-                        healthy: host["valid"].as_bool().unwrap_or(instance.healthy),
+                        healthy: valid.0.unwrap_or(instance.healthy),
                         ..instance
                     }),
                     Err(error) => overview.invalid = Some(error.to_string()),
@@ -150,16 +153,16 @@ impl TrackedService {
         let namespace = ("namespaceId", &*self.overview.name.namespace);
         let service = ("serviceName", &*grouped);
         let settings = match self.is_urgent() && self.has_current_settings {
-            true => Value::Null,
+            true => None,
             false => job.source.get(NacosRoute::Settings, &[namespace, service])?,
         };
         let mut instances = Vec::new();
         for cluster in self.due_clusters() {
             let pairs = [namespace, service, ("clusterName", cluster.as_str())];
             let listed = job.source.get_all(NacosRoute::Instances, &pairs)?;
-            if !listed.is_null() {
+            if let Some(CatalogInstances { list }) = listed {
                 // The overview reports the invalid ones.
-                instances.extend(rows(&listed["list"])?.iter().flat_map(Instance::deserialize));
+                instances.extend(list.iter().flat_map(Instance::deserialize));
             }
         }
         Ok(ServiceDetails { settings, instances })
@@ -183,8 +186,8 @@ impl TrackedService {
     }
 
     fn apply(&mut self, details: ServiceDetails) {
-        if !details.settings.is_null() {
-            let (settings, unsupported) = settings_in(&details.settings);
+        if let Some(detail) = &details.settings {
+            let (settings, unsupported) = settings_in(detail);
             Arc::make_mut(&mut self.current).settings = Some(settings);
             (self.unsupported, self.has_current_settings) = (unsupported, true);
         }
@@ -242,26 +245,29 @@ impl TrackedService {
 }
 
 /// The settings in the detail of a service, and what they leave out.
-fn settings_in(detail: &Value) -> (ServiceSettings, Vec<&'static str>) {
-    let (service, mut unsupported) = (&detail["service"], Vec::new());
-    let metadata = service["metadata"].as_object().into_iter().flatten();
+fn settings_in(detail: &CatalogSettings) -> (ServiceSettings, Vec<&'static str>) {
+    let (service, mut unsupported) = (&detail.service, Vec::new());
+    let metadata = service.metadata.0.iter().flatten();
     let mut settings = ServiceSettings {
-        protect_threshold: service["protectThreshold"].as_f64().unwrap_or_default().clamp(0.0, 1.0),
-        metadata: metadata.map(|(key, value)| (key.clone(), text(value).to_owned())).collect(),
+        protect_threshold: service.protect_threshold.0.unwrap_or_default().clamp(0.0, 1.0),
+        metadata: metadata
+            .map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()))
+            .collect(),
         checks: BTreeMap::new(),
     };
-    if !["", "none"].contains(&text(&service["selector"]["type"])) {
+    if decode::<SelectorKind>(&service.selector).is_ok_and(|it| !matches!(&*it.kind, "" | "none")) {
         unsupported.push("the selector");
     }
-    for cluster in detail["clusters"].as_array().into_iter().flatten() {
-        let checker = &cluster["healthChecker"];
-        let is_plain = cluster["useIPPort4Check"] != false && text(&checker["headers"]).is_empty();
+    for cluster in detail.clusters.iter().flatten() {
+        let checker = &cluster.health_checker;
+        let has_headers = decode::<CheckerHeaders>(checker).is_ok_and(|it| !it.headers.is_empty());
+        let is_plain = cluster.uses_instance_port.0 != Some(false) && !has_headers;
         match InstanceCheck::parse(&checker.to_string()) {
             Ok(InstanceCheck::Tcp) if is_plain => {}
-            Ok(check) if is_plain || check == InstanceCheck::None => drop(settings.checks.insert(text(&cluster["name"]).to_owned(), check)),
+            Ok(check) if is_plain || check == InstanceCheck::None => drop(settings.checks.insert(cluster.name.to_string(), check)),
             _ => unsupported.push("the type, port or headers of a health check, which becomes a TCP check of the instance's port"),
         }
-        if cluster["metadata"].as_object().is_some_and(|it| !it.is_empty()) {
+        if cluster.metadata.0.as_ref().is_some_and(|it| !it.is_empty()) {
             unsupported.push("the metadata of a cluster");
         }
     }
@@ -273,10 +279,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::response::sample;
 
     fn overview(clusters: Value) -> Fallible<ServiceOverview> {
         let row = json!({"serviceName": "db", "groupName": "G", "clusterMap": clusters});
-        ServiceOverview::parse("prod", &row)
+        ServiceOverview::parse("prod", decode(&row)?)
     }
 
     fn show(service: &mut TrackedService, ports: &[u16], is_valid: bool) {
@@ -292,7 +299,7 @@ mod tests {
         show(&mut service, &[1, 2], true);
         let mut instances = service.current.instances.clone();
         instances[0].ephemeral = false;
-        let settings = json!({"service": {}});
+        let settings = sample(json!({"service": {}}));
         service.on_details(Instant::now(), Ok(ServiceDetails { settings, instances }));
 
         show(&mut service, &[1], false);
@@ -310,7 +317,7 @@ mod tests {
         let (mut service, now) = (TrackedService::default(), Instant::now());
         show(&mut service, &[1], true);
 
-        service.on_details(now, Err(missing("service")));
+        service.on_details(now, Err(crate::StatusError::Refused("no".to_owned())));
 
         assert_eq!(service.current.instances.len(), 1);
         assert!(!service.is_complete() && !service.is_urgent());

@@ -8,17 +8,13 @@ use rollcall_core::migration::mapping;
 use serde_json::{Value, json};
 
 use super::entry::EntryName;
-use crate::fields::text;
 use crate::job::ImportJob;
 use crate::lock::locked;
+use crate::response::admin::{BatchActions, VersionRecord};
+use crate::response::{LenientText, decode};
 use crate::tally::{CopyOutcome, ItemKind};
 use crate::target::query;
 use crate::{Fallible, StatusError};
-
-/// The fields of an entry in the admin API that are copied and compared.
-const FIELDS: &[&str] = &["content", "type", "app", "description", "tags", "encryptedDataKey"];
-/// Those of a gray version.
-const GRAY_FIELDS: &[&str] = &["content", "encryptedDataKey", "betaIps", "grayTag"];
 
 /// An entry's ordinary version, or one of its gray versions.
 #[derive(Clone, Copy)]
@@ -32,7 +28,7 @@ pub(super) struct VersionName<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum VersionChange<'a> {
     /// Nacos has this record.
-    Write(&'a Value),
+    Write(&'a VersionRecord),
     /// Nacos has confirmed that it has no such version.
     Remove {
         /// Why the copy has to stay for now.
@@ -50,7 +46,7 @@ impl VersionName<'_> {
     }
 
     /// Whether a row of Rollcall is a copy that nobody has changed there.
-    pub(super) fn is_unchanged_copy(self, job: &ImportJob<'_>, row: &Value) -> bool {
+    pub(super) fn is_unchanged_copy(self, job: &ImportJob<'_>, row: &VersionRecord) -> bool {
         self.mark(job).is_some_and(|it| it.rollcall == rollcall_version(job, row))
     }
 
@@ -71,22 +67,38 @@ impl VersionName<'_> {
         job.set_mark(self.kind(), &self.label(), mark);
     }
 
-    fn fields(self) -> &'static [&'static str] {
-        if self.is_gray() { GRAY_FIELDS } else { FIELDS }
+    /// The fields that are copied and compared. The ledger depends on their order.
+    fn fields(self, record: &VersionRecord) -> Vec<(&'static str, &LenientText)> {
+        match self.is_gray() {
+            true => vec![
+                ("content", &record.content),
+                ("encryptedDataKey", &record.encrypted_data_key),
+                ("betaIps", &record.beta_ips),
+                ("grayTag", &record.gray_tag),
+            ],
+            false => vec![
+                ("content", &record.content),
+                ("type", &record.kind),
+                ("app", &record.app),
+                ("description", &record.description),
+                ("tags", &record.tags),
+                ("encryptedDataKey", &record.encrypted_data_key),
+            ],
+        }
     }
 
-    fn digest(self, record: &Value) -> u64 {
-        fingerprint(&Vec::from_iter(self.fields().iter().map(|it| text(&record[it]))))
+    fn digest(self, record: &VersionRecord) -> u64 {
+        fingerprint(&Vec::from_iter(self.fields(record).into_iter().map(|(_, it)| &**it)))
     }
 
     /// The version of a record of Nacos.
     ///
     /// Not every Nacos returns the time of a gray version, so a digest stands in for it. The role `read` can see the ledger, so that
     /// has only 8 bits. After a collision, a conflict is reported as a change in Rollcall; neither is overwritten.
-    fn nacos_version(self, record: &Value) -> u64 {
+    fn nacos_version(self, record: &VersionRecord) -> u64 {
         match self.is_gray() {
             true => 1 + self.digest(record) % 256,
-            false => record["modifiedMs"].as_u64().unwrap_or_default(),
+            false => record.modified_ms.0.unwrap_or_default(),
         }
     }
 
@@ -102,28 +114,28 @@ impl VersionName<'_> {
         }
     }
 
-    fn find(self, job: &ImportJob<'_>) -> Fallible<Option<Value>> {
+    fn find(self, job: &ImportJob<'_>) -> Fallible<Option<VersionRecord>> {
         job.target.find(&format!("/api/config?{}", self.query()))
     }
 
     /// Replaces the `current` version. The rule in the body selects a gray version.
-    fn replace(self, job: &ImportJob<'_>, mut body: Value, current: &Value) -> Fallible {
-        body["ifMd5"] = current["md5"].clone();
+    fn replace(self, job: &ImportJob<'_>, mut body: Value, current: &VersionRecord) -> Fallible {
+        body["ifMd5"] = current.md5.0.as_deref().into();
         job.change(&format!("/api/config/set?{}&via=import-nacos", self.entry_query()), &body)
     }
 
-    fn remove(self, job: &ImportJob<'_>, current: &Value) -> Fallible {
+    fn remove(self, job: &ImportJob<'_>, current: &VersionRecord) -> Fallible {
         let action = if self.is_gray() { "gray/stop" } else { "delete" };
-        let (names, md5) = (self.query(), text(&current["md5"]));
+        let (names, md5) = (self.query(), &*current.md5);
         let path = format!("/api/config/{action}?{names}&via=import-nacos&ifMd5={md5}");
         job.change(&path, &Value::Null)
     }
 }
 
 /// The version of a row of Rollcall. It does not depend on the content, because the role `read` can see the ledger.
-fn rollcall_version(job: &ImportJob<'_>, row: &Value) -> u64 {
+fn rollcall_version(job: &ImportJob<'_>, row: &VersionRecord) -> u64 {
     // Widening a beta keeps its time.
-    job.version(&format!("{}{}", row["modifiedMs"], text(&row["betaIps"])))
+    job.version(&format!("{}{}", Value::from(row.modified_ms.0), &*row.beta_ips))
 }
 
 #[derive(Default)]
@@ -164,8 +176,9 @@ impl VersionCopier {
             (CopyStep::Follow, Some(record), _) => {
                 locked(&self.unconfirmed).insert(name.label(), name.digest(record));
                 write(job, name, record, current.as_ref())?;
-                let is_written =
-                    |it: &Value| ["content", "betaIps"].iter().all(|f| it[f] == record[f]);
+                let is_written = |it: &VersionRecord| {
+                    it.content == record.content && it.beta_ips == record.beta_ips
+                };
                 let written = name.find(job)?.filter(is_written);
                 // Anything else is a later change, or comes from a node that lags.
                 if written.is_some() {
@@ -201,20 +214,24 @@ impl VersionCopier {
 fn write(
     job: &ImportJob<'_>,
     name: VersionName<'_>,
-    record: &Value,
-    current: Option<&Value>,
+    record: &VersionRecord,
+    current: Option<&VersionRecord>,
 ) -> Fallible {
     if let Some(current) = current.filter(|_| !job.args.dry_run) {
-        let body = Value::from_iter(name.fields().iter().map(|&it| (it, record[it].clone())));
+        let body = Value::from_iter(
+            name.fields(record).into_iter().map(|(field, it)| (field, it.0.as_deref())),
+        );
         return name.replace(job, body, current);
     }
     let path =
         format!("/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}", job.args.dry_run);
-    let report = job.target.post(&path, &json!({"configs": [record]}))?;
+    let report = job.target.post(&path, &json!({"configs": [record.to_json()]}))?;
     if job.args.dry_run {
         job.tally.plan_config(&report);
     }
-    if current.is_none() && report["actions"][0] == "skip" {
+    if current.is_none()
+        && decode::<BatchActions>(&report)?.actions.first().is_some_and(|it| &**it == "skip")
+    {
         return Err(StatusError::Refused("it was created in Rollcall meanwhile".to_owned()));
     }
     Ok(())
@@ -223,13 +240,13 @@ fn write(
 fn merge(
     job: &ImportJob<'_>,
     name: VersionName<'_>,
-    record: &Value,
-    current: &Value,
+    record: &VersionRecord,
+    current: &VersionRecord,
 ) -> Fallible<CopyOutcome> {
-    let Some(merged) = mapping::merge(text(&current["content"]), text(&record["content"])) else {
+    let Some(merged) = mapping::merge(&current.content, &record.content) else {
         return Ok(CopyOutcome::conflict());
     };
-    if current["content"] == merged {
+    if *current.content == merged {
         return Ok(CopyOutcome::Unchanged);
     }
     name.replace(job, json!({"content": merged}), current)?;

@@ -6,17 +6,17 @@ use rollcall_base::config_store::kind::known_kind;
 use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::migration;
 use rollcall_core::migration::ledger::fingerprint;
-use serde_json::{Value, json};
 
-use crate::fields::text;
 use crate::job::ImportJob;
+use crate::response::admin::VersionRecord;
+use crate::response::nacos::EntryVersion;
 use crate::routes::NacosRoute;
 use crate::{Fallible, StatusError};
 
 /// An entry as Nacos has returned it.
 pub(super) struct SourceEntry {
     /// The entry as a record of the admin API.
-    pub(super) record: Value,
+    pub(super) record: VersionRecord,
     pub(super) hashes: ContentHashes,
 }
 
@@ -29,11 +29,8 @@ pub(super) struct ContentHashes {
 }
 
 impl ContentHashes {
-    pub(super) fn of(row: &Value) -> Self {
-        Self {
-            md5: text(&row["md5"]).to_owned(),
-            fingerprint: fingerprint(&[text(&row["content"])]),
-        }
+    pub(super) fn of(md5: &str, content: &str) -> Self {
+        Self { md5: md5.to_owned(), fingerprint: fingerprint(&[content]) }
     }
 }
 
@@ -57,11 +54,11 @@ impl fmt::Display for EntryName {
 }
 
 impl EntryName {
-    pub(super) fn new(namespace: &str, row: &Value) -> Self {
+    pub(super) fn new(namespace: &str, group: &str, data_id: &str) -> Self {
         Self {
             namespace: namespace.to_owned(),
-            group: text(&row["group"]).to_owned(),
-            data_id: text(&row["dataId"]).to_owned(),
+            group: group.to_owned(),
+            data_id: data_id.to_owned(),
         }
     }
 
@@ -71,25 +68,32 @@ impl EntryName {
         job: &ImportJob<'_>,
         pairs: &[(&str, &str)],
     ) -> Fallible<Option<SourceEntry>> {
-        let entry = job.source.get(NacosRoute::Entry, pairs)?;
-        if entry.is_null() {
+        let Some(entry) = job.source.get(NacosRoute::Entry, pairs)? else {
             return Ok(None);
-        }
+        };
         let (content, data_key) = stored_content(&entry)?;
-        let record = json!({
-            "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,
-            "type": known_kind(text(&entry["type"])).unwrap_or("text"), "app": text(&entry["appName"]),
-            "description": text(&entry["desc"]), "tags": text(&entry["configTags"]), "encryptedDataKey": data_key,
-            "createdMs": entry["createTime"].as_u64(), "modifiedMs": entry["modifyTime"].as_u64(),
-        });
-        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry) }))
+        let record = VersionRecord {
+            namespace: (*self.namespace).into(),
+            group: (*self.group).into(),
+            data_id: (*self.data_id).into(),
+            app: (*entry.app_name).into(),
+            description: (*entry.desc).into(),
+            tags: (*entry.config_tags).into(),
+            kind: known_kind(&entry.kind).unwrap_or("text").into(),
+            content: content.into(),
+            encrypted_data_key: data_key.into(),
+            created_ms: entry.create_time.clone(),
+            modified_ms: entry.modify_time.clone(),
+            ..VersionRecord::default()
+        };
+        Ok(Some(SourceEntry { record, hashes: ContentHashes::of(&entry.md5, content) }))
     }
 }
 
 /// The content and the data key of a version that Nacos has returned, unless it has decrypted the content.
-pub(super) fn stored_content(version: &Value) -> Fallible<(&str, &str)> {
-    let (content, data_key) = (text(&version["content"]), text(&version["encryptedDataKey"]));
-    if !data_key.is_empty() && migration::is_decrypted(content, text(&version["md5"])) {
+pub(super) fn stored_content(version: &EntryVersion) -> Fallible<(&str, &str)> {
+    let (content, data_key) = (&version.content, &version.encrypted_data_key);
+    if !data_key.is_empty() && migration::is_decrypted(content, &version.md5) {
         let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
         return Err(StatusError::Refused(why.to_owned()));
     }

@@ -8,12 +8,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::copier::{VersionChange, VersionCopier, VersionName};
 use super::entry::{EntryName, SourceEntry};
-use crate::fields::text;
 use crate::job::ImportJob;
+use crate::response::admin::VersionRecord;
+use crate::response::nacos::EntryVersion;
 use crate::tally::{CopyOutcome, ItemKind};
 use crate::{Fallible, StatusError};
 
@@ -25,9 +24,9 @@ const OLD_TARGET: &str = "gray releases need Rollcall 0.6 or later on every node
 const OLD_TARGET_SIGNS: [&str; 2] = ["unknown parameter", "unknown field"];
 const STOP_POSTPONED: &str = "Nacos has stopped it, but it stays until the entry is copied, because its clients could get outdated content";
 
-/// What Nacos has under one gray name.
-pub(super) enum SourceGray {
-    Present(Value),
+/// What Nacos has under one gray name: first its response, and then a record of the admin API.
+pub(super) enum SourceGray<T = VersionRecord> {
+    Present(T),
     Absent,
     /// Why it could not be read. Its copy stays as it is.
     Unknown(String),
@@ -59,12 +58,12 @@ enum GrayOrigin {
 /// The outcome of the ordinary version, and those of the gray versions with their names.
 type VersionOutcomes<'a> = (CopyOutcome, Vec<(&'a str, CopyOutcome)>);
 
-impl SourceGray {
-    /// From a read whose result is null if the version is absent. An unavailable server ends the round.
-    fn of(result: Fallible<Value>) -> Fallible<Self> {
+impl SourceGray<EntryVersion> {
+    /// From a read whose result is `None` if the version is absent. An unavailable server ends the round.
+    fn of(result: Fallible<Option<EntryVersion>>) -> Fallible<Self> {
         match result {
-            Ok(Value::Null) => Ok(Self::Absent),
-            Ok(version) => Ok(Self::Present(version)),
+            Ok(None) => Ok(Self::Absent),
+            Ok(Some(version)) => Ok(Self::Present(version)),
             Err(error) if error.is_transient() => Err(error),
             Err(error) => Ok(Self::Unknown(error.to_string())),
         }
@@ -80,7 +79,7 @@ pub(super) fn copy(
     held: &HeldGrays,
 ) -> Fallible<CopiedEntry> {
     let origins = held.of(entry).iter().map(|row| {
-        let gray = text(&row["gray"]);
+        let gray = &*row.gray;
         let is_copy = VersionName { entry, gray }.is_unchanged_copy(job, row);
         (gray, if is_copy { GrayOrigin::Copied } else { GrayOrigin::Own })
     });

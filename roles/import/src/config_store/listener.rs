@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use rollcall_base::output::warn;
 use rollcall_core::limits;
-use serde_json::Value;
 
 use super::entry::{ContentHashes, EntryName, namespace_of};
 use super::schedule::EntryProbe;
 use crate::Fallible;
-use crate::fields::rows;
 use crate::job::ImportJob;
+use crate::response::nacos::{EntryRow, RowPage};
 use crate::routes::NacosRoute;
 use crate::tally::{CopyOutcome, ItemKind::Config};
 
@@ -54,8 +53,13 @@ impl EntryListener {
         let mut failure = None;
         for &tenant in &refused {
             pause += limits::IMPORT_POLL_INTERVAL;
-            match job.source.get_all(NacosRoute::EntrySearch, &[("tenant", tenant)]) {
-                Ok(page) => changed.extend(differing(probes, tenant, rows(&page["pageItems"])?)),
+            match job
+                .source
+                .get_all::<RowPage<EntryRow>>(NacosRoute::EntrySearch, &[("tenant", tenant)])
+            {
+                Ok(RowPage { page_items, .. }) => {
+                    changed.extend(differing(probes, tenant, &page_items))
+                }
                 Err(error) => failure = Some(CopyOutcome::of(Err(error))?),
             }
         }
@@ -109,10 +113,13 @@ fn reported(probes: &[EntryProbe<'_>], response: &str) -> Option<Vec<EntryName>>
 }
 
 /// The probed entries of a tenant that a search lacks, or shows with other content.
-fn differing(probes: &[EntryProbe<'_>], tenant: &str, found: &[Value]) -> Vec<EntryName> {
-    let found = BTreeMap::from_iter(
-        found.iter().map(|row| (EntryName::new(namespace_of(tenant), row), ContentHashes::of(row))),
-    );
+fn differing(probes: &[EntryProbe<'_>], tenant: &str, found: &[EntryRow]) -> Vec<EntryName> {
+    let found = BTreeMap::from_iter(found.iter().map(|row| {
+        (
+            EntryName::new(namespace_of(tenant), &row.group, &row.data_id),
+            ContentHashes::of(&row.md5, &row.content),
+        )
+    }));
     let own = probes.iter().filter(|it| it.tenant == tenant);
     let changed = own.filter(|probe| match found.get(probe.name) {
         Some(hashes) if hashes.md5.is_empty() => hashes.fingerprint != probe.hashes.fingerprint,
@@ -127,12 +134,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::response::sample;
 
     /// Runs a test with probes for the entry `a` of the default tenant and of `prod`.
     fn with_probes(test: impl Fn(&[EntryProbe<'_>])) {
-        let row = json!({"dataId": "a", "group": "G", "content": "one", "md5": "f97c"});
-        let hashes = &ContentHashes::of(&row);
-        let names = ["", "prod"].map(|it| (it, EntryName::new(namespace_of(it), &row)));
+        let hashes = &ContentHashes::of("f97c", "one");
+        let names = ["", "prod"].map(|it| (it, EntryName::new(namespace_of(it), "G", "a")));
         test(&names.each_ref().map(|(tenant, name)| EntryProbe { name, tenant, hashes }));
     }
 
@@ -160,7 +167,7 @@ mod tests {
                 ("content", "two", 1),
             ] {
                 let row = json!({"dataId": "a", "group": "G", field: value});
-                assert_eq!(differing(probes, "prod", &[row]).len(), count, "{value}");
+                assert_eq!(differing(probes, "prod", &[sample(row)]).len(), count, "{value}");
             }
             assert_eq!(differing(probes, "prod", &[]), [probes[1].name.clone()]);
         });

@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
 use rollcall_core::migration::ledger::fingerprint;
-use serde_json::Value;
 
 use super::entry::{EntryName, namespace_of};
 use super::schedule::{EntryListing, ListedEntry};
 use crate::Fallible;
-use crate::fields::{rows, text};
 use crate::job::{ImportJob, in_parallel};
+use crate::response::nacos::{EntryRow, PageSize, RowPage};
 use crate::routes::NacosRoute;
 use crate::tally::{CopyOutcome, ItemKind::Config};
 
@@ -92,7 +91,7 @@ impl EntryLister {
         if tenant != DEFAULT_NAMESPACE || job.source.major_version()? >= 3 {
             match job.source.get(NacosRoute::EntryNames, &[("tenant", tenant)]) {
                 Ok(names) => {
-                    return Ok(TenantList { stamps: stamps(tenant, &names)?, searched_at: None });
+                    return Ok(TenantList { stamps: stamps(tenant, names), searched_at: None });
                 }
                 Err(error) if error.is_transient() => return Err(error),
                 Err(_) => {}
@@ -103,14 +102,15 @@ impl EntryLister {
             && last.searched_at.is_some_and(|at| at.elapsed() < SEARCH_AGE_MAX)
         {
             let one_row = [("tenant", tenant), ("pageNo", "1"), ("pageSize", "1")];
-            if job.source.get(NacosRoute::EntrySearch, &one_row)?["totalCount"] == last.stamps.len()
-            {
+            let size: PageSize = job.source.get(NacosRoute::EntrySearch, &one_row)?;
+            if size.total_count.0 == Some(last.stamps.len() as u64) {
                 return Ok(last.clone());
             }
         }
-        let page = job.source.get_all(NacosRoute::EntrySearch, &[("tenant", tenant)])?;
+        let page: RowPage<EntryRow> =
+            job.source.get_all(NacosRoute::EntrySearch, &[("tenant", tenant)])?;
         Ok(TenantList {
-            stamps: stamps(tenant, &page["pageItems"])?,
+            stamps: stamps(tenant, page.page_items),
             searched_at: Some(Instant::now()),
         })
     }
@@ -137,12 +137,12 @@ impl EntryLister {
     }
 }
 
-fn stamps(tenant: &str, list: &Value) -> Fallible<Vec<(EntryName, u64)>> {
-    let stamped = rows(list)?.iter().map(|row| {
+fn stamps(tenant: &str, list: Vec<EntryRow>) -> Vec<(EntryName, u64)> {
+    let stamped = list.iter().map(|row| {
         // Nacos on MySQL lists no times.
-        let time = row["lastModified"].as_u64().unwrap_or_default().to_string();
-        let stamp = fingerprint(&[&time, text(&row["type"]), text(&row["appName"])]);
-        (EntryName::new(namespace_of(tenant), row), stamp)
+        let time = row.last_modified.0.unwrap_or_default().to_string();
+        let stamp = fingerprint(&[&time, &row.kind, &row.app_name]);
+        (EntryName::new(namespace_of(tenant), &row.group, &row.data_id), stamp)
     });
-    Ok(stamped.collect())
+    stamped.collect()
 }

@@ -1,9 +1,9 @@
 //! Interprets a read of a version by tag. Only the client API of Nacos returns one, as text with its attributes in headers.
 
 use rollcall_core::migration;
-use serde_json::{Value, json};
 use ureq::http::Response;
 
+use crate::response::nacos::EntryVersion;
 use crate::routes::is_unknown_path;
 
 /// The path in every release. The `v3` paths take no tag.
@@ -11,13 +11,15 @@ pub(super) const PATH: &str = "v1/cs/configs";
 /// Tells a missing version from a missing path.
 const NOT_FOUND: &str = "config data not exist";
 
-/// The version in the shape of an entry. It is null only if Nacos confirms that the version is absent.
-pub(super) fn interpret(response: &Response<Vec<u8>>) -> Result<Value, &'static str> {
+/// The version in the shape of an entry. It is `None` only if Nacos confirms that the version is absent.
+pub(super) fn interpret(
+    response: &Response<Vec<u8>>,
+) -> Result<Option<EntryVersion>, &'static str> {
     let header = |name| response.headers().get(name).and_then(|it| it.to_str().ok());
     let content = String::from_utf8_lossy(response.body());
     match response.status().as_u16() {
         200 => {}
-        404 if content.contains(NOT_FOUND) => return Ok(Value::Null),
+        404 if content.contains(NOT_FOUND) => return Ok(None),
         status if is_unknown_path(status) => {
             return Err(
                 "only the v1 client API returns versions by tag, and Nacos does not serve it",
@@ -38,7 +40,12 @@ pub(super) fn interpret(response: &Response<Vec<u8>>) -> Result<Value, &'static 
     if !md5.is_some_and(is_intact) {
         return Err("the response is incomplete or malformed");
     }
-    Ok(json!({"content": content, "md5": md5, "encryptedDataKey": data_key}))
+    Ok(Some(EntryVersion {
+        content: content.into_owned(),
+        md5: md5.unwrap_or_default().into(),
+        encrypted_data_key: data_key.into(),
+        ..EntryVersion::default()
+    }))
 }
 
 #[cfg(test)]
@@ -47,7 +54,11 @@ mod tests {
 
     const MD5_OF_ONE: (&str, &str) = ("Content-MD5", "f97c5d29941bfb1b2fdab0874906ab82");
 
-    fn read(status: u16, headers: &[(&str, &str)], body: &str) -> Result<Value, &'static str> {
+    fn read(
+        status: u16,
+        headers: &[(&str, &str)],
+        body: &str,
+    ) -> Result<Option<EntryVersion>, &'static str> {
         let head = Response::builder().status(status);
         let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
         interpret(&head.body(body.into()).expect("a response"))
@@ -57,14 +68,17 @@ mod tests {
     fn a_version_by_tag_has_its_content_and_its_data_key() {
         let version = read(200, &[MD5_OF_ONE, ("Encrypted-Data-Key", "k")], "one");
 
-        let expected = json!({"content": "one", "md5": MD5_OF_ONE.1, "encryptedDataKey": "k"});
-        assert_eq!(version, Ok(expected));
+        let version = version.expect("a result").expect("a version");
+        assert_eq!(
+            [&*version.content, &version.md5, &version.encrypted_data_key],
+            ["one", MD5_OF_ONE.1, "k"]
+        );
         assert!(read(200, &[MD5_OF_ONE], "one").is_ok());
     }
 
     #[test]
     fn no_other_response_passes_for_a_version_by_tag_or_for_its_stop() {
-        assert_eq!(read(404, &[], "config data not exist\n"), Ok(Value::Null));
+        assert!(matches!(read(404, &[], "config data not exist\n"), Ok(None)));
         for (status, headers, body) in [
             (404, &[][..], r#"{"status":404}"#),
             (410, &[], ""),

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use rollcall_base::text::password_text::likely_mistakes;
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
-use serde_json::Value;
 use ureq::http::{Response, Uri};
 use ureq::tls::{PemItem, TlsConfig, parse_pem};
 use ureq::{Agent, Body, RequestBuilder};
 
 use super::NacosLogin;
 use crate::lock::locked;
+use crate::response::nacos::LoginToken;
+use crate::response::parse;
 use crate::routes::is_unknown_path;
 use crate::{Fallible, ImportOptions, StatusError};
 
@@ -111,11 +112,10 @@ impl SourceTransport {
             return result.clone().map_err(StatusError::Unavailable);
         }
         let (status, body) = self.send_password()?;
-        let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let result = match response["accessToken"].as_str() {
-            Some(token) => Ok(NacosLogin {
-                token: token.to_owned(),
-                ttl: response["tokenTtl"].as_u64().map_or(DEFAULT_TOKEN_TTL, Duration::from_secs),
+        let result = match parse::<LoginToken>(&body) {
+            Some(login) => Ok(NacosLogin {
+                token: login.access_token,
+                ttl: login.token_ttl.0.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs),
             }),
             // Some releases return 500 for a wrong name or password.
             None => Err(format!(

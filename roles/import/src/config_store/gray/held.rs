@@ -2,27 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use crate::Fallible;
 use crate::config_store::entry::EntryName;
-use crate::fields::{rows, text};
 use crate::job::ImportJob;
+use crate::response::admin::{VersionRecord, VersionRecordPage};
 
 /// The rows of the admin API by entry.
 pub(crate) struct HeldGrays {
-    rows: BTreeMap<EntryName, Vec<Value>>,
+    rows: BTreeMap<EntryName, Vec<VersionRecord>>,
     is_supported: bool,
 }
 
 impl HeldGrays {
     pub(crate) fn read(job: &ImportJob<'_>) -> Fallible<Self> {
-        let list = job.target.find("/api/configs/gray")?;
+        let list: Option<VersionRecordPage> = job.target.find("/api/configs/gray")?;
         let mut held = Self { rows: BTreeMap::new(), is_supported: list.is_some() };
-        if let Some(list) = &list {
-            for row in rows(&list["configs"])? {
-                let name = EntryName::new(text(&row["namespace"]), row);
-                held.rows.entry(name).or_default().push(row.clone());
+        if let Some(list) = list {
+            for row in list.configs {
+                let name = EntryName::new(&row.namespace, &row.group, &row.data_id);
+                held.rows.entry(name).or_default().push(row);
             }
         }
         Ok(held)
@@ -33,11 +31,11 @@ impl HeldGrays {
         self.is_supported
     }
 
-    pub(crate) fn of(&self, name: &EntryName) -> &[Value] {
+    pub(crate) fn of(&self, name: &EntryName) -> &[VersionRecord] {
         self.rows.get(name).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&EntryName, &Value)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&EntryName, &VersionRecord)> {
         self.rows.iter().flat_map(|(name, rows)| rows.iter().map(move |row| (name, row)))
     }
 }

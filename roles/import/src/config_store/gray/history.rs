@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::fields::{rows, text};
+use crate::response::nacos::{HistoryDetails, HistoryRow, RowPage};
+use crate::response::{decode, parse};
 use crate::{Fallible, StatusError};
 
 /// The number of records on a page, which is the most that Nacos returns.
@@ -36,25 +37,27 @@ impl GrayHistory {
     ) -> Fallible {
         let mut newest_id = 0;
         for number in 1..=PAGES_MAX {
-            let page = page(number)?;
-            let rows = rows(&page["pageItems"])?;
+            let page: RowPage<HistoryRow> = decode(&page(number)?)?;
+            let rows = &page.page_items;
             let ids = rows.iter().map(id_of).collect::<Fallible<Vec<_>>>()?;
             newest_id = ids.iter().copied().fold(newest_id, u64::max);
             // The history has expired, or Nacos has another database.
             if newest_id < self.newest_id {
                 *self = Self::default();
             }
-            for (row, &id) in rows.iter().zip(&ids).filter(|(it, _)| it["publishType"] == "gray") {
+            for (row, &id) in rows.iter().zip(&ids).filter(|(it, _)| &*it.publish_type == "gray") {
                 let name = match name_in(row) {
                     Some(name) => name,
                     None if id <= self.newest_id => continue,
                     // The list of Nacos 3 has no names.
-                    None => name_in(&record(id)?).ok_or_else(|| malformed("a gray name"))?,
+                    None => {
+                        name_in(&decode(&record(id)?)?).ok_or_else(|| malformed("a gray name"))?
+                    }
                 };
                 // The column is padded with spaces.
-                self.add(name, GrayWrite { id, is_stop: text(&row["opType"]).trim() == "D" });
+                self.add(name, GrayWrite { id, is_stop: row.op_type.trim() == "D" });
             }
-            let is_last = page["pagesAvailable"].as_u64().is_none_or(|it| it <= number);
+            let is_last = page.pages_available.0.is_none_or(|it| it <= number);
             if is_last || ids.iter().any(|&it| it <= self.newest_id) {
                 break;
             }
@@ -88,14 +91,14 @@ impl GrayHistory {
 }
 
 /// Nacos writes an id as a string or as a number.
-fn id_of(row: &Value) -> Fallible<u64> {
-    let id = row["id"].as_u64().or_else(|| text(&row["id"]).parse().ok());
+fn id_of(row: &HistoryRow) -> Fallible<u64> {
+    let id = row.id.as_u64().or_else(|| row.id.as_str()?.parse().ok());
     id.ok_or_else(|| malformed("an id"))
 }
 
-fn name_in(record: &Value) -> Option<String> {
-    let details: Value = serde_json::from_str(text(&record["extInfo"])).unwrap_or_default();
-    let names = [&record["grayName"], &details["gray_name"]].map(text);
+fn name_in(record: &HistoryRow) -> Option<String> {
+    let details = parse::<HistoryDetails>(record.ext_info.as_bytes());
+    let names = [&*record.gray_name, details.as_ref().map_or("", |it| &it.gray_name)];
     names.into_iter().find(|it| !it.is_empty()).map(str::to_owned)
 }
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use rollcall_core::meta::config_store::{BETA, DEFAULT_NAMESPACE};
-use serde_json::{Value, json};
 
 use super::history::{GrayHistory, PAGE_ROWS};
 use super::{SourceGray, SourceVersions};
 use crate::config_store::entry::{EntryName, SourceEntry, stored_content};
-use crate::fields::text;
 use crate::job::ImportJob;
 use crate::lock::locked;
+use crate::response::admin::VersionRecord;
+use crate::response::nacos::EntryVersion;
 use crate::routes::NacosRoute;
 use crate::{Fallible, StatusError};
 
@@ -35,7 +35,7 @@ impl VersionReader {
         job: &ImportJob<'_>,
         name: &EntryName,
         tenant: Option<&str>,
-        held: &[Value],
+        held: &[VersionRecord],
     ) -> Fallible<SourceVersions> {
         let tenants = match tenant {
             None if name.namespace == DEFAULT_NAMESPACE => &["", DEFAULT_NAMESPACE][..],
@@ -63,15 +63,15 @@ impl VersionReader {
         job: &ImportJob<'_>,
         name: &EntryName,
         pairs: &EntryPairs<'_>,
-        held: &[Value],
-    ) -> Fallible<BTreeMap<String, SourceGray>> {
+        held: &[VersionRecord],
+    ) -> Fallible<BTreeMap<String, SourceGray<EntryVersion>>> {
         let mut history = locked(&self.histories).get(name).cloned().unwrap_or_default();
-        let updated = update_history(job, pairs, &mut history).map(|()| Value::Null);
+        let updated = update_history(job, pairs, &mut history).map(|()| None);
         let mut found = BTreeMap::from([(ALL_TAGS.to_owned(), SourceGray::of(updated)?)]);
-        let held = held.iter().map(|it| text(&it["gray"]));
+        let held = held.iter().map(|it| &*it.gray);
         for gray in BTreeSet::from_iter(history.names().chain(held).chain([BETA])) {
             let version = match gray {
-                BETA => job.source.find(NacosRoute::Beta, pairs).map(Option::unwrap_or_default),
+                BETA => job.source.find(NacosRoute::Beta, pairs),
                 _ => read_tagged(job, pairs, gray, history.is_stopped(gray)),
             };
             found.insert(gray.to_owned(), SourceGray::of(version)?);
@@ -100,23 +100,23 @@ fn update_history(
     )
 }
 
-/// A version other than the beta, or null. `is_stopped` is what the history shows.
+/// A version other than the beta, if Nacos has it. `is_stopped` is what the history shows.
 fn read_tagged(
     job: &ImportJob<'_>,
     pairs: &EntryPairs<'_>,
     gray: &str,
     is_stopped: Option<bool>,
-) -> Fallible<Value> {
+) -> Fallible<Option<EntryVersion>> {
     let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
     if is_stopped == Some(true) {
-        return Ok(Value::Null);
+        return Ok(None);
     }
     let Some(tag) = gray.strip_prefix(TAG_PREFIX) else {
         return refused("Rollcall selects clients only by address or by tag");
     };
     let mut version = job.source.get_tagged(pairs, tag)?;
-    match version.as_object_mut() {
-        Some(fields) => drop(fields.insert("grayTag".to_owned(), tag.into())),
+    match &mut version {
+        Some(version) => version.gray_tag = tag.into(),
         // The read comes from a cache, which follows the database.
         None if is_stopped.is_some() => {
             return refused("the history of Nacos has it, but Nacos does not return it");
@@ -127,22 +127,30 @@ fn read_tagged(
 }
 
 /// Turns a response into a record of the admin API. In Nacos, a gray version has the type of its entry.
-fn to_record(found: SourceGray, entry: &SourceEntry) -> SourceGray {
-    let SourceGray::Present(version) = found else {
-        return found;
+fn to_record(found: SourceGray<EntryVersion>, entry: &SourceEntry) -> SourceGray {
+    let version = match found {
+        SourceGray::Present(version) => version,
+        SourceGray::Absent => return SourceGray::Absent,
+        SourceGray::Unknown(why) => return SourceGray::Unknown(why),
     };
     let (content, data_key) = match stored_content(&version) {
         Ok(stored) => stored,
         Err(error) => return SourceGray::Unknown(error.to_string()),
     };
-    let mut record = json!({"content": content, "encryptedDataKey": data_key});
-    for field in ["namespace", "group", "dataId", "type", "app"] {
-        record[field] = entry.record[field].clone();
-    }
+    let mut record = VersionRecord {
+        namespace: entry.record.namespace.clone(),
+        group: entry.record.group.clone(),
+        data_id: entry.record.data_id.clone(),
+        kind: entry.record.kind.clone(),
+        app: entry.record.app.clone(),
+        content: content.into(),
+        encrypted_data_key: data_key.into(),
+        ..VersionRecord::default()
+    };
     // Without a rule, the record would replace the ordinary content.
-    match version["grayTag"].as_str() {
-        Some(tag) => record["grayTag"] = tag.into(),
-        None => record["betaIps"] = text(&version["betaIps"]).into(),
+    match version.gray_tag.0.as_deref() {
+        Some(tag) => record.gray_tag = tag.into(),
+        None => record.beta_ips = (*version.beta_ips).into(),
     }
     SourceGray::Present(record)
 }

@@ -1,14 +1,12 @@
 //! Tests of the order in which the versions of an entry are copied.
 
-use serde_json::json;
-
 use super::GrayOrigin::{Copied, Own};
 use super::SourceGray::{Absent, Present, Unknown};
 use super::*;
 use crate::config_store::entry::ContentHashes;
 
 fn versions<const N: usize>(has_entry: bool, gray: [(&str, SourceGray); N]) -> SourceVersions {
-    let entry = SourceEntry { record: json!({}), hashes: ContentHashes::of(&Value::Null) };
+    let entry = SourceEntry { record: VersionRecord::default(), hashes: ContentHashes::of("", "") };
     let gray = gray.into_iter().map(|(name, it)| (name.to_owned(), it)).collect();
     SourceVersions { ordinary: has_entry.then_some(entry), gray }
 }
@@ -36,7 +34,7 @@ fn run(source: &SourceVersions, held: &[(&str, GrayOrigin)], refused: &str) -> [
 
 #[test]
 fn a_new_gray_version_precedes_its_entry_and_a_stop_follows_it() {
-    let present = || Present(json!({}));
+    let present = || Present(VersionRecord::default());
     let source = versions(true, [("beta", Absent), ("tag_a", present()), ("tag_b", present())]);
 
     let [writes, _] = run(&source, &[("beta", Copied), ("tag_a", Copied)], "");
@@ -55,7 +53,11 @@ fn a_promoted_beta_stays_while_its_entry_is_not_copied() {
 fn a_refused_or_unread_gray_version_stops_no_other_version() {
     let source = versions(
         true,
-        [("beta", Present(json!({}))), ("tag_a", Unknown("no".into())), ("tag_b", Absent)],
+        [
+            ("beta", Present(VersionRecord::default())),
+            ("tag_a", Unknown("no".into())),
+            ("tag_b", Absent),
+        ],
     );
 
     let result = run(&source, &[("tag_a", Copied), ("tag_b", Copied)], "beta");

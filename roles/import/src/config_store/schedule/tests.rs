@@ -1,7 +1,5 @@
 //! Runs the schedule against a model of Nacos on MySQL, whose lists show no changes of an entry.
 
-use serde_json::json;
-
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -33,7 +31,7 @@ struct CopyModel {
 }
 
 fn name(number: u64) -> EntryName {
-    EntryName::new("prod", &json!({"group": "G", "dataId": number.to_string()}))
+    EntryName::new("prod", "G", &number.to_string())
 }
 
 impl CopyModel {
