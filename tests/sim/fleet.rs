@@ -1,7 +1,7 @@
 //! Tests with the clients of all protocols, and the faults that their checks must find.
 
 use crate::number_from_env;
-use crate::owners::{self, OmittedRule, OutageKind, Scenario};
+use crate::world::{self, OmittedRule, OutageKind, Scenario};
 
 fn holds(count: u64, has_it: fn(Scenario) -> bool, run: fn(u64) -> Result<(), String>) {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
@@ -17,17 +17,17 @@ fn holds(count: u64, has_it: fn(Scenario) -> bool, run: fn(u64) -> Result<(), St
 
 #[test]
 fn every_kind_of_client_is_served_under_all_faults() {
-    holds(40, |it| it.has_fleet, |seed| owners::run(seed, None).map(drop));
+    holds(40, |it| it.has_fleet, |seed| world::run(seed, None).map(drop));
 }
 
 #[test]
 fn instances_are_listed_while_they_live_and_gone_in_time() {
-    holds(4, |_| true, |seed| owners::run_drills(seed, None));
+    holds(4, |_| true, |seed| world::run_drills(seed, None));
 }
 
 #[test]
 fn every_guarantee_holds_with_paced_pushes() {
-    holds(40, |it| it.is_paced, |seed| owners::run(seed, None).map(drop));
+    holds(40, |it| it.is_paced, |seed| world::run(seed, None).map(drop));
 }
 
 #[test]
@@ -47,8 +47,7 @@ fn seeds_with_keys() -> impl Iterator<Item = u64> {
 #[test]
 fn the_seeds_reach_keys_limits_probes_balancing_and_admission() {
     let seeds = seeds_with_keys().filter(|&seed| Scenario::of(seed).has_balancing).take(12);
-    let runs =
-        Vec::from_iter(seeds.map(|seed| owners::run(seed, None).expect("it holds").coverage));
+    let runs = Vec::from_iter(seeds.map(|seed| world::run(seed, None).expect("it holds").coverage));
 
     assert!(runs.iter().any(|it| it.revocations > 0));
     assert!(runs.iter().any(|it| it.limited_requests > 0));
@@ -60,7 +59,7 @@ fn the_seeds_reach_keys_limits_probes_balancing_and_admission() {
 
 fn worlds_with_keys_find(rule: OmittedRule, symptom: &str) {
     assert_found(
-        seeds_with_keys().take(50).filter_map(|seed| owners::run(seed, Some(rule)).err()),
+        seeds_with_keys().take(50).filter_map(|seed| world::run(seed, Some(rule)).err()),
         symptom,
     );
 }
@@ -86,7 +85,7 @@ fn assert_found(failures: impl Iterator<Item = String>, symptom: &str) {
 }
 
 fn drills_find(rule: OmittedRule, symptom: &str) {
-    assert_found((0..100).filter_map(|seed| owners::run_drills(seed, Some(rule)).err()), symptom);
+    assert_found((0..100).filter_map(|seed| world::run_drills(seed, Some(rule)).err()), symptom);
 }
 
 /// Few worlds show these symptoms, so the search starts at a known seed.
@@ -94,7 +93,7 @@ fn cut_off_nodes_find(rule: OmittedRule, known_seed: u64, symptom: &str) {
     let is_cut_off =
         |it: Scenario| it.has_fleet && it.nodes <= 3 && it.outage == Some(OutageKind::CutOff);
     let seeds = (known_seed..).filter(|&seed| is_cut_off(Scenario::of(seed))).take(300);
-    assert_found(seeds.filter_map(|seed| owners::run(seed, Some(rule)).err()), symptom);
+    assert_found(seeds.filter_map(|seed| world::run(seed, Some(rule)).err()), symptom);
 }
 
 #[test]
@@ -119,11 +118,11 @@ fn python_never_returns_if_a_health_check_without_a_stream_gets_301() {
 
 #[test]
 fn go_gives_up_its_subscriptions_after_an_error_response() {
-    let is_fit = |it: Scenario| it.has_fleet && owners::is_fit_for_power_losses(it);
+    let is_fit = |it: Scenario| it.has_fleet && world::is_fit_for_power_losses(it);
     let seeds = (0..).filter(|&seed| is_fit(Scenario::basic(seed))).take(100);
     let rule = Some(OmittedRule::MissingListIsTyped);
     assert_found(
-        seeds.filter_map(|seed| owners::run_power_losses(seed, rule).err()),
+        seeds.filter_map(|seed| world::run_power_losses(seed, rule).err()),
         "Go22 cache is wrong",
     );
 }
@@ -151,7 +150,7 @@ fn soak_seeds_hold(seeds: &[u64]) {
 
 fn seeds_hold(seeds: &[u64]) {
     for &seed in seeds {
-        assert_eq!(owners::run_basic(seed, None).map(drop), Ok(()));
+        assert_eq!(world::run_basic(seed, None).map(drop), Ok(()));
     }
 }
 
@@ -205,7 +204,7 @@ fn a_deregistration_in_the_middle_of_a_failover_is_final() {
     for seed in
         [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443, 52_000_759]
     {
-        assert_eq!(owners::run_drills(seed, None), Ok(()));
+        assert_eq!(world::run_drills(seed, None), Ok(()));
     }
 }
 
@@ -217,20 +216,20 @@ fn a_late_deregistration_spares_a_client_that_has_registered_again() {
 #[test]
 fn what_registers_at_a_cut_off_node_and_deregisters_elsewhere_stays_gone() {
     for seed in [69, 82, 202, 234, 239, 48_581, 60_650, 60_651, 60_822] {
-        assert_eq!(owners::run_drills(seed, None), Ok(()));
+        assert_eq!(world::run_drills(seed, None), Ok(()));
     }
 }
 
 #[test]
 fn a_registration_or_offer_that_a_partition_has_delayed_revives_nothing() {
     for seed in [34_441, 36_360] {
-        assert_eq!(owners::run_drills(seed, None), Ok(()));
+        assert_eq!(world::run_drills(seed, None), Ok(()));
     }
 }
 
 #[test]
 fn the_history_omits_the_changes_of_a_deposed_owner() {
-    assert_eq!(owners::run_drills(22_422, None), Ok(()));
+    assert_eq!(world::run_drills(22_422, None), Ok(()));
 }
 
 #[test]
@@ -255,7 +254,7 @@ fn a_lost_claim_from_a_fast_clock_does_not_hide_its_replacement() {
 
 #[test]
 fn bolt_clients_get_the_time_to_notice_a_silent_node() {
-    holds(4, |_| true, owners::run_silent_loss);
+    holds(4, |_| true, world::run_silent_loss);
 }
 
 #[test]
@@ -300,7 +299,7 @@ fn the_successor_of_a_deposed_owner_keeps_all_lists_right() {
 
 #[test]
 fn the_leader_stays_a_member_while_it_removes_dead_nodes_one_at_a_time() {
-    assert_eq!(owners::run_power_losses(39_013_272, None).map(drop), Ok(()));
+    assert_eq!(world::run_power_losses(39_013_272, None).map(drop), Ok(()));
 }
 
 #[test]
@@ -315,13 +314,13 @@ fn a_deregistration_that_reaches_only_the_next_owner_spares_a_later_lease() {
 
 #[test]
 fn a_refused_call_changes_no_list() {
-    holds(8, |_| true, owners::run_refusals);
+    holds(8, |_| true, world::run_refusals);
 }
 
 #[test]
 fn calls_are_answered_when_a_deregistration_meets_a_refused_claim() {
     for seed in [39, 64, 96, 141] {
-        assert_eq!(owners::run_refusals(seed), Ok(()));
+        assert_eq!(world::run_refusals(seed), Ok(()));
     }
 }
 

@@ -7,10 +7,10 @@ mod disk;
 mod fleet;
 mod model_log;
 mod overload;
-mod owners;
 mod random;
 mod shapes;
 mod soak;
+mod world;
 
 use std::num::NonZero;
 use std::thread;
@@ -19,11 +19,11 @@ use std::time::Duration;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::support::tables::Seed;
 
-use owners::churn::crash_points::{self, CrashScenario};
-use owners::churn::{PlantedBug, WorldSize, crashes, script, workload};
-use owners::{INTERVAL, OmittedRule, OutageKind, Scenario};
 use random::Random;
 use soak::Soak;
+use world::churn::crash_points::{self, CrashScenario};
+use world::churn::{PlantedBug, WorldSize, crashes, script, workload};
+use world::{INTERVAL, OmittedRule, OutageKind, Scenario};
 
 const SIZES: [WorldSize; 6] =
     [size(1, 1), size(1, 2), size(1, 5), size(2, 1), size(2, 2), size(3, 2)];
@@ -184,7 +184,7 @@ fn a_fresh_seed() {
         crash_holds(random.next(), size);
     }
     for _ in 0..4 {
-        let ran = owners::run(random.next(), None);
+        let ran = world::run(random.next(), None);
         ran.unwrap_or_else(|what| panic!("{what}"));
     }
 }
@@ -266,7 +266,7 @@ fn cluster_holds(seeds: &[u64]) {
 }
 
 fn world_holds(scenario: Scenario, seed: u64) {
-    owners::run_with(scenario, seed, None, Seed(seed)).unwrap_or_else(|what| panic!("{what}"));
+    world::run_with(scenario, seed, None, Seed(seed)).unwrap_or_else(|what| panic!("{what}"));
 }
 
 #[test]
@@ -381,17 +381,17 @@ fn what_the_rust_client_publishes_is_listed_wherever_it_connects() {
 #[test]
 fn slots_change_owners_without_effect_on_clients() {
     for seed in 1..=14 {
-        let trace = owners::run(seed, None).unwrap_or_else(|what| panic!("{what}"));
-        let again = owners::run_with(Scenario::of(seed), seed, None, Seed(!seed));
+        let trace = world::run(seed, None).unwrap_or_else(|what| panic!("{what}"));
+        let again = world::run_with(Scenario::of(seed), seed, None, Seed(!seed));
         assert_eq!(again, Ok(trace), "seed={seed} differs from itself");
     }
 }
 
 #[test]
 fn the_restart_of_a_node_without_clients_pushes_nothing() {
-    let seeds = (0..).filter(|&seed| owners::is_fit_for_restarts(Scenario::basic(seed)));
+    let seeds = (0..).filter(|&seed| world::is_fit_for_restarts(Scenario::basic(seed)));
     for seed in seeds.take(16) {
-        owners::run_restarts(seed, None).unwrap_or_else(|what| panic!("{what}"));
+        world::run_restarts(seed, None).unwrap_or_else(|what| panic!("{what}"));
     }
 }
 
@@ -400,7 +400,7 @@ fn a_restart_on_overloaded_hosts_copies_each_publisher_once() {
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(100);
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
     let failures: Vec<_> = (first..first + count)
-        .filter_map(|seed| owners::run_overloaded_restart(seed).err())
+        .filter_map(|seed| world::run_overloaded_restart(seed).err())
         .collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
@@ -409,15 +409,15 @@ fn a_restart_on_overloaded_hosts_copies_each_publisher_once() {
 fn moving_slots_extends_no_grace_period() {
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(16);
     let failures: Vec<_> =
-        (0..count).filter_map(|seed| owners::run_moves_in_grace(seed, None).err()).collect();
+        (0..count).filter_map(|seed| world::run_moves_in_grace(seed, None).err()).collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]
 fn a_removal_outlasts_all_copies_only_if_sessions_resync_it() {
     for seed in 0..4 {
-        assert_eq!(owners::run_lost_removal(seed, None), Ok(()));
-        let ran = owners::run_lost_removal(seed, Some(OmittedRule::RemovalsResynced));
+        assert_eq!(world::run_lost_removal(seed, None), Ok(()));
+        let ran = world::run_lost_removal(seed, Some(OmittedRule::RemovalsResynced));
         assert!(ran.is_err_and(|it| it.ends_with("after its deregistration")), "seed={seed}");
     }
 }
@@ -425,7 +425,7 @@ fn a_removal_outlasts_all_copies_only_if_sessions_resync_it() {
 #[test]
 fn a_grace_period_ends_in_time_only_if_replicas_learn_its_deadline() {
     assert!((0..16).any(|seed| {
-        owners::run_moves_in_grace(seed, Some(OmittedRule::DeadlinesReplicated))
+        world::run_moves_in_grace(seed, Some(OmittedRule::DeadlinesReplicated))
             .is_err_and(|it| it.ends_with("after its grace period"))
     }));
 }
@@ -433,9 +433,9 @@ fn a_grace_period_ends_in_time_only_if_replicas_learn_its_deadline() {
 #[test]
 fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
     let has_all_slots = |it: Scenario| it.nodes == usize::from(it.copies);
-    let is_fit = |it: Scenario| owners::is_fit_for_restarts(it) && has_all_slots(it);
+    let is_fit = |it: Scenario| world::is_fit_for_restarts(it) && has_all_slots(it);
     let seed = (0..).find(|&seed| is_fit(Scenario::basic(seed)));
-    let run = |omitted| owners::run_restarts(seed.expect("some world fits"), omitted);
+    let run = |omitted| world::run_restarts(seed.expect("some world fits"), omitted);
 
     assert_eq!(run(None), Ok(()));
     assert!(run(Some(OmittedRule::VersionsKept)).is_err_and(|it| it.ends_with("was pushed")));
@@ -446,22 +446,22 @@ fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
 fn a_power_loss_of_any_nodes_shortens_no_list() {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(24) as usize;
-    let seeds = (first..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::basic(seed)));
-    let failure = |seed| owners::run_power_losses(seed, None).err();
+    let seeds = (first..).filter(|&seed| world::is_fit_for_power_losses(Scenario::basic(seed)));
+    let failure = |seed| world::run_power_losses(seed, None).err();
     let failures: Vec<_> = seeds.take(count).filter_map(failure).collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]
 fn the_wait_for_an_absent_replica_does_not_restart_when_the_owner_returns() {
-    assert_eq!(owners::run_power_losses(14_850, None), Ok(()));
+    assert_eq!(world::run_power_losses(14_850, None), Ok(()));
     cluster_holds(&[28_801]);
 }
 
 #[test]
 fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
-    let seeds = (0..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::basic(seed)));
-    let run = |seed| owners::run_power_losses(seed, Some(OmittedRule::UnsyncedJournalsCount));
+    let seeds = (0..).filter(|&seed| world::is_fit_for_power_losses(Scenario::basic(seed)));
+    let run = |seed| world::run_power_losses(seed, Some(OmittedRule::UnsyncedJournalsCount));
     let mut failures = seeds.take(8).filter_map(|seed| run(seed).err());
 
     assert!(failures.any(|it| it.ends_with("although it was on disk")));
@@ -486,7 +486,7 @@ fn a_second_fault_during_an_outage_is_survived() {
 #[test]
 fn the_last_node_serves_after_a_restart() {
     clusters_hold_with(8, |it| {
-        let restarts = it.second_fault.is_some_and(owners::SecondFault::hits_victim);
+        let restarts = it.second_fault.is_some_and(world::SecondFault::hits_victim);
         restarts && it.nodes == 3 && it.outage == Some(OutageKind::LostMajority)
     });
 }
@@ -577,8 +577,8 @@ fn is_needed(rule: OmittedRule, known_seed: u64) {
     let others = (first..).filter(|&seed| may_need(rule, Scenario::basic(seed)));
     let mut seeds = [known_seed].into_iter().chain(others.take(SEARCHED_MAX));
     let found = seeds.find_map(|seed| {
-        let failure = owners::run_basic(seed, Some(rule)).err()?;
-        owners::run_basic(seed, None).is_ok().then_some(failure)
+        let failure = world::run_basic(seed, Some(rule)).err()?;
+        world::run_basic(seed, None).is_ok().then_some(failure)
     });
     println!("{rule:?}: {}", found.as_deref().unwrap_or("not found"));
     assert!(found.is_some(), "no invariant fails without {rule:?}");

@@ -1,7 +1,7 @@
 //! Tests with slow nodes and retrying clients. `--nocapture` shows the figures of each run.
 
 use crate::number_from_env;
-use crate::owners::{self, OmittedRule, OverloadFault, OverloadPlan};
+use crate::world::{self, OmittedRule, OverloadFault, OverloadPlan};
 
 const ALL_SLOW: OverloadPlan = OverloadPlan { slow_nodes: 3, fault: None };
 const ONE_SLOW: OverloadPlan = OverloadPlan { slow_nodes: 1, fault: None };
@@ -11,7 +11,7 @@ fn holds(plan: OverloadPlan, first_seed: u64) {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(first_seed);
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(1);
     let failures: Vec<_> = (first..first + count)
-        .map(|seed| owners::run_overload(seed, plan, None))
+        .map(|seed| world::run_overload(seed, plan, None))
         .filter_map(|ran| ran.inspect(|figures| println!("{figures}")).err())
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
@@ -49,7 +49,7 @@ fn a_lagging_node_holds_up_only_the_changes_that_need_it() {
 
 #[test]
 fn throughput_collapses_without_admission_control() {
-    let ran = owners::run_overload(1, ALL_SLOW, Some(OmittedRule::AdmissionControlled));
+    let ran = world::run_overload(1, ALL_SLOW, Some(OmittedRule::AdmissionControlled));
     let failure = ran.expect_err("a check fails");
     println!("{failure}");
     assert!(failure.contains("are answered in time"), "{failure}");

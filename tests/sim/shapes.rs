@@ -1,7 +1,7 @@
 //! Scripted outages of five nodes and of separate tiers, and the share of such worlds among the seeds.
 
 use crate::number_from_env;
-use crate::owners::{self, OutageKind, Scenario};
+use crate::world::{self, OutageKind, Scenario};
 
 const FIVE_NODES: &str = "a0 a0 a0 a0 a0";
 /// Three zones, of which the first has two of the four data nodes.
@@ -16,11 +16,11 @@ fn holds(count: u64, run: impl Fn(u64) -> Result<(), String>) {
 }
 
 fn survives_partition(shape: &str, side: &[usize]) {
-    holds(2, |seed| owners::run_group_outage(seed, shape, OutageKind::Partition, Some(side)));
+    holds(2, |seed| world::run_group_outage(seed, shape, OutageKind::Partition, Some(side)));
 }
 
 fn survives(shape: &str, kind: OutageKind) {
-    holds(2, |seed| owners::run_group_outage(seed, shape, kind, None));
+    holds(2, |seed| world::run_group_outage(seed, shape, kind, None));
 }
 
 #[test]
@@ -75,18 +75,18 @@ fn a_long_lease_outlasts_an_outage_of_all_nodes() {
 
 #[test]
 fn a_confirmed_change_outranks_the_claim_of_a_lost_node_whose_clock_is_ahead() {
-    holds(6, |seed| owners::run_skewed_move(seed, &[0]));
+    holds(6, |seed| world::run_skewed_move(seed, &[0]));
 }
 
 #[test]
 fn a_change_at_a_node_whose_clock_is_behind_outranks_the_claim_of_a_lost_node() {
-    holds(6, |seed| owners::run_skewed_move(seed, &[0, 2]));
+    holds(6, |seed| world::run_skewed_move(seed, &[0, 2]));
 }
 
 #[test]
 fn full_nodes_answer_lookups_and_mark_silent_leases_unhealthy() {
     for shape in ["a0", "a0 a0 a0", TIERS] {
-        holds(2, |seed| owners::run_full_budget(seed, shape));
+        holds(2, |seed| world::run_full_budget(seed, shape));
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::owners::{self, Exemption, Scenario};
+use crate::world::{self, Exemption, Scenario};
 
 /// The number of seeds between two progress reports.
 const REPORT_EVERY: u64 = 1_000;
@@ -68,11 +68,11 @@ impl Soak {
 
 /// Some seeds also run one of the longer schedules.
 fn run(seed: u64) -> Result<BTreeSet<Exemption>, String> {
-    let summary = owners::run(seed, None)?;
+    let summary = world::run(seed, None)?;
     match seed % 101 {
-        0 => owners::run_drills(seed, None).map_err(|it| format!("drills of {it}")),
-        1..4 if owners::is_fit_for_power_losses(Scenario::basic(seed)) => {
-            owners::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
+        0 => world::run_drills(seed, None).map_err(|it| format!("drills of {it}")),
+        1..4 if world::is_fit_for_power_losses(Scenario::basic(seed)) => {
+            world::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
         }
         _ => Ok(()),
     }?;

@@ -1,0 +1,132 @@
+//! gRPC clients on two nodes compete for a short list, with overlapping batches that share addresses.
+//! After each round, the list must have the instances of each client's last accepted call, and no others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Guard, Protocol, RefusalKind};
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::support::tables::Seed;
+
+use super::gateway::{GatewayInput, address_of};
+use super::{Delivery, Target};
+use crate::world::nodes::SimWorld;
+use crate::world::{Scenario, TICK};
+
+const LIST_BYTES_MAX: usize = 64 << 10;
+/// The list has room for three instances of this size.
+const LARGE_BYTES: usize = 18_000;
+const NODE_OF_CLIENT: [usize; 4] = [0, 0, 0, 1];
+const ROUNDS: usize = 25;
+const CALLS_PER_ROUND: usize = 6;
+const ROUND_TIME: Duration = Duration::from_secs(6);
+
+struct Contender {
+    target: Target,
+    id: ConnectId,
+    accepted: Vec<Instance>,
+}
+
+pub(crate) fn run_refusals(seed: u64) -> Result<(), String> {
+    let scenario = Scenario::three_nodes();
+    let mut world = SimWorld::empty(scenario, seed, Seed(seed));
+    world.list_bytes_max = LIST_BYTES_MAX;
+    world.fixed_skews_ms = Some(vec![0; scenario.nodes]);
+    world.populate(scenario.nodes);
+    world.calm = true;
+    (0..750).try_for_each(|_| world.tick(2 * TICK))?;
+    let mut clients = NODE_OF_CLIENT.map(|node| {
+        let (target, peer) = (world.dial_node(node).expect("it is up"), address_of(node, 4_000));
+        let id = world.gateway(node, target.core).table.open_grpc(peer, peer);
+        Contender { target, id, accepted: Vec::new() }
+    });
+    for _ in 0..ROUNDS {
+        world.contend(&mut clients)?;
+        world.check_contenders(&clients);
+    }
+    world.verdict()
+}
+
+impl SimWorld {
+    /// Runs one round, and records the accepted calls.
+    fn contend(&mut self, clients: &mut [Contender]) -> Result<(), String> {
+        clients.iter().for_each(|it| self.send_to(it.target, GatewayInput::HealthCheck(it.id)));
+        let mut calls = Vec::new();
+        for _ in 0..CALLS_PER_ROUND {
+            let client = self.fleet.random.index(clients.len());
+            self.fleet.last_ticket += 1;
+            let batch = self.random_batch(client);
+            self.send_batch(&clients[client], &batch);
+            calls.push((self.fleet.last_ticket, client, batch));
+            if self.fleet.random.chance(300) {
+                self.tick(TICK)?;
+            }
+        }
+        let ends_at = self.now.monotonic + ROUND_TIME;
+        while self.now.monotonic < ends_at {
+            self.tick(TICK)?;
+        }
+        let results = BTreeMap::from_iter(self.fleet.inbox.drain(..).filter_map(|it| match it {
+            Delivery::Response(ticket, result, _) => Some((ticket, result)),
+            _ => None,
+        }));
+        for (ticket, client, batch) in calls {
+            let result = results.get(&ticket);
+            self.log(|| format!("contender {client} gets {result:?} for {:?}", versions(&batch)));
+            match result {
+                Some(Ok(_)) => clients[client].accepted = batch,
+                Some(Err(it)) if matches!(it.kind, RefusalKind::Busy | RefusalKind::TooLarge) => {}
+                _ => self
+                    .report(format!("call {ticket} is neither accepted nor refused: {result:?}")),
+            }
+        }
+        Ok(())
+    }
+
+    /// The weight of each instance identifies the call.
+    fn random_batch(&mut self, client: usize) -> Vec<Instance> {
+        let (random, weight) = (&mut self.fleet.random, 1_000.0 + self.fleet.last_ticket as f64);
+        let sizes = BTreeMap::from_iter((0..random.below(4)).map(|_| match random.below(6) {
+            0 => ("oversized".to_owned(), LIST_BYTES_MAX),
+            number @ 1..3 => (format!("shared-{number}"), 1),
+            number => (format!("own-{client}-{number}"), [1, LARGE_BYTES][random.index(2)]),
+        }));
+        let texts =
+            sizes.into_iter().map(|(host, bytes)| format!("{host}:1?k={}", "v".repeat(bytes)));
+        texts.map(|it| Instance { weight, ..Instance::parse(&it).expect("an instance") }).collect()
+    }
+
+    fn send_batch(&mut self, client: &Contender, batch: &[Instance]) {
+        let Contender { target, id, .. } = *client;
+        let caller = Caller::anonymous(address_of(target.node, 4_000), Protocol::NacosGrpc);
+        let grant =
+            Guard::default().authorize(&caller, Permission::Publish, &self.fleet.services[0]);
+        let (now, ticket) = (self.now_at(target.node), self.fleet.last_ticket);
+        let table = &mut self.gateway(target.node, target.core).table;
+        table.set_time(now);
+        table.set_instances(id, &grant.expect("there are no keys"), batch, ticket);
+        self.send_to(target, GatewayInput::HealthCheck(id));
+    }
+
+    fn check_contenders(&mut self, clients: &[Contender]) {
+        let service = &self.fleet.services[0];
+        let datum = self.shard_of(service).and_then(|it| it.datum(service));
+        let publishers = datum.into_iter().flat_map(|it| it.publishers().iter());
+        let texts = publishers.flat_map(|it| it.boxes.texts().flatten());
+        let listed = Vec::from_iter(texts.filter_map(|it| Instance::parse(&it.to_string_lossy())));
+        let listed = versions(&listed);
+        let accepted = Vec::from_iter(clients.iter().flat_map(|it| versions(&it.accepted)));
+        if listed.iter().any(|it| !accepted.contains(it))
+            || accepted.iter().any(|(host, _)| listed.iter().all(|it| it.0 != *host))
+        {
+            self.report(format!("{listed:?} are listed, but {accepted:?} were accepted"));
+        }
+    }
+}
+
+/// The host and the weight of each instance.
+fn versions(instances: &[Instance]) -> Vec<(String, f64)> {
+    instances.iter().map(|it| (it.ip.clone(), it.weight)).collect()
+}
