@@ -27,26 +27,21 @@ const TOP_LEVEL: [&str; 11] = [
 /// What tools leave behind; none of it is in the repository.
 const LEFT_BY_TOOLS: [&str; 6] =
     ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
-/// Which crates of ours a crate may import.
-const IMPORTS: [(&str, &[&str]); 8] = [
-    ("core", &[]),
-    ("io", &["rollcall-core"]),
-    ("roles/base", &["rollcall-core", "rollcall-io"]),
-    ("roles/meta", &["rollcall-core", "rollcall-io"]),
-    ("roles/session", &["rollcall-core", "rollcall-io", "rollcall-base"]),
-    ("roles/admin", &["rollcall-core", "rollcall-io", "rollcall-base", "rollcall-meta"]),
-    (
-        "roles",
-        &[
-            "rollcall-core",
-            "rollcall-io",
-            "rollcall-base",
-            "rollcall-meta",
-            "rollcall-session",
-            "rollcall-admin",
-        ],
-    ),
-    ("roles/client", &["rollcall-core"]),
+/// Which crates of ours a crate may import, without their prefix `rollcall-`.
+const IMPORTS: [(&str, &[&str]); 13] = [
+    ("core/protocol", &[]),
+    ("core/client", &["protocol"]),
+    ("core/cluster", &["protocol"]),
+    ("core/meta", &["protocol", "cluster"]),
+    ("core", &["protocol", "client-core", "cluster", "meta-core"]),
+    ("io", &["protocol", "cluster"]),
+    ("roles/base", &["core", "io"]),
+    ("roles/meta", &["protocol", "cluster", "meta-core", "io"]),
+    ("roles/import", &["core", "io", "base"]),
+    ("roles/session", &["core", "io", "base"]),
+    ("roles/admin", &["core", "io", "base", "meta"]),
+    ("roles", &["core", "io", "base", "meta", "import", "session", "admin"]),
+    ("roles/client", &["protocol", "client-core"]),
 ];
 /// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
 const SYSTEM_TIER: &str = r#"#[ignore = "system tier: "#;
@@ -68,15 +63,21 @@ const OURS: &[&str] = &["core/", "io/", "roles/"];
 /// The sources of the `rollcall` binary.
 const SERVER: &[&str] = &[
     "core/src/",
+    "core/client/src/",
+    "core/cluster/src/",
+    "core/meta/src/",
+    "core/protocol/src/",
     "io/src/",
     "roles/base/src/",
+    "roles/import/src/",
     "roles/meta/src/",
     "roles/session/src/",
     "roles/admin/src/",
     "roles/src/",
 ];
 /// The commands, which print text that clients and peers chose.
-const COMMANDS: &[&str] = &["roles/src/cli", "roles/src/main.rs"];
+const COMMANDS: &[&str] =
+    &["roles/src/cli", "roles/src/main.rs", "roles/import/", "roles/base/src/output.rs"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
 type Ban = (&'static str, &'static [&'static str], &'static str);
 const BANNED: [Ban; 16] = [
@@ -263,8 +264,8 @@ fn imports_point_down() {
     let mut faults = Vec::new();
     for (folder, allowed) in IMPORTS {
         for dependency in dependencies(folder) {
-            let ours =
-                dependency.starts_with("rollcall") && !allowed.contains(&dependency.as_str());
+            let ours = dependency.starts_with("rollcall")
+                && !allowed.contains(&dependency.trim_start_matches("rollcall-"));
             let runtime = matches!(dependency.as_str(), "glommio" | "io-uring") && folder != "io";
             if ours || runtime {
                 faults.push(format!("{folder}/Cargo.toml: must not depend on {dependency}"));

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Source, rust_sources, tidy};
 
 /// The top-level modules of each crate, highest first. A module may import only those after it.
-const ORDER: [(&str, &[&str]); 4] = [
+/// `*` stands for all other modules, among which only cycles are refused.
+const ORDER: [(&str, &[&str]); 7] = [
     (
         "core/src",
         &[
@@ -13,27 +14,17 @@ const ORDER: [(&str, &[&str]); 4] = [
             "worker",
             "virtual_connections",
             "engine",
-            "client",
             "session",
             "data",
-            "pressure",
             "query",
-            "stats",
             "gateway",
-            "auth",
-            "meta",
-            "cluster",
-            "admission",
-            "history",
-            "protocol",
-            "model",
             "expiry",
-            "encoding",
-            "support",
-            "machine",
             "limits",
         ],
     ),
+    ("core/meta/src", &["auth", "*", "limits"]),
+    ("core/cluster/src", &["pressure", "stats", "*", "admission", "history", "limits"]),
+    ("core/protocol/src", &["*", "model", "encoding", "support", "machine", "limits"]),
     ("roles/src", &["cli", "node"]),
     (
         "roles/base/src",
@@ -41,6 +32,7 @@ const ORDER: [(&str, &[&str]); 4] = [
             "http",
             "data",
             "admin_client",
+            "output",
             "auth",
             "tls",
             "host",
@@ -54,13 +46,18 @@ const ORDER: [(&str, &[&str]); 4] = [
     ),
     ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),
 ];
-const SOURCE_ROOTS: [&str; 9] = [
+const SOURCE_ROOTS: [&str; 14] = [
     "core/src",
+    "core/client/src",
+    "core/cluster/src",
+    "core/meta/src",
+    "core/protocol/src",
     "io/src",
     "roles/src",
     "roles/admin/src",
     "roles/base/src",
     "roles/client/src",
+    "roles/import/src",
     "roles/meta/src",
     "roles/session/src",
     "bench/src",
@@ -110,13 +107,14 @@ fn folders_import_only_the_folders_below_them() {
     let imports = imports(&rust_sources());
     let mut faults = Vec::new();
     for (parent, order) in ORDER {
-        let rank = |module: &str| order.iter().position(|listed| *listed == module);
+        let position = |module: &str| order.iter().position(|listed| *listed == module);
+        let rank = |module: &str| position(module).or(position("*"));
         let here: Vec<_> = imports.iter().filter(|it| it.parent == parent).collect();
         assert!(here.len() >= order.len(), "{parent}: too few imports were found");
         for import in here {
             let evidence = &import.evidence;
             match (rank(&import.from), rank(&import.to)) {
-                (Some(from), Some(to)) if from < to => {}
+                (Some(from), Some(to)) if from <= to => {}
                 (Some(_), Some(_)) => faults.push(format!("{evidence}: the import points up")),
                 _ => faults.push(format!("{evidence}: add the module to ORDER")),
             }
@@ -225,8 +223,10 @@ fn cycles(sources: &[Source]) -> Vec<String> {
     let mut edges = BTreeSet::new();
     imports
         .iter()
-        // The other test covers the folders that have an order, with a more precise message.
-        .filter(|import| ORDER.iter().all(|(parent, _)| *parent != import.parent))
+        // The other test covers the folders that have a full order, with a more precise message.
+        .filter(|import| {
+            ORDER.iter().all(|(parent, order)| *parent != import.parent || order.contains(&"*"))
+        })
         .filter(|import| edges.insert((&import.parent, &import.from, &import.to)))
         .filter(crosses_a_folder)
         .map(|import| format!("{}: part of an import cycle", import.evidence))

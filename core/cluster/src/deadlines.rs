@@ -71,10 +71,12 @@ pub struct ReplayedDeadline {
 pub struct TimeLeft(u32);
 
 impl TimeLeft {
+    /// The time from `now` to the deadline.
     pub fn until(deadline: Instant, now: Instant) -> Self {
         Self(u32::try_from(deadline.since(now).as_millis()).unwrap_or(u32::MAX))
     }
 
+    /// The deadline on the receiver's clock.
     pub fn deadline(self, now: Instant) -> Instant {
         now + Duration::from_millis(self.0.into())
     }

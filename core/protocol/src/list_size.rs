@@ -36,8 +36,11 @@ const GROWTH_MAX: usize = 2 * ESCAPE_BYTES;
 /// The form in which a list is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
+    /// Hessian, for SOFARegistry clients.
     Bolt,
+    /// The JSON of the `/v1` API.
     Json,
+    /// The JSON of the Nacos APIs.
     Nacos,
 }
 
@@ -49,6 +52,7 @@ pub struct ListScale {
 }
 
 impl ListScale {
+    /// The scale for the lists of this service.
     pub fn new(service: &DataInfoId) -> Self {
         let names = [service.data_id(), service.group(), service.instance_id()];
         let bytes: usize = names.into_iter().map(json_bytes).sum();
@@ -165,6 +169,7 @@ impl ListMeter {
         self.accuracy != Accuracy::Unknown
     }
 
+    /// Counts a publisher that joins the list.
     #[inline]
     pub fn add(&mut self, publisher: &Publisher) {
         self.bytes = self.bytes.saturating_add(match self.accuracy {
@@ -174,6 +179,7 @@ impl ListMeter {
         });
     }
 
+    /// Subtracts a publisher that leaves the list.
     #[inline]
     pub fn remove(&mut self, publisher: &Publisher) {
         if self.accuracy == Accuracy::Exact {

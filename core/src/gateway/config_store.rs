@@ -10,9 +10,8 @@ use std::sync::Arc;
 
 use crate::limits;
 use crate::meta::config_store::{
-    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
-    ConfigStore, DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, InvalidConfigKey, InvalidTag,
-    KeptAttributes, UnconfirmedEntry,
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore,
+    DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, KeptAttributes,
 };
 use crate::model::names::Name;
 use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};

@@ -45,6 +45,7 @@ impl CauseHint {
         Self::new(HintKind::Update, service, id, cause)
     }
 
+    /// A hint that this registration changes for this cause.
     pub fn new(kind: HintKind, service: &DataInfoId, id: &RegisterId, cause: Cause) -> Self {
         let key = kind.key(service, id);
         Self { key, cause }
@@ -68,11 +69,13 @@ struct WaitingHint {
 }
 
 impl CauseHints {
+    /// Whether no hint is stored.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.recent.is_empty() && self.older.is_empty()
     }
 
+    /// Stores a hint for a change that is about to arrive.
     pub fn insert(&mut self, now: Instant, hint: CauseHint) {
         if now >= self.rotates_at || self.recent.len() >= limits::HISTORY_CAUSES_MAX {
             self.rotate(now);
@@ -83,6 +86,7 @@ impl CauseHints {
         self.recent.insert(key, WaitingHint { cause, is_doubled, at: now });
     }
 
+    /// Removes the hint for this change, and returns its cause.
     #[inline]
     pub fn take(
         &mut self,

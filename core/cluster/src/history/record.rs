@@ -26,24 +26,28 @@ const VALUE_BYTES: usize = 96;
 const PREVIOUS_BYTES: usize = 48;
 const SERVICE_BYTES: usize = 3 * limits::NAME_BYTES_MAX;
 const APP_BYTES: usize = u8::MAX as usize;
-pub const RECORD_BYTES_MAX: usize =
+pub(crate) const RECORD_BYTES_MAX: usize =
     HEADER_BYTES + VALUE_BYTES + PREVIOUS_BYTES + SERVICE_BYTES + APP_BYTES;
 
 pub(super) const ADDED: u8 = 1;
-pub const UPDATED: u8 = 2;
+pub(crate) const UPDATED: u8 = 2;
 pub(super) const REMOVED: u8 = 3;
 
 /// What all records of one change share.
 #[derive(Clone, Copy, Debug)]
 pub struct ListEvent<'a> {
+    /// The service whose list has changed.
     pub service: &'a DataInfoId,
+    /// The list's version after the change.
     pub version: DatumVersion,
+    /// Why it has changed.
     pub cause: Cause,
     /// Whether this node applies the change as a replica.
     pub is_copy: bool,
 }
 
 impl<'a> ListEvent<'a> {
+    /// A change that the owner of the list records.
     #[inline]
     pub fn at_owner(service: &'a DataInfoId, version: DatumVersion, cause: Cause) -> Self {
         Self { service, version, cause, is_copy: false }
@@ -52,7 +56,7 @@ impl<'a> ListEvent<'a> {
 
 /// The change of one value of a publisher. Values are Hessian strings.
 #[derive(Clone, Copy)]
-pub struct ValueChange<'a> {
+pub(crate) struct ValueChange<'a> {
     pub(super) kind: u8,
     pub(super) publisher: &'a Publisher,
     pub(super) value: &'a [u8],
@@ -62,7 +66,7 @@ pub struct ValueChange<'a> {
 /// Writes a record, and returns its length. Each part of the service must be within
 /// `NAME_BYTES_MAX`.
 #[inline(always)]
-pub fn encode(
+pub(crate) fn encode(
     out: &mut [u8; RECORD_BYTES_MAX],
     at_ms: u64,
     event: &ListEvent<'_>,

@@ -1,7 +1,5 @@
 //! Limits that this crate applies, although their subject belongs to another crate.
 
-use std::time::Duration;
-
 use super::NAME_BYTES_MAX;
 
 /// How long a client's signature is valid after its timestamp. Clients sign for a five-minute

@@ -19,6 +19,7 @@ pub struct ServiceOverrides {
 }
 
 impl ServiceOverrides {
+    /// A service without overrides.
     pub fn new(service: DataInfoId) -> Self {
         Self { service, by_address: BTreeMap::new(), metadata_bytes: 0 }
     }
@@ -27,6 +28,7 @@ impl ServiceOverrides {
         &self.service
     }
 
+    /// Whether the service has no override.
     pub fn is_empty(&self) -> bool {
         self.by_address.is_empty()
     }

@@ -17,6 +17,7 @@ const MISFITS_MAX: usize = 16;
 /// Where a client is, which decides the order of its providers.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientZone<'a> {
+    /// The client's zone, if it is known.
     pub name: Option<&'a str>,
     /// The client gets no provider of another zone as long as its own has one.
     pub is_exclusive: bool,
@@ -51,6 +52,7 @@ impl DnsAnswer {
         matches!(kind, A | AAAA | SRV | TXT)
     }
 
+    /// Encodes the records of this type for the providers that the zone gets.
     pub fn encode(
         kind: RecordType,
         providers: &DnsProviders,

@@ -25,6 +25,7 @@ pub struct DnsAuthority {
 }
 
 impl DnsAuthority {
+    /// The authority for a domain whose records have this TTL in seconds.
     pub fn new(domain: &Name, ttl: u32) -> Self {
         let domain = encode_name(domain);
         Self { domain, ttl }

@@ -51,8 +51,10 @@ pub(super) struct DnsText {
     pub(super) zone: ZoneKey,
 }
 
+/// The host of a provider.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProviderHost {
+    /// An IP address.
     Address(IpAddr),
     /// An encoded host name, in lower case.
     Name(Box<[u8]>),
@@ -91,6 +93,7 @@ impl DnsProviders {
         self.endpoints.bytes + self.texts.bytes
     }
 
+    /// The key of the zone with this name.
     pub fn zone_key(&self, zone: &str) -> ZoneKey {
         ZoneKey(self.hasher.hash_one(zone))
     }
@@ -156,7 +159,7 @@ impl<T: Hash> Sample<T> {
     }
 
     /// The items, in an order that is random for each seed.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.items.values().map(|(item, _)| item)
     }
 

@@ -26,8 +26,11 @@ const OPT_BYTES: usize = 11;
 /// The sections of a response, in the order in which they must be filled.
 #[derive(Clone, Copy, Debug)]
 pub enum Section {
+    /// The records that were asked for.
     Answer,
+    /// The records about the domain.
     Authority,
+    /// The records that save the client another query.
     Additional,
 }
 
@@ -57,6 +60,7 @@ pub struct DnsResponse<'a> {
 }
 
 impl<'a> DnsResponse<'a> {
+    /// Starts the response to a query in `out`.
     pub fn new(echo: QueryEcho<'a>, room: ResponseRoom, out: &'a mut Vec<u8>) -> Self {
         let size_limit = match room {
             ResponseRoom::Datagram => echo.size_limit().min(limits::DNS_DATAGRAM_BYTES_MAX),
@@ -77,6 +81,7 @@ impl<'a> DnsResponse<'a> {
         }
     }
 
+    /// The room that is left for records.
     pub fn free_bytes(&self) -> usize {
         self.free_bytes
     }

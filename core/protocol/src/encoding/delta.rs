@@ -119,6 +119,7 @@ fn xor_words(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
     u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other)
 }
 
+/// The number of bytes that are compared at once.
 pub const STEP: usize = 16;
 
 #[cfg(test)]

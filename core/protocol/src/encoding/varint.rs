@@ -33,11 +33,13 @@ pub fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 pub struct ByteReader<'a>(pub &'a [u8]);
 
 impl<'a> ByteReader<'a> {
+    /// Reads one byte.
     #[inline]
     pub fn byte(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }
 
+    /// Reads `N` bytes.
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (array, rest) = self.0.split_first_chunk()?;
@@ -45,6 +47,7 @@ impl<'a> ByteReader<'a> {
         Some(*array)
     }
 
+    /// Reads `len` bytes without copying them.
     #[inline]
     pub fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         self.0.split_off(..len)

@@ -75,6 +75,7 @@ pub struct Health {
 }
 
 impl Health {
+    /// Counts the instances of one publisher.
     pub fn of(publisher: &Publisher) -> Self {
         let each = State::all_of(publisher).map(|state| Self {
             healthy: usize::from(state == State::Available),
@@ -83,6 +84,7 @@ impl Health {
         each.sum()
     }
 
+    /// Whether the healthy share is so low that all instances are listed as healthy.
     pub fn is_protected(self, threshold: f64) -> bool {
         is_protected(self.healthy, self.enabled, threshold)
     }

@@ -77,7 +77,7 @@ impl Edits {
 }
 
 /// Returns the value without its health, which makes it healthy.
-pub fn without_health(text: &[u16]) -> Option<Vec<u16>> {
+pub(crate) fn without_health(text: &[u16]) -> Option<Vec<u16>> {
     rewrite(text, Parameters::from([(Key::Field(HEALTHY), None)]))
 }
 

@@ -25,7 +25,9 @@ pub struct Boxes {
 
 /// What becomes of one string.
 pub enum BoxEdit {
+    /// It stays unchanged.
     Keep,
+    /// It is removed.
     Remove,
     /// The UTF-16 units that replace it.
     Replace(Vec<u16>),

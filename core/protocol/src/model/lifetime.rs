@@ -99,6 +99,7 @@ impl Registered {
         }
     }
 
+    /// Whether both outlast their node for the same time.
     #[inline]
     pub fn has_same_lifetime(self, other: Self) -> bool {
         self.0 ^ other.0 <= TIME_MASK

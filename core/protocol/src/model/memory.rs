@@ -30,6 +30,7 @@ pub const GATEWAY_CONNECTION_BYTES: usize = 2_600;
 /// Running totals of the publishers in lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PublisherTotals {
+    /// The number of publishers.
     pub count: usize,
     text_bytes: usize,
     /// The size of their ids, zones and applications, if it is counted.
@@ -66,6 +67,7 @@ impl PublisherTotals {
         }
     }
 
+    /// Adds the publishers of a list.
     pub fn add(&mut self, list: &Publishers) {
         self.count += list.len();
         self.text_bytes += list.pushed_bytes();
@@ -74,6 +76,7 @@ impl PublisherTotals {
         }
     }
 
+    /// Subtracts the publishers of a list that was added before.
     pub fn subtract(&mut self, list: &Publishers) {
         self.count -= list.len();
         self.text_bytes -= list.pushed_bytes();

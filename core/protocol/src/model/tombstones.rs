@@ -40,6 +40,7 @@ struct TombstoneEntry {
 }
 
 impl Tombstones {
+    /// Creates an empty table that stays within the allowance.
     pub fn new(seed: Seed, allowance: RemovalAllowance) -> Self {
         Self {
             by_key: seed.map(),
@@ -52,6 +53,7 @@ impl Tombstones {
         }
     }
 
+    /// Replaces the limit on the table's memory.
     pub fn set_allowance(&mut self, allowance: RemovalAllowance) {
         self.allowance = allowance;
     }
@@ -122,10 +124,12 @@ impl Tombstones {
         self.evicted_early
     }
 
+    /// When the oldest tombstone expires.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.by_age.front().map(|oldest| oldest.until)
     }
 
+    /// Removes the tombstones whose time has passed.
     pub fn expire(&mut self, now: Instant) {
         while self.next_timeout().is_some_and(|until| until <= now) {
             self.evict_oldest();

@@ -27,8 +27,10 @@ pub(crate) const CLUSTER: &str = "nacos.cluster";
 pub(crate) const HEALTHY: &str = "nacos.healthy";
 pub(crate) const ENABLED: &str = "nacos.enabled";
 pub(crate) const EPHEMERAL: &str = "nacos.ephemeral";
+/// The key of the instance id.
 pub const ID: &str = "nacos.id";
 pub(crate) const BRACKETS: &str = "nacos.brackets";
+/// The highest weight of an instance.
 pub const WEIGHT_MAX: f64 = 10_000.0;
 /// The prefix of keys that are reserved for fields.
 const RESERVED_PREFIX: &str = "nacos.";
@@ -66,12 +68,14 @@ pub struct Instance {
 /// A published value that has a host and a port, split without copying.
 #[derive(Clone, Copy, Debug)]
 pub struct InstanceText<'a> {
+    /// The instance's IP address or host name.
     pub host: &'a str,
     pub(crate) port: u16,
     query: &'a str,
 }
 
 impl<'a> InstanceText<'a> {
+    /// Returns `None` if the text has no host and port.
     pub fn parse(text: &'a str) -> Option<Self> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let address = address.split_once("://").map_or(address, |(_, rest)| rest);
@@ -89,10 +93,12 @@ impl<'a> InstanceText<'a> {
         pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
     }
 
+    /// Whether the instance may receive traffic.
     pub fn is_enabled(self) -> bool {
         self.field(ENABLED).is_none_or(|value| value != "false")
     }
 
+    /// Whether the instance is marked as healthy.
     pub fn is_healthy(self) -> bool {
         self.field(HEALTHY).is_none_or(|value| value != "false")
     }

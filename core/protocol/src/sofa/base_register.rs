@@ -34,13 +34,21 @@ pub struct BaseRegister<'a> {
 /// The base fields that a session uses. A missing name is empty.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RegistrationFields<'a> {
+    /// The tenant.
     pub instance_id: &'a str,
+    /// The client's zone.
     pub zone: &'a str,
+    /// The client's application.
     pub app_name: &'a str,
+    /// The name of the service.
     pub data_id: &'a str,
+    /// The group of the service.
     pub group: &'a str,
+    /// The id that the client has given this registration.
     pub regist_id: &'a str,
+    /// The client's version of the registration.
     pub version: Option<i64>,
+    /// The client's time of the registration, in Unix milliseconds.
     pub timestamp: Option<i64>,
 }
 

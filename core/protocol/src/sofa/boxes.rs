@@ -29,7 +29,7 @@ pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, Messag
 
 /// Reads a non-empty list of boxes that are already in their stored form, with their class
 /// definition.
-pub fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
+pub(crate) fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
     let count = skim.list().filter(|&count| count > 0)?;
     skim.consume(&DEFINITION)?;
     let from = skim.0;

@@ -35,7 +35,9 @@ pub struct PublisherRegister<'a> {
 /// attributes.
 #[derive(Debug)]
 pub struct PlainPublisherRegister<'a> {
+    /// The fields that all registrations have.
     pub registration: RegistrationFields<'a>,
+    /// The published values.
     pub boxes: Boxes,
 }
 

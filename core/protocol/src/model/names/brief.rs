@@ -13,6 +13,7 @@ struct CompactDataInfoId<'a> {
     data_id: &'a str,
 }
 
+/// Serializes an id in the brief form.
 pub fn serialize<S: Serializer>(id: &DataInfoId, serializer: S) -> Result<S::Ok, S::Error> {
     let unless = |default, text| if text == default { "" } else { text };
     let parts = CompactDataInfoId {
@@ -23,6 +24,7 @@ pub fn serialize<S: Serializer>(id: &DataInfoId, serializer: S) -> Result<S::Ok,
     parts.serialize(serializer)
 }
 
+/// Deserializes an id from the brief form.
 pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<DataInfoId, D::Error> {
     let parts = CompactDataInfoId::deserialize(deserializer)?;
     Ok(DataInfoId::new(parts.data_id, parts.instance_id, parts.group))

@@ -60,6 +60,7 @@ impl HostEntry {
         entries.collect()
     }
 
+    /// The memory that the entry takes.
     pub fn memory_bytes(&self) -> usize {
         let json = self.healthy.len() + self.unhealthy.as_ref().map_or(0, |it| it.len());
         size_of::<Self>() + self.place.host.len() + self.place.cluster.len() + json
@@ -74,6 +75,7 @@ pub struct HostList<'a> {
 }
 
 impl<'a> HostList<'a> {
+    /// Selects the entries that a subscriber with this filter sees.
     pub fn select(
         all: impl Iterator<Item = &'a HostEntry>,
         filter: &'a InstanceFilter,

@@ -14,22 +14,27 @@ pub struct ConsumerShare {
 }
 
 impl ConsumerShare {
+    /// A share for the subscriptions of one core.
     pub fn for_subscriptions(node: &Arc<MemoryBudget>) -> Self {
         Self { share: node.share(), of_kind: node.charge_to(&node.subscribed) }
     }
 
+    /// A share for the lists that one core gets from other nodes.
     pub fn for_remote_lists(node: &Arc<MemoryBudget>) -> Self {
         Self { share: node.share(), of_kind: node.remote_lists_counter() }
     }
 
+    /// The node's budget in bytes.
     pub fn limit(&self) -> usize {
         self.share.limit()
     }
 
+    /// The bytes of the budget that are in use.
     pub fn used(&self) -> usize {
         self.share.used()
     }
 
+    /// Whether these bytes fit the budget, or the memory that is guaranteed to consumers.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         self.share.has_room(bytes) || self.is_guaranteed(bytes)
     }

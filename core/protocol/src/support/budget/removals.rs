@@ -14,6 +14,7 @@ use crate::limits;
 pub struct RemovalAllowance(Arc<MemoryBudget>);
 
 impl RemovalAllowance {
+    /// Registers one more table, which reduces the allowance of each.
     pub fn new(node: &Arc<MemoryBudget>) -> Self {
         node.removal_tables.fetch_add(1, Relaxed);
         Self(Arc::clone(node))
