@@ -28,7 +28,7 @@ const TOP_LEVEL: [&str; 11] = [
 const LEFT_BY_TOOLS: [&str; 6] =
     ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
 /// Which crates of ours a crate may import, without their prefix `rollcall-`.
-const IMPORTS: [(&str, &[&str]); 13] = [
+const IMPORTS: [(&str, &[&str]); 14] = [
     ("core/protocol", &[]),
     ("core/client", &["protocol"]),
     ("core/cluster", &["protocol"]),
@@ -40,7 +40,8 @@ const IMPORTS: [(&str, &[&str]); 13] = [
     ("roles/import", &["core", "io", "base"]),
     ("roles/session", &["core", "io", "base"]),
     ("roles/admin", &["core", "io", "base", "meta"]),
-    ("roles", &["core", "io", "base", "meta", "import", "session", "admin"]),
+    ("roles/node", &["core", "io", "base", "meta", "session", "admin"]),
+    ("roles", &["core", "io", "base", "meta", "import", "session", "admin", "node"]),
     ("roles/client", &["protocol", "client-core"]),
 ];
 /// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
@@ -71,6 +72,7 @@ const SERVER: &[&str] = &[
     "roles/base/src/",
     "roles/import/src/",
     "roles/meta/src/",
+    "roles/node/src/",
     "roles/session/src/",
     "roles/admin/src/",
     "roles/src/",

@@ -1,4 +1,5 @@
 //! I/O for Rollcall: the only crate that knows the async runtime, io_uring and epoll.
+//! Of the other Rollcall crates, it may use only `rollcall-cluster` and `rollcall-protocol`.
 //!
 //! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control
 //! executor. Each core runs one event loop, which `examples/echo_server.rs` shows in full. [`net`]

@@ -1,8 +1,8 @@
-//! The Rollcall server and command line. This crate connects the state machines of `rollcall-core`
-//! to the sockets and files of `rollcall-io`.
+//! The command line of Rollcall. This is the highest crate, and may use all others.
 //!
-//! Start with [`node`], which starts a node and runs the event loop of each core. The roles that it
-//! joins are separate crates: [`session`], [`admin`] and [`meta`].
+//! For the server, start with [`node`], which starts a node and runs the event loop of each core.
+//! It and the roles that it joins are separate crates: [`session`], [`admin`] and [`meta`].
+//! `--release` does not optimize this crate, so no code that a node runs belongs here.
 //!
 //! # Stability
 //!
@@ -13,15 +13,13 @@
 #![forbid(unsafe_code)]
 
 pub mod cli;
-pub mod node;
 
 use std::sync::OnceLock;
-
-use rollcall_base::process::release::Release;
 
 pub use rollcall_admin as admin;
 pub use rollcall_base::config;
 pub use rollcall_meta as meta;
+pub use rollcall_node as node;
 pub use rollcall_session as session;
 
 /// The old paths of modules of `rollcall-base`.
@@ -57,15 +55,7 @@ pub fn version() -> &'static str {
     VERSION.get_or_init(|| {
         use std::env::consts::{ARCH, OS};
         let kind = if cfg!(debug_assertions) { "debug" } else { "release" };
-        let release = release();
+        let release = node::release();
         format!("{release} ({OS} {ARCH}, {kind})")
     })
-}
-
-/// The release of this process. Only this crate knows the commit, so a commit rebuilds no other.
-fn release() -> Release<'static> {
-    Release {
-        version: env!("CARGO_PKG_VERSION"),
-        commit: Some(env!("ROLLCALL_BUILT_FROM")).filter(|it| !it.is_empty()),
-    }
 }

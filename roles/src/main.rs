@@ -23,14 +23,6 @@ use rollcall::cli::{
 use rollcall::node;
 use rollcall_base::process::exit::Exit;
 use rollcall_base::{host, log};
-use rollcall_io::allocator::SmallPages;
-use tikv_jemallocator::Jemalloc;
-
-/// jemalloc returns the memory of disconnected clients within seconds, even on an idle node.
-/// Pipelined registrations cost 10 % less than with glibc's allocator; single ones and fan-outs
-/// cost the same.
-#[global_allocator]
-static ALLOCATOR: SmallPages<Jemalloc> = SmallPages(Jemalloc);
 
 fn main() -> ExitCode {
     install_panic_hook();

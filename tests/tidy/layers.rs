@@ -6,7 +6,7 @@ use super::{Source, rust_sources, tidy};
 
 /// The top-level modules of each crate, highest first. A module may import only those after it.
 /// `*` stands for all other modules, among which only cycles are refused.
-const ORDER: [(&str, &[&str]); 7] = [
+const ORDER: [(&str, &[&str]); 6] = [
     (
         "core/src",
         &[
@@ -25,7 +25,6 @@ const ORDER: [(&str, &[&str]); 7] = [
     ("core/meta/src", &["auth", "*", "limits"]),
     ("core/cluster/src", &["pressure", "stats", "*", "admission", "history", "limits"]),
     ("core/protocol/src", &["*", "model", "encoding", "support", "machine", "limits"]),
-    ("roles/src", &["cli", "node"]),
     (
         "roles/base/src",
         &[
@@ -46,7 +45,7 @@ const ORDER: [(&str, &[&str]); 7] = [
     ),
     ("bench/src", &["scenarios", "args", "load", "peers", "yardstick", "harness", "report"]),
 ];
-const SOURCE_ROOTS: [&str; 14] = [
+const SOURCE_ROOTS: [&str; 15] = [
     "core/src",
     "core/client/src",
     "core/cluster/src",
@@ -59,6 +58,7 @@ const SOURCE_ROOTS: [&str; 14] = [
     "roles/client/src",
     "roles/import/src",
     "roles/meta/src",
+    "roles/node/src",
     "roles/session/src",
     "bench/src",
 ];
@@ -85,10 +85,10 @@ const BELOW_ADMIN_SERVER: &[&str] = &[
 ];
 /// The files in which the control executor serves the requests of clients.
 const CLIENT_HANDLERS: [&str; 4] = [
-    "roles/src/node/control/config_store_writes.rs",
-    "roles/src/node/control/core_requests.rs",
-    "roles/src/node/control/logins.rs",
-    "roles/src/node/control/stored_writes.rs",
+    "roles/node/src/control/config_store_writes.rs",
+    "roles/node/src/control/core_requests.rs",
+    "roles/node/src/control/logins.rs",
+    "roles/node/src/control/stored_writes.rs",
 ];
 
 /// An import between two modules with the same parent, or between their descendants.

@@ -2,6 +2,7 @@
 //! executors, the data directory and the common parts of the HTTP APIs.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
+//! It may use the `core` crates and `rollcall-io`.
 #![forbid(unsafe_code)]
 
 pub mod admin_client;

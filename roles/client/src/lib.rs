@@ -2,6 +2,7 @@
 //!
 //! Providers publish their addresses, and the registry pushes every change to the subscribers. The client uses the SOFARegistry client
 //! protocol (Bolt), so it also works with a SOFARegistry cluster and shares services with SOFARegistry clients.
+//! It uses only the codecs of `rollcall-protocol` and the state machine of `rollcall-client-core`, and no code of the server.
 //!
 //! ```no_run
 //! use rollcall_client::Client;

@@ -2,6 +2,7 @@
 //! data core that they run on.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
+//! It may use the `core` crates, `rollcall-io` and `rollcall-base`.
 #![forbid(unsafe_code)]
 
 pub mod apis;

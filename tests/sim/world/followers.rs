@@ -1,5 +1,5 @@
 //! Follows the log by polling the meta nodes over links, as nodes without the meta role do, and meta
-//! nodes whose own Raft member has failed. It models `roles/src/node/membership/follower`.
+//! nodes whose own Raft member has failed. It models `roles/node/src/membership/follower`.
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;

@@ -60,16 +60,30 @@ pub enum UnlistedFiles {
     Skip,
 }
 
+/// The bytes of an archive. It is passed as a trait object, so that the zip reader is compiled once.
+pub trait Source: Read + Seek {}
+
+impl<T: Read + Seek> Source for T {}
+
 /// Reads an export for a namespace. The error says why the whole file is unusable.
-pub fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String> {
-    read_within(source, namespace, UnlistedFiles::Import, &mut |_| true).map_err(|it| it.why)
+pub fn read(mut source: impl Source, namespace: &str) -> Result<Export, String> {
+    read_source(&mut source, namespace, UnlistedFiles::Import, &mut |_| true).map_err(|it| it.why)
 }
 
 /// Like [`read`], but asks `reserve` for memory before it uses that, and fails at the first refusal.
 ///
 /// The caller reserves [`directory_memory_bytes`] first.
 pub fn read_within(
-    source: impl Read + Seek,
+    mut source: impl Source,
+    namespace: &str,
+    unlisted: UnlistedFiles,
+    reserve: &mut dyn FnMut(usize) -> bool,
+) -> Result<Export, ArchiveError> {
+    read_source(&mut source, namespace, unlisted, reserve)
+}
+
+fn read_source(
+    source: &mut dyn Source,
     namespace: &str,
     unlisted: UnlistedFiles,
     reserve: &mut dyn FnMut(usize) -> bool,

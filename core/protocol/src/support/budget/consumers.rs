@@ -29,7 +29,7 @@ impl ConsumerShare {
         self.share.limit()
     }
 
-    /// The bytes of the budget that are in use.
+    /// The bytes that this core uses.
     pub fn used(&self) -> usize {
         self.share.used()
     }

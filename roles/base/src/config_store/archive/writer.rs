@@ -22,8 +22,18 @@ pub enum ExportFormat {
 
 /// Writes the entries of one namespace, each as soon as it is taken.
 pub fn write(
-    sink: impl Write,
+    mut sink: impl Write,
     entries: impl IntoIterator<Item = impl Borrow<ConfigEntry>>,
+    format: ExportFormat,
+) -> io::Result<()> {
+    let mut entries = entries.into_iter().map(|it| Box::new(it) as Box<dyn Borrow<ConfigEntry>>);
+    write_boxed(&mut sink, &mut entries, format)
+}
+
+/// Takes trait objects, so that the zip writer is compiled once.
+fn write_boxed<'a>(
+    sink: &mut dyn Write,
+    entries: &mut dyn Iterator<Item = Box<dyn Borrow<ConfigEntry> + 'a>>,
     format: ExportFormat,
 ) -> io::Result<()> {
     // Java reads a file whose size follows its data only if it is deflated.
@@ -31,12 +41,12 @@ pub fn write(
     let (mut zip, mut paths) = (ZipWriter::new_stream(sink), ExportPaths::default());
     let mut written = Vec::new();
     for held in entries {
-        let entry: &ConfigEntry = held.borrow();
+        let entry: &ConfigEntry = (*held).borrow();
         zip.start_file(paths.add(entry.key()), options)?;
         zip.write_all(entry.content().as_bytes())?;
         written.push(held);
     }
-    let entries: Vec<&ConfigEntry> = written.iter().map(Borrow::borrow).collect();
+    let entries: Vec<&ConfigEntry> = written.iter().map(|it| (**it).borrow()).collect();
     match format {
         ExportFormat::V1 => {
             let mut lines = apps::lines(&entries).peekable();

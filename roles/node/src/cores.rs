@@ -24,7 +24,7 @@ use rollcall_session::permissions::BoltPermissions;
 use rollcall_session::worker::{CoreLinks, Frontends, Worker};
 
 use super::{CorePlan, StartError};
-use crate::node::ports::ClientListeners;
+use crate::ports::ClientListeners;
 
 /// How often startup checks for signals while the cores replay their journals.
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);

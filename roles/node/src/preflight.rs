@@ -19,15 +19,15 @@ use super::{StartError, assign_cores, inspect_journals};
 
 /// What the checks found, apart from unusable files.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub struct Findings {
     /// What prevents a start on this host or by this user.
-    pub(crate) obstacles: Vec<String>,
+    pub obstacles: Vec<String>,
     /// What a running node would warn about.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Returns the error of a start if a file is unusable on any host.
-pub(crate) fn check(config: &Config) -> Result<Findings, StartError> {
+pub fn check(config: &Config) -> Result<Findings, StartError> {
     let tls = NodeTls::read(&config.tls).map_err(StartError::unavailable)?;
     let cores = assign_cores(config)?.len();
     let host = host::prepare(&mut config.clone());

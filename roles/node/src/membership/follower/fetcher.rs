@@ -16,7 +16,7 @@ use rollcall_meta::database::{decode, encode};
 
 use super::download::Download;
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
-use crate::node::membership::messages::{
+use crate::membership::messages::{
     FollowRequest, Payload, PayloadContent, TRANSFER, TransferRequest, TransferResponse, Wanted,
 };
 

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::config_store_sync::VersionsRequest;
 use super::member::ClusterMember;
 use super::messages::NODE_REQUEST;
-use crate::node::core_client::total_affected;
+use crate::core_client::total_affected;
 
 /// How long a node may take to count. It may be busy taking over slots, and `rollcall status` waits
 /// slightly longer.

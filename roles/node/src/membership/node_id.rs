@@ -9,7 +9,7 @@ use rollcall_io::host::random_bytes;
 use rollcall_meta::raft::RaftFile;
 
 /// The file with the id and its checksum, in hexadecimal.
-pub(in crate::node) const FILE: &str = "node";
+pub(crate) const FILE: &str = "node";
 
 /// Why the node id cannot be read or saved.
 #[derive(Debug, thiserror::Error)]
@@ -22,10 +22,7 @@ pub(crate) struct NodeIdError {
 /// Reads the id from `directory`. If there is none, generates one and fsyncs it before use.
 ///
 /// A meta node without any Raft state also gets a new id. With its old one, it could vote again after it has lost its vote and its log.
-pub(in crate::node) fn load_or_create(
-    directory: &Path,
-    runs_meta: bool,
-) -> Result<NodeId, NodeIdError> {
+pub(crate) fn load_or_create(directory: &Path, runs_meta: bool) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError { file: file.clone(), why };
     let stored = check_regular_file(&file).and_then(|()| read_if_exists(&file));

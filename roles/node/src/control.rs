@@ -35,9 +35,9 @@ use rollcall_io::cpu_wait::CpuWaitMeter;
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
-use crate::node::admin_settings::{AdminSettings, Commit, FINAL_SAVE_TIMEOUT};
-use crate::node::core_client::CoreClient;
-use crate::node::membership::{ClusterMember, LocalNode};
+use crate::admin_settings::{AdminSettings, Commit, FINAL_SAVE_TIMEOUT};
+use crate::core_client::CoreClient;
+use crate::membership::{ClusterMember, LocalNode};
 use cluster_ports::PeerPorts;
 use core_health::CoreHealth;
 use stored_writes::StoredWrites;

@@ -5,7 +5,7 @@ use rollcall_core::meta::cluster::EncodedState;
 use rollcall_core::meta::consensus::ConsensusEvent;
 use rollcall_meta::database::decode;
 
-use crate::node::membership::messages::{Payload, PayloadContent, Wanted};
+use crate::membership::messages::{Payload, PayloadContent, Wanted};
 
 /// The received part of one payload.
 pub(super) struct Download {

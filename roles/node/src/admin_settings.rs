@@ -36,7 +36,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_meta::store::{HistoryError, HistoryReader, SettingsStore};
 
-use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
+use crate::core_client::{CoreClient, CoreReplies, total_affected};
 use config_store_history::ConfigHistory;
 pub(crate) use config_store_writer::Commit;
 use config_store_writer::ConfigWriter;

@@ -1,18 +1,21 @@
 //! Starts and stops a node: binds all ports, starts the cores, serves, and shuts down gracefully on
 //! a signal.
+//!
+//! This crate joins the roles, and may use all of their crates. It knows nothing of the command line.
+#![forbid(unsafe_code)]
 
 mod admin_settings;
 mod clock;
-pub(crate) mod control;
+mod control;
 mod core_client;
 mod cores;
 mod engine_setup;
 mod history;
-pub(crate) mod membership;
-pub(crate) mod ports;
-pub(crate) mod preflight;
+mod membership;
+mod ports;
+pub mod preflight;
 mod release_check;
-pub(crate) mod time_scale;
+mod time_scale;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -34,6 +37,7 @@ use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::is_v1_path;
 use rollcall_base::messages::MeshMessage;
 use rollcall_base::process::exit::Exit;
+use rollcall_base::process::release::Release;
 use rollcall_base::tls::NodeTls;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
@@ -46,6 +50,7 @@ use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
+use rollcall_io::allocator::SmallPages;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, Wakeup, rt};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::host::{memory_bytes, random};
@@ -62,6 +67,7 @@ use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::connections::ConnectionLog;
 use rollcall_session::dns;
 use rollcall_session::gateway::SharedAdmission;
+use tikv_jemallocator::Jemalloc;
 
 use admin_settings::AdminSettings;
 use control::Control;
@@ -70,6 +76,12 @@ use cores::{StartGate, start_cores};
 use engine_setup::EngineSetup;
 use membership::{ClusterEndpoints, ClusterSetup};
 use ports::BoundPorts;
+
+/// jemalloc returns the memory of disconnected clients within seconds, even on an idle node.
+/// Pipelined registrations cost 10 % less than with glibc's allocator; single ones and fan-outs
+/// cost the same. It is declared here because `--release` does not optimize the crate of `main`.
+#[global_allocator]
+static ALLOCATOR: SmallPages<Jemalloc> = SmallPages(Jemalloc);
 
 /// How long open HTTP requests may take at shutdown.
 const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -99,6 +111,14 @@ impl StartError {
 
     fn unavailable(reason: impl fmt::Display) -> Self {
         Self::Unavailable(reason.to_string())
+    }
+}
+
+/// The release of this process. Only this crate knows the commit, so a commit rebuilds no lower one.
+pub fn release() -> Release<'static> {
+    Release {
+        version: env!("CARGO_PKG_VERSION"),
+        commit: Some(env!("ROLLCALL_BUILT_FROM")).filter(|it| !it.is_empty()),
     }
 }
 

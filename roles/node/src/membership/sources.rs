@@ -24,7 +24,7 @@ use rollcall_meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
 use super::follower::MetaFollower;
 use super::member::ClusterMember;
 use super::messages::ProposeResponse;
-use crate::node::core_client::{CoreReplies, total_affected};
+use crate::core_client::{CoreReplies, total_affected};
 
 /// How long an admin command is retried after the leader is lost.
 const ADMIN_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);

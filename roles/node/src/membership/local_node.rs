@@ -7,8 +7,8 @@ use rollcall_admin as admin;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::ToCore;
 
-use crate::node::admin_settings::AdminSettings;
-use crate::node::core_client::CoreClient;
+use crate::admin_settings::AdminSettings;
+use crate::core_client::CoreClient;
 
 /// Handles to the control executor's state. They are weak because that state owns the membership.
 pub(crate) struct LocalNode {

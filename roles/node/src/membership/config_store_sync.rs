@@ -15,7 +15,7 @@ use rollcall_meta::store::{HistoryReader, VersionBytes};
 use serde::{Deserialize, Serialize};
 
 use super::member::ClusterMember;
-use crate::node::admin_settings::AdminSettings;
+use crate::admin_settings::AdminSettings;
 
 /// How often a node checks whether it has anything to ask.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -32,7 +32,7 @@ fn main() {
 /// commit.
 fn checked_out_commit() -> Option<String> {
     // A source archive may be unpacked inside an unrelated repository.
-    if env::var("PROFILE").ok()? != "release" || !Path::new("../.git").exists() {
+    if env::var("PROFILE").ok()? != "release" || !Path::new("../../.git").exists() {
         return None;
     }
     let commit = rev_parse(&["HEAD"])?;

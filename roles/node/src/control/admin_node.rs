@@ -35,7 +35,7 @@ use rollcall_io::links::LinkEndpoint;
 use rollcall_meta::raft::RecoveryPoint;
 
 use super::Control;
-use crate::node::core_client::{timed_out, total_affected};
+use crate::core_client::{timed_out, total_affected};
 
 /// The error for a cluster operation on a standalone node.
 const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
@@ -58,7 +58,7 @@ impl admin::AdminNode for Control {
             degraded_reasons: problems,
             unready_reason: problem.as_ref().map(Problem::to_string),
             is_isolated: member.is_some_and(|member| member.machine().is_isolated()),
-            warnings: crate::node::time_scale::with_notice(&self.facts.warnings, &self.meta()),
+            warnings: crate::time_scale::with_notice(&self.facts.warnings, &self.meta()),
             preference,
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
