@@ -184,7 +184,10 @@ fn every_ignored_test_runs_in_the_gate() {
             let is_in_process_tier = line.trim_start().starts_with(PROCESS_TIER)
                 && (source.is_in(&["io/tests/net/"])
                     || is_unit_test && source.text.contains("mod process_tier"));
-            if !(is_in_process_tier || is_unit_test && line.trim_start().starts_with(SYSTEM_TIER)) {
+            let is_in_system_tier = line.trim_start().starts_with(SYSTEM_TIER)
+                && is_unit_test
+                && source.path.ends_with("/tests.rs");
+            if !(is_in_process_tier || is_in_system_tier) {
                 faults.push(format!(
                     "{}:{number}: no tier runs this ignored test: see docs/architecture/testing.md",
                     source.path
@@ -194,8 +197,8 @@ fn every_ignored_test_runs_in_the_gate() {
     }
 
     for call in [
-        r#"--lib "${keep_going[@]}" -- --ignored process_tier"#,
-        r#"--lib "${keep_going[@]}" -- --ignored --skip process_tier"#,
+        r#"--tests "${keep_going[@]}" -- --ignored process_tier"#,
+        r#"--tests "${keep_going[@]}" -- --ignored tests --skip process_tier"#,
         "--test net -- --ignored",
     ] {
         assert!(read(".ci/run").contains(call), ".ci/run lacks `{call}`");

@@ -25,7 +25,7 @@ curl http://127.0.0.1:9603/metrics
 A histogram has `_bucket` (with the label `le`), `_sum` and `_count` series. A summary has `_sum` and `_count`.
 
 This page is generated from the code. To update it, run
-`ROLLCALL_UPDATE_DOCS=1 cargo test --workspace --lib metrics::reference`.
+`ROLLCALL_UPDATE_DOCS=1 cargo test --workspace --tests metrics::reference`.
 ";
 
 const PER_CORE: &str = "\

@@ -1,7 +1,7 @@
 //! Tests of the syntax checks, and a comparison with the recorded verdicts of SnakeYAML 2.2.
 //!
 //! After a change to the edits, record the verdicts again. This needs a JDK:
-//! `ROLLCALL_SNAKEYAML_JAR=/path/to/snakeyaml-2.2.jar cargo test --workspace --lib snakeyaml`
+//! `ROLLCALL_SNAKEYAML_JAR=/path/to/snakeyaml-2.2.jar cargo test --workspace --tests snakeyaml`
 
 mod edits;
 

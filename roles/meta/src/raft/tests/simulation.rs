@@ -3,7 +3,7 @@
 //!
 //! The nodes, their log and state, and redb are real. The storage under redb, the network, the
 //! clock and randomness are simulated. A seed determines a run. `ROLLCALL_SIM_SEED=7 cargo test
-//! --workspace --lib a_fresh_seed` replays one, and `ROLLCALL_SIM_SEEDS=1000` sets how many seeds
+//! --workspace --tests a_fresh_seed` replays one, and `ROLLCALL_SIM_SEEDS=1000` sets how many seeds
 //! run.
 
 mod config_store;
