@@ -54,6 +54,7 @@ impl Sub for ClaimDigest {
 
 impl SlotDigests {
     /// Returns the digest of a slot, which is the empty digest if the slot is not listed.
+    #[inline]
     pub fn get(&self, slot: Slot) -> ClaimDigest {
         let found = self.slots.binary_search_by_key(&slot, |&(slot, _)| slot);
         found.map_or_else(|_| ClaimDigest::default(), |index| self.slots[index].1)
@@ -66,6 +67,7 @@ impl SlotDigests {
     }
 
     /// Returns whether the digests cover this slot.
+    #[inline]
     pub fn covers(&self, slot: Slot) -> bool {
         let is_here = slot.core(self.cores.max(1)) == self.core;
         is_here && (self.first..=self.last).contains(&slot)

@@ -424,6 +424,7 @@ impl Histogram {
     pub const BOUNDS: [u64; BOUNDS] = bounds();
 
     /// Records one duration.
+    #[inline]
     pub fn record(&mut self, nanos: u64) {
         let bucket = Self::BOUNDS.partition_point(|&bound| bound < nanos);
         self.counts[bucket] += 1;

@@ -48,6 +48,7 @@ impl Instant {
     }
 
     /// The first later time that is a multiple of `period`. Timers that use one period expire together.
+    #[inline]
     pub fn next_multiple_of(self, period: Duration) -> Self {
         let period_nanos = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX).max(1);
         Self(self.0 - self.0 % period_nanos) + period

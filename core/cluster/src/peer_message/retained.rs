@@ -55,6 +55,7 @@ struct Retained {
 
 impl RetainedPuts {
     /// Retains a request if it can. Returns the token to send, which is marked if so.
+    #[inline]
     pub fn retain(
         &mut self,
         token: Token,
@@ -78,6 +79,7 @@ impl RetainedPuts {
     }
 
     /// Releases the request that a response belongs to. Returns the token without its mark.
+    #[inline]
     pub fn release(&mut self, token: Token) -> Token {
         if token.is_retained()
             && let Some(Some(entry)) = self.0.get_mut(token.index())

@@ -269,6 +269,7 @@ impl SlotRow {
     }
 
     /// Returns this node's entry if it is a follower that the owner does not wait for.
+    #[inline]
     pub fn asynchronous_follower(&self, node: NodeId) -> Option<&SlotFollower> {
         self.follower(node).filter(|follower| !follower.is_learner)
     }
@@ -279,6 +280,7 @@ impl SlotRow {
     }
 
     /// Returns whether this node has or is receiving a replica. The owner does not count.
+    #[inline]
     pub fn has_replica_on(&self, node: NodeId) -> bool {
         self.first_replica == Some(node) || self.follower(node).is_some()
     }
@@ -354,6 +356,7 @@ impl SlotTable {
     }
 
     /// Returns the incarnation of a node's session, if it is up.
+    #[inline]
     pub fn session(&self, node: NodeId) -> Option<Incarnation> {
         let found = self.sessions.binary_search_by_key(&node, |session| session.node);
         Some(self.sessions[found.ok()?].incarnation)

@@ -148,6 +148,7 @@ impl Shared {
 
 impl Begun {
     /// Fills in the length of the content and appends the checksum, if the protocol has one.
+    #[inline]
     fn finish(self, out: &mut Vec<u8>) {
         if let Ok(crc) = self.finish_with_shared(out, Shared { len: 0, crc: 0 }) {
             out.extend(crc.into_iter().flatten());

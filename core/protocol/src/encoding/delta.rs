@@ -68,6 +68,7 @@ impl DeltaBase {
         Some(base)
     }
 
+    #[inline]
     fn replace(&mut self, bytes: &[u8]) {
         self.0.clear();
         if bytes.len() <= DELTA_BASE_BYTES_MAX {

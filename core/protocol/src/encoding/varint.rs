@@ -88,6 +88,7 @@ impl<'a> ByteReader<'a> {
     }
 
     /// Reads what [`write_bytes`] wrote, as UTF-8.
+    #[inline]
     pub fn text(&mut self) -> Option<&'a str> {
         let len = self.number()?;
         std::str::from_utf8(self.take(len)?).ok()

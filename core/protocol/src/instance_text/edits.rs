@@ -46,6 +46,7 @@ type Parameters<'a> = BTreeMap<Key<'a>, Option<Cow<'a, str>>>;
 
 impl Edits {
     /// Whether nothing is changed.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -56,6 +56,7 @@ impl PublisherTotals {
     }
 
     /// Accounts for one publisher replacing another. Either may be absent.
+    #[inline]
     pub fn replace(&mut self, old: Option<&Publisher>, new: Option<&Publisher>) {
         self.count += usize::from(new.is_some());
         self.count -= usize::from(old.is_some());

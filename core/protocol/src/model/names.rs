@@ -170,6 +170,7 @@ impl DataInfoId {
 }
 
 impl PartialEq for DataInfoId {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.is_same_copy(other) || self.0 == other.0
     }
@@ -184,12 +185,14 @@ impl Hash for DataInfoId {
 }
 
 impl PartialOrd for DataInfoId {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for DataInfoId {
+    #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         if self.is_same_copy(other) {
             return std::cmp::Ordering::Equal;

@@ -217,11 +217,13 @@ impl Publisher {
 
     /// Returns whether the publisher was restored after a restart and its client has not registered
     /// again.
+    #[inline]
     pub fn awaits_client(&self) -> bool {
         self.holder.is_restored()
     }
 
     /// Returns a hash of the claim that is the same on all nodes.
+    #[inline]
     pub fn digest(&self) -> u64 {
         let Precedence { version, timestamp, stamp } = self.precedence;
         let parts = [
@@ -251,6 +253,7 @@ impl Publisher {
     }
 
     /// Returns whether the two publishers look identical to a subscriber.
+    #[inline]
     pub fn looks_the_same_as(&self, other: &Self) -> bool {
         self.boxes == other.boxes && self.zone == other.zone
     }
@@ -306,18 +309,21 @@ impl ZoneEntry {
 }
 
 impl Ord for ZoneEntry {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.compare(other.sort_prefix, &other.publisher.register_id)
     }
 }
 
 impl PartialOrd for ZoneEntry {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl PartialEq for ZoneEntry {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
@@ -332,6 +338,7 @@ impl Zone {
     }
 
     /// Iterates over the zone's publishers.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Publisher>> + Clone {
         self.entries.iter().map(|entry| &entry.publisher)
     }
@@ -418,11 +425,13 @@ impl Publishers {
     }
 
     /// Returns the number of publishers.
+    #[inline]
     pub fn len(&self) -> usize {
         self.zones.iter().map(|zone| zone.entries.len()).sum()
     }
 
     /// Returns whether there are no publishers.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.zones.is_empty()
     }
@@ -433,11 +442,13 @@ impl Publishers {
     }
 
     /// Returns the zones with their publishers.
+    #[inline]
     pub fn zones(&self) -> &[Zone] {
         &self.zones
     }
 
     /// Returns the publishers of one zone.
+    #[inline]
     pub fn zone(&self, name: &str) -> Option<&Zone> {
         let index = self.search(name).ok()?;
         Some(&self.zones[index])
@@ -463,6 +474,7 @@ impl Publishers {
     }
 
     /// Iterates over all publishers.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.zones.iter().flat_map(Zone::iter)
     }

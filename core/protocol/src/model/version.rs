@@ -161,12 +161,14 @@ impl VersionClock {
 
     /// Issues a version above all earlier ones. It follows the wall clock, unless that has jumped
     /// back or has reached `clock_max`.
+    #[inline]
     pub fn next(&mut self, now: Now, clock_max: DatumVersion) -> DatumVersion {
         self.next_of(self.ownership, now, clock_max)
     }
 
     /// Issues a version for this ownership epoch. Its lowest bits differ from those of the slot's
     /// previous owner.
+    #[inline]
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
         let mut by_sequence = (self.highest | OWNERSHIP_MASK).saturating_add(1);
@@ -223,6 +225,7 @@ impl VersionClock {
 
     /// Observes a version issued elsewhere. Later versions are higher, unless it is implausibly
     /// large.
+    #[inline]
     pub fn raise(&mut self, observed: DatumVersion) {
         self.highest = self.highest.max(observed.0.min(OBSERVED_MAX));
     }

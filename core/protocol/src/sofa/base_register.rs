@@ -132,6 +132,7 @@ impl<'a> BaseRegister<'a> {
     }
 
     /// Returns the fields that a session uses.
+    #[inline]
     pub fn registration(&self) -> RegistrationFields<'_> {
         RegistrationFields {
             instance_id: self.instance_id.as_deref().unwrap_or_default(),

@@ -75,6 +75,7 @@ impl<'a> RegisterResponse<'a> {
 }
 
 /// Appends the content of a success, as [`RegisterResponse::encode`] does. `message` is ASCII.
+#[inline]
 pub fn write_success(id: &RegisterId, version: i64, message: &str, out: &mut Vec<u8>) {
     let mut writer = Writer::new(out);
     writer.raw(&SUCCESS_START);

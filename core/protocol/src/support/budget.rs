@@ -128,11 +128,13 @@ impl MemoryBudget {
     }
 
     /// Returns whether shares and charges together exceed the limit.
+    #[inline]
     pub fn is_full(&self) -> bool {
         !self.fits(0)
     }
 
     /// Returns whether `bytes` fit beside all shares and charges.
+    #[inline]
     pub fn fits(&self, bytes: usize) -> bool {
         self.reserved.load(Relaxed) + self.charged_bytes() + bytes <= self.limit
     }
@@ -167,6 +169,7 @@ impl MemoryBudget {
     }
 
     /// Returns whether a new registration would use memory needed by an awaited publisher.
+    #[inline]
     pub fn is_reserved_for_restored(&self) -> bool {
         let awaited = self.awaited.load(Relaxed);
         awaited > 0 && self.reserved.load(Relaxed) + awaited > self.limit

@@ -33,6 +33,7 @@ pub struct OwnerTag(u64);
 
 impl OwnerTag {
     /// Returns the tag of the key or certificate with this name.
+    #[inline]
     pub fn of(name: &str) -> Self {
         let digest = Sha256::digest(name);
         let bytes = digest.iter().take(TAG_BITS as usize / 8);
@@ -58,6 +59,7 @@ pub struct RegistrationOwner {
 impl RegistrationOwner {
     /// Returns the owner with this name. `generation` is the creation time of a key, and `None`
     /// for a certificate.
+    #[inline]
     pub fn new(name: &str, generation: Option<u64>) -> Self {
         let shorten = |born_ms: u64| (born_ms % u64::from(u16::MAX)) as u16 + 1;
         Self { tag: OwnerTag::of(name), generation: generation.map_or(0, shorten) }

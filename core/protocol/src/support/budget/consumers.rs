@@ -35,6 +35,7 @@ impl ConsumerShare {
     }
 
     /// Whether these bytes fit the budget, or the memory that is guaranteed to consumers.
+    #[inline]
     pub fn has_room(&mut self, bytes: usize) -> bool {
         self.share.has_room(bytes) || self.is_guaranteed(bytes)
     }
@@ -47,6 +48,7 @@ impl ConsumerShare {
     }
 
     /// See [`BudgetShare::replace`].
+    #[inline]
     pub fn replace(&mut self, former: usize, bytes: usize) {
         self.share.replace(former, bytes);
         self.of_kind.set(self.share.used());
