@@ -118,7 +118,7 @@ pub(super) struct Lease {
     pub(super) renewed_at: Instant,
     /// The renewal is overdue, so the lease is published as unhealthy.
     pub(super) is_overdue: bool,
-    /// The timers were restarted since the last renewal.
+    /// The timers were restarted since the last renewal, or have run out on another node.
     pub(super) is_extended: bool,
     /// The node has sent its clients away since the last renewal. Set when a deadline is due.
     pub(super) is_sent_away: bool,
@@ -459,7 +459,9 @@ impl Lease {
             self.registered_stamp = self.registered_stamp.max(offer.stamp);
         }
         // A renewal counts whatever the clocks show.
-        self.renewed_at = self.renewed_at.max(now - offer.silence);
+        if now - offer.silence > self.renewed_at {
+            (self.renewed_at, self.is_extended) = (now - offer.silence, offer.is_deadline_final());
+        }
         self.is_overdue &= is_late;
         // A provider repeats its text, so nobody needs to ask it.
         if has_other_text && !self.is_copy() && self.terms.unhealthy_after.is_some() {

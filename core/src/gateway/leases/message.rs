@@ -62,8 +62,22 @@ pub struct LeaseOffer {
     pub(super) terms: LeaseTerms,
     /// Orders the states of one lease. Each request raises it.
     pub(super) stamp: u64,
-    /// The time since the last renewal.
+    /// The time since the last renewal. Its part below a millisecond says whether the deadline is final.
     pub(super) silence: Duration,
+}
+
+impl LeaseOffer {
+    const NANOS_PER_MILLI: u32 = 1_000_000;
+
+    /// Forbids the recipient to restart the timers before the next renewal.
+    pub(super) fn mark_deadline_final(&mut self) {
+        let nanos = self.silence.subsec_millis() * Self::NANOS_PER_MILLI + 1;
+        self.silence = Duration::new(self.silence.as_secs(), nanos);
+    }
+
+    pub(super) fn is_deadline_final(&self) -> bool {
+        self.silence.subsec_nanos() % Self::NANOS_PER_MILLI == 1
+    }
 }
 
 /// What a node did with an offer.

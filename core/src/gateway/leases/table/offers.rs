@@ -42,13 +42,16 @@ impl LeaseTable {
         let outage_ended_at = self.timers.outage_ended_at;
         self.store.update(key, |lease| {
             lease.sharing.is_in_flight = true;
-            let offer = LeaseOffer {
+            let mut offer = LeaseOffer {
                 key: LeaseKey::clone(key),
                 holder: lease.holder.clone(),
                 terms: lease.offered_terms(),
                 stamp: lease.text_stamp(),
                 silence: now.since(lease.renewed_at.max(outage_ended_at)),
             };
+            if lease.is_extended || lease.is_overdue {
+                offer.mark_deadline_final();
+            }
             Some(OutgoingOffer {
                 partner: lease.placement.partner?,
                 stamp: lease.stamp,

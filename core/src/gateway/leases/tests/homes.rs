@@ -634,3 +634,30 @@ fn the_loss_of_a_peer_revives_no_copy_that_has_run_out_while_its_node_was_cut_of
 
     assert!(cluster.is_empty());
 }
+
+#[test]
+fn a_series_of_handovers_restarts_the_timers_of_a_dead_instance_only_once() {
+    for (first_s, period_s) in [(1, 4), (5, 8), (14, 3), (16, 5)] {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(1, register(ADDRESS));
+        let mut states = Vec::new();
+
+        for second in 0..46 {
+            if second >= first_s && (second - first_s) % period_s == 0 && !cluster.is_empty() {
+                let home = cluster.holder();
+                // The node hands its leases over before it stops, and gets them back afterwards.
+                cluster.members.retain(|it| it.node != home);
+                cluster.announce_members();
+                cluster.wait(500);
+                cluster.start(home);
+                cluster.wait(500);
+            } else {
+                cluster.wait(1_000);
+            }
+            states.push(cluster.texts().concat());
+        }
+
+        states.dedup();
+        assert_eq!(states, [ADDRESS, UNHEALTHY, ""], "every {period_s} s from {first_s} s");
+    }
+}
