@@ -139,7 +139,6 @@ fn order(version: i64, slot: u32) -> Precedence {
 
 /// A publisher on the connection in `slot`, whose stamp is the same number.
 fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publisher {
-    let units: Vec<u16> = text.encode_utf16().collect();
     Publisher {
         register_id: RegisterId::new(register_id),
         holder: holder(slot),
@@ -148,7 +147,7 @@ fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publishe
         app: "app".into(),
         address: SocketAddr::from(([10, 0, 0, 1], 4000)).into(),
         registered: Registered(0),
-        boxes: Boxes::from_utf16([units.as_slice()]),
+        boxes: Boxes::from_iter([text]),
     }
 }
 

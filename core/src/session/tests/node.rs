@@ -120,10 +120,9 @@ impl TestSessionNode {
         version: i64,
         text: &str,
     ) {
-        let units: Vec<u16> = text.encode_utf16().collect();
         let request = ClientRequest::Publisher {
             info: registration_info(id, register_id, version, zone),
-            boxes: Some(Boxes::from_utf16([units.as_slice()])),
+            boxes: Some(Boxes::from_iter([text])),
         };
         self.request(on, request);
         self.run();
@@ -280,10 +279,9 @@ impl TestSessionNode {
         version: i64,
         text: &str,
     ) {
-        let units: Vec<u16> = text.encode_utf16().collect();
         let request = ClientRequest::Publisher {
             info: registration_info(id, "pub", version, ZONE),
-            boxes: Some(Boxes::from_utf16([units.as_slice()])),
+            boxes: Some(Boxes::from_iter([text])),
         };
         self.request(on, request);
     }

@@ -154,7 +154,7 @@ impl Scanner {
     fn scan_block(
         &mut self,
         block: &[u8],
-        on_item: &mut impl FnMut(Scanned<'_>),
+        on_item: &mut dyn FnMut(Scanned<'_>),
     ) -> Result<(), HeaderError> {
         let mut at = if self.offset == 0 {
             self.enter_segment(block)?;
@@ -228,7 +228,7 @@ impl Scanner {
         at: usize,
         kind: FragmentKind,
         content: &[u8],
-        on_item: &mut impl FnMut(Scanned<'_>),
+        on_item: &mut dyn FnMut(Scanned<'_>),
     ) {
         let offset = self.offset + at as u64;
         let is_first = matches!(kind, FragmentKind::Full | FragmentKind::First);
@@ -258,7 +258,7 @@ impl Scanner {
         }
     }
 
-    fn on_batch(&mut self, from: u64, content: &[u8], on_item: &mut impl FnMut(Scanned<'_>)) {
+    fn on_batch(&mut self, from: u64, content: &[u8], on_item: &mut dyn FnMut(Scanned<'_>)) {
         let read = record::read(content, |record| {
             self.is_sealed = record == Record::Sealed;
             on_item(Scanned::Record { offset: from, record });
@@ -293,7 +293,7 @@ impl Scanner {
         }
     }
 
-    fn end_damage(&mut self, to: u64, on_item: &mut impl FnMut(Scanned<'_>)) {
+    fn end_damage(&mut self, to: u64, on_item: &mut dyn FnMut(Scanned<'_>)) {
         if let Some(Damage { from, kind: cause }) = self.damage.take() {
             on_item(Scanned::Damage { from, to, kind: cause });
         }
