@@ -33,7 +33,7 @@ install() {
 }
 
 check() {
-  if ! [ -e "$LIB/registry-server-integration-$VERSION.jar" ] || ! command -v java >/dev/null; then
+  if ! [ -e "$LIB/registry-server-integration-$VERSION.jar" ] || ! [ -e "$LIB/../application.properties" ] || ! command -v java >/dev/null; then
     missing
   elif [ "$(id -u)" -ne 0 ]; then
     missing "it needs a network of its own, which only root can make: run as root"
