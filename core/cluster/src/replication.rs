@@ -121,7 +121,7 @@ impl ReplicatedRegistration {
         }
     }
 
-    /// The publisher, if this is the state that [`Self::of`] returns.
+    /// The publisher, if this is the state that `Self::of` returns.
     #[inline]
     pub fn sole_publisher(&self) -> Option<&Arc<Publisher>> {
         let [claim] = &*self.claims else {

@@ -53,7 +53,7 @@ pub struct RegistrationFields<'a> {
 }
 
 impl<'a> RegistrationFields<'a> {
-    /// Reads the values of [`FIELDS`], if they are simple ASCII and the event type is `REGISTER`.
+    /// Reads the values of `FIELDS`, if they are simple ASCII and the event type is `REGISTER`.
     #[inline]
     pub fn skim(skim: &mut Skim<'a>) -> Option<Self> {
         let [instance_id, zone, app_name, data_id, group, _, regist_id] = skim.names()?;
