@@ -1,4 +1,4 @@
-//! What clients are told about the errors of the store.
+//! Converts the errors of the store into the refusals that clients receive.
 
 use rollcall_protocol::refusal::{Refusal, RefusalKind};
 
