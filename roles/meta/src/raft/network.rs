@@ -280,6 +280,19 @@ impl<P: RaftPeers> RaftClient<P> {
         RPCError::RemoteError(RemoteError::new(self.to, error))
     }
 
+    /// Gives a disconnected node as much time as a silent one. After each failure, openraft reads and
+    /// decodes the missing entries again, which would keep the leader busy for as long as the node is down.
+    async fn await_link(&self) -> Result<(), Unreachable> {
+        let began_at = Instant::now();
+        while self.peers.is_disconnected(NodeId(self.to)) {
+            if began_at.elapsed() >= self.timeout_min {
+                return Err(Unreachable);
+            }
+            Runtime::sleep(BACK_OFF).await;
+        }
+        Ok(())
+    }
+
     /// Sends an append, adapts the timeout to its duration, and records an acknowledgement.
     async fn send_append(
         &mut self,
@@ -353,6 +366,9 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcFailure<RaftError<u64>>> {
+        if !request.entries.is_empty() {
+            self.await_link().await.map_err(|error| RPCError::Unreachable(Away::new(&error)))?;
+        }
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         match self.send_append(request).await? {

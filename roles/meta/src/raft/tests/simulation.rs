@@ -230,3 +230,22 @@ fn a_heartbeat_during_the_pre_vote_cancels_the_campaign() {
         });
     }
 }
+
+#[test]
+fn a_leader_sends_no_entries_to_a_node_that_is_down() {
+    let run = SeededRun(1, World::new(1, false));
+    let world = Rc::clone(&run.1);
+    run.1.run(async move {
+        (1..=NODE_COUNT).for_each(|position| world.start(position));
+        settle(&world).await;
+        world.lose_power(3);
+        Runtime::sleep(LEADER_TIMEOUT).await;
+        let heartbeat_bytes = world.network.undeliverable_bytes_max.get();
+
+        let proposal = world.propose(1);
+        Runtime::sleep(LEADER_TIMEOUT).await;
+
+        assert!(matches!(world.answer(1, proposal), Some(Ok(_))));
+        assert_eq!(world.network.undeliverable_bytes_max.get(), heartbeat_bytes);
+    });
+}

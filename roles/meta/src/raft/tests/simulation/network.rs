@@ -33,6 +33,8 @@ pub(super) struct Network {
     pub(super) rate: Cell<Option<u64>>,
     /// What the nodes have derived from their signs of overload.
     pub(super) timeout_extension: Cell<Duration>,
+    /// The size of the longest request to a node that was down.
+    pub(super) undeliverable_bytes_max: Cell<usize>,
     /// When each node has sent all its requests so far.
     busy_until: RefCell<BTreeMap<u64, Duration>>,
 }
@@ -49,6 +51,7 @@ impl Default for Network {
             micros: RefCell::new(HEALTHY_LATENCY_MICROS),
             rate: Cell::default(),
             timeout_extension: Cell::default(),
+            undeliverable_bytes_max: Cell::default(),
             busy_until: RefCell::default(),
         }
     }
@@ -81,6 +84,9 @@ pub(super) struct SimRaftPeers(pub(super) u64, pub(super) Rc<World>);
 impl RaftPeers for SimRaftPeers {
     async fn call(&self, to: NodeId, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let Self(me, world) = self;
+        if self.is_disconnected(to) {
+            world.network.undeliverable_bytes_max.update(|it| it.max(request.len()));
+        }
         let (responder, answer) = Runtime::oneshot();
         let responder = Rc::new(Cell::new(Some(responder)));
         let copies = 1 + usize::from(world.executor.chance(world.network.duplicated.get()));
