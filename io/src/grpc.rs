@@ -237,6 +237,11 @@ impl<S: GrpcService> GrpcServer<S> {
         self.net.handshakes()
     }
 
+    /// The same queue, for setting its pace.
+    pub fn handshakes_mut(&mut self) -> &mut HandshakeQueue {
+        self.net.handshakes_mut()
+    }
+
     /// Stops accepting. Open connections stay open.
     pub fn stop_accepting(&mut self) {
         self.net.stop_accepting();

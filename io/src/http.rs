@@ -12,6 +12,7 @@ mod connection;
 mod deferred;
 mod exchange;
 mod handoff;
+mod handshakes;
 mod head;
 mod long_target;
 mod pacing;
@@ -23,7 +24,7 @@ mod timeouts;
 mod traffic;
 mod transport;
 
-use std::cell::Cell;
+use std::cell::{Cell, Ref};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -37,6 +38,8 @@ use rollcall_protocol::support::transfer_memory::TransferMemory;
 use crate::executor::rt::{sleep, spawn};
 use crate::runtime;
 
+use crate::net::HandshakeQueue;
+use handshakes::HttpHandshakes;
 use permits::{HttpPermits, StopMode};
 
 pub use accepting::HttpListener;
@@ -140,6 +143,10 @@ pub struct OverTls;
 #[derive(Clone, Copy, Debug)]
 pub struct ViaProxy;
 
+/// In the extensions of a head: how long the request has waited for a busy server to read it.
+#[derive(Clone, Copy, Debug)]
+pub struct UnreadFor(pub Duration);
+
 /// An HTTP/2 connection, with the bytes already read from it.
 #[derive(Debug)]
 pub struct Http2Connection {
@@ -183,6 +190,7 @@ pub struct HttpServer {
 /// State shared by the accept tasks and the server's owner.
 struct HttpServerState {
     permits: Rc<HttpPermits>,
+    handshakes: Rc<HttpHandshakes>,
     /// The number of running accept tasks.
     accepting: Cell<usize>,
 }
@@ -197,15 +205,25 @@ impl HttpServer {
     ) -> io::Result<Self> {
         let acceptors: Vec<_> =
             listeners.iter().map(HttpListener::acceptor).collect::<io::Result<_>>()?;
+        let service = Rc::new(service);
+        let served = Rc::clone(&service);
         let shared = Rc::new(HttpServerState {
+            handshakes: HttpHandshakes::new(Box::new(move |it| {
+                spawn(connection::serve(
+                    it.stream,
+                    it.tls,
+                    it.permit,
+                    it.origin,
+                    Rc::clone(&served),
+                ));
+            })),
             permits: HttpPermits::new(capacity.into()),
             accepting: Cell::new(acceptors.len()),
         });
-        let service = Rc::new(service);
         for acceptor in acceptors {
             let (shared, service) = (Rc::clone(&shared), Rc::clone(&service));
             spawn(async move {
-                acceptor.run(&shared.permits, &service).await;
+                acceptor.run(&shared, &*service).await;
                 shared.accepting.update(|running| running - 1);
             });
         }
@@ -229,6 +247,11 @@ impl HttpServer {
         self.shared.permits.len()
     }
 
+    /// The new connections that wait for their TLS handshake.
+    pub fn handshakes(&self) -> Ref<'_, HandshakeQueue> {
+        self.shared.handshakes.queue()
+    }
+
     /// The longest time for which a ready connection has been waiting to run.
     pub fn lag(&self) -> Duration {
         self.shared.permits.pacer.lag()
@@ -240,6 +263,7 @@ impl HttpServer {
     pub async fn stop(self, timeout: Duration) -> usize {
         self.shared.permits.stop(StopMode::Graceful);
         self.listeners.iter().for_each(HttpListener::shut_down);
+        self.shared.handshakes.close_if(&|_, _| true);
         let deadline = Instant::now() + timeout;
         while self.is_busy() && Instant::now() < deadline {
             sleep(Duration::from_millis(5)).await;

@@ -22,7 +22,7 @@ mod settings;
 mod slots;
 mod stall;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tls_mode;
 mod transport;
 
@@ -37,10 +37,11 @@ use rollcall_cluster::stats::Stats;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::model::traffic::ClientTraffic;
+use rollcall_protocol::support::tables::Seed;
 
-pub use handshakes::HandshakeQueue;
 pub(crate) use outgoing::InFlightSend;
 pub use outgoing::Outgoing;
+pub use rollcall_cluster::admission::HandshakeQueue;
 pub use rollcall_cluster::admission::connections::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
     LimitKey,
@@ -156,6 +157,11 @@ pub struct ConnectionSnapshot {
     pub unsent_bytes: usize,
 }
 
+/// Creates the queue for the new connections of a port on the calling thread.
+pub(crate) fn new_handshake_queue() -> HandshakeQueue {
+    HandshakeQueue::new(Seed(crate::host::random()), crate::clock::Clock::thread_cpu_time)
+}
+
 /// Creates a transport with the receive buffers of `settings`, whose I/O wakes the core.
 pub(crate) fn open_transport(
     kind: TransportKind,
@@ -196,7 +202,7 @@ impl<F: Framing> Net<F> {
         Self {
             core,
             slots: ConnectionSlots::new(settings.connections_max),
-            handshakes: HandshakeQueue::new(settings.partial_bytes_max),
+            handshakes: new_handshake_queue(),
             progress: ReadProgress::default(),
             settings,
             transport,

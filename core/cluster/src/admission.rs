@@ -14,11 +14,14 @@
 //! Clients take turns in the queue (`waiting`). A request is refused late, because an early refusal
 //! would only cause an early retry.
 //!
+//! New connections wait in a queue of their port, until the clients before them are served (`handshakes`).
+//!
 //! In each turn, the driver calls [`AdmissionControl::begin_turn`], passes each request to
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
 //! decisions of [`AdmissionControl::release`] and [`AdmissionControl::overtake`].
 
 pub mod connections;
+mod handshakes;
 mod late_clients;
 mod peer_demand;
 mod request;
@@ -26,12 +29,14 @@ mod turn_budget;
 mod waiting;
 mod window;
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::limits;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::support::tables::Seed;
 
+pub use handshakes::HandshakeQueue;
 use late_clients::LateClients;
 pub use peer_demand::{PeerDemand, PeerDemands};
 pub use request::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
@@ -71,8 +76,22 @@ pub struct AdmissionCounts {
     pub refused: [u64; WorkClass::ALL.len()],
     /// When the last one was refused.
     pub refused_at: Option<Instant>,
-    /// Rises while registrations are refused or wait past their deadline, unless their client floods.
+    /// Rises while registrations are refused or wait past their deadline, unless their client floods. It
+    /// also rises while new connections wait that long.
     pub late_registrations: u64,
+}
+
+impl AdmissionCounts {
+    /// The sum of the counts of two queues.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            delayed: self.delayed + other.delayed,
+            refused: std::array::from_fn(|class| self.refused[class] + other.refused[class]),
+            refused_at: self.refused_at.max(other.refused_at),
+            late_registrations: self.late_registrations + other.late_registrations,
+        }
+    }
 }
 
 /// The admission control of one core. `T` is a waiting request, which it never looks at.
@@ -87,6 +106,8 @@ pub struct AdmissionControl<T> {
     sends_deferred_since: Option<Instant>,
     waiting: [WaitingRequests<T>; WorkClass::ALL.len()],
     late_clients: LateClients,
+    /// The clients that have connected last.
+    newcomers: VecDeque<RequestSource>,
     /// When a request last found the queue empty.
     waiting_since: Instant,
     bytes_max: usize,
@@ -118,6 +139,7 @@ impl<T> AdmissionControl<T> {
             sends_deferred_since: None,
             waiting: std::array::from_fn(|_| WaitingRequests::new(seed)),
             late_clients: LateClients::new(seed),
+            newcomers: VecDeque::new(),
             waiting_since: Instant::default(),
             bytes_max,
             next_class: 0,
@@ -191,6 +213,18 @@ impl<T> AdmissionControl<T> {
         may_start
     }
 
+    /// Whether a request is refused because it has waited for too long before it was read. A read never is,
+    /// because its refusal would cost about as much as its response.
+    pub fn refuse_if_late(&mut self, traits: RequestTraits, unread_for: Duration) -> bool {
+        let is_late = traits.is_refusable
+            && traits.class != WorkClass::Read
+            && unread_for >= self.wait_max().min(self.deadline());
+        if is_late {
+            self.refuse(traits);
+        }
+        is_late
+    }
+
     /// Queues a request that may not start yet. Returns it if there is no memory for it, and counts it as refused.
     pub fn hold(&mut self, now: Instant, traits: RequestTraits, request: T) -> Result<(), T> {
         // The last quarter is left to the clients that do not flood, and to those that would not retry.
@@ -199,10 +233,7 @@ impl<T> AdmissionControl<T> {
         let is_dispensable = || !needs_reserve && self.waiting_of(traits.source, traits.class) > 0;
         let bytes = self.waiting_bytes();
         if bytes >= self.bytes_max || bytes >= self.bytes_max / 4 * 3 && is_dispensable() {
-            self.on_refused(traits.class, 1);
-            if traits.class == WorkClass::Registration {
-                self.on_late_registration(traits.source);
-            }
+            self.refuse(traits);
             return Err(request);
         }
         if bytes == 0 {
@@ -227,6 +258,9 @@ impl<T> AdmissionControl<T> {
         if self.checks_at <= self.now {
             self.checks_at = self.now + limits::ADMISSION_CHECK_INTERVAL;
             self.late_clients.expire(self.now);
+            let are_connections_late = !self.waiting[WorkClass::Handshake.index()].is_empty()
+                && self.now >= self.waiting_since + limits::ADMISSION_WAIT_MAX;
+            self.counts.late_registrations += u64::from(are_connections_late);
             for class in WorkClass::ALL {
                 let cutoff = match class {
                     WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
@@ -248,11 +282,7 @@ impl<T> AdmissionControl<T> {
                 self.on_refused(class, refused);
             }
         }
-        let wait_max = if self.is_shedding() {
-            limits::ADMISSION_WAIT_MAX_WHEN_SHEDDING
-        } else {
-            limits::ADMISSION_WAIT_MAX
-        };
+        let wait_max = self.wait_max();
         while let Some(class) = self.next_startable() {
             self.next_class = class.index() + 1;
             let (room, cutoff) = match class {
@@ -303,6 +333,23 @@ impl<T> AdmissionControl<T> {
         let started = waiting.start_selected(room, ring_hash_of, may_start, out);
         self.budget.spend(started);
         self.registrations.disregard(started);
+    }
+
+    /// Records that a client has connected.
+    pub fn on_opened(&mut self, source: RequestSource) {
+        self.newcomers.truncate(limits::HANDSHAKES_PER_TURN_MAX as usize - 1);
+        // Bounded by the truncation.
+        self.newcomers.push_front(source);
+    }
+
+    /// How many of the clients that have connected last have waiting requests.
+    #[inline]
+    pub fn unserved_newcomers(&self) -> u64 {
+        if !self.has_waiting() {
+            return 0;
+        }
+        let is_unserved = |source| self.waiting.iter().any(|it| it.len_of(source) > 0);
+        self.newcomers.iter().filter(|&&it| is_unserved(it)).count() as u64
     }
 
     /// Drops the waiting requests of a client that has disconnected. Returns its deregistrations, which
@@ -374,6 +421,15 @@ impl<T> AdmissionControl<T> {
                 && self.now >= self.waiting_since + limits::ADMISSION_TURN_WHEN_BEHIND
     }
 
+    /// The wait after which a request does not start any more.
+    fn wait_max(&self) -> Duration {
+        if self.is_shedding() {
+            limits::ADMISSION_WAIT_MAX_WHEN_SHEDDING
+        } else {
+            limits::ADMISSION_WAIT_MAX
+        }
+    }
+
     /// The wait after which a request is refused. One long turn does not make a core begin to shed load.
     fn deadline(&self) -> Duration {
         let turn = if self.is_shedding() {
@@ -404,6 +460,13 @@ impl<T> AdmissionControl<T> {
     fn on_started(&mut self, class: WorkClass, count: u64) {
         self.room[class.index()] -= count;
         self.budget.spend(count * class.cost());
+    }
+
+    fn refuse(&mut self, traits: RequestTraits) {
+        self.on_refused(traits.class, 1);
+        if traits.class == WorkClass::Registration {
+            self.on_late_registration(traits.source);
+        }
     }
 
     fn on_late_registration(&mut self, source: RequestSource) {

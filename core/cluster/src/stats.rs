@@ -218,16 +218,16 @@ stats! {
             responses_refused = "refused",
             responses_error = "error",
         }
-        /// Requests and TLS handshakes refused because the node was overloaded, by class.
+        /// Requests and new connections refused because the node was overloaded, by class.
         Counter "requests_shed_total" by "class" {
             shed_reads = "read",
             shed_registrations = "registration",
             shed_stored_writes = "stored_write",
             shed_handshakes = "handshake",
         }
-        /// Requests and TLS handshakes that had to wait for admission. Bursts cause this too.
+        /// Requests and new connections that had to wait for admission. Bursts cause this too.
         Counter "requests_delayed_total" { requests_delayed }
-        /// Requests and TLS handshakes that are waiting for admission.
+        /// Requests and new connections that are waiting for admission.
         Gauge "requests_waiting" { requests_waiting }
         /// Registrations refused because a limit was reached, by limit.
         Counter "registrations_refused_total" by "bound" {

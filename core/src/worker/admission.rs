@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::admission::{AdmissionDecision, TurnConditions, WorkClass};
+use crate::admission::{AdmissionDecision, TurnConditions};
 use crate::cluster::load::{CoreLoadMeter, LoadSigns};
 use crate::gateway::leases::LeaseEvent;
 use crate::limits;
@@ -118,9 +118,7 @@ impl<R> AdmissionDriver<R> {
 
     /// This core's signs of overload since the last probe.
     fn load_signs(&mut self, host: &impl WorkerHost, sample: &CoreSample) -> LoadSigns {
-        let mut counts = host.admission().borrow().counts();
-        // Each port queues its own TLS handshakes.
-        counts.refused[WorkClass::Handshake.index()] += sample.refused_handshakes;
+        let counts = host.admission().borrow().counts().plus(sample.handshakes);
         let input_lag = host.backlog().input_lag.max(sample.http_lag);
         let mut load = self.load_meter.sample(counts, input_lag);
         load.delays_heartbeats = host.table().delays_renewals();

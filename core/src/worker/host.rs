@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::time::Duration;
 
-use crate::admission::{AdmissionControl, AdmissionDecision, WorkProgress};
+use crate::admission::{AdmissionControl, AdmissionCounts, AdmissionDecision, WorkProgress};
 use crate::cluster::link::PeerSilence;
 use crate::engine::{ClientEffect, Engine, Observer};
 use crate::gateway::Principal;
@@ -172,8 +172,8 @@ pub struct CoreSample {
     pub peers: Vec<NodeId>,
     /// The longest time for which a ready HTTP connection has been waiting to run.
     pub http_lag: Duration,
-    /// The TLS handshakes that the ports have refused since the start.
-    pub refused_handshakes: u64,
+    /// The new connections of all ports that could not start at once.
+    pub handshakes: AdmissionCounts,
     /// Whether the core was starved of CPU since the last sample. `None` if the kernel does not
     /// report that.
     pub was_starved: Option<bool>,

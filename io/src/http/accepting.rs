@@ -9,9 +9,10 @@ use std::time::Duration;
 use rollcall_cluster::limits;
 use socket2::SockRef;
 
+use super::handshakes::AcceptedConnection;
 use super::permits::{HttpPermit, HttpPermits};
 use super::transport::{ConnectionOrigin, PeerKind};
-use super::{HandoffChannel, HttpRefusal, HttpService, connection};
+use super::{HandoffChannel, HttpRefusal, HttpServerState, HttpService, connection};
 use crate::executor::rt::{sleep, spawn};
 use crate::listener::{ListenError, RefusedPort, bind_all, bind_exclusive};
 use crate::net::{Admission, ConnectionPermit};
@@ -101,7 +102,8 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     /// Accepts until the server stops. The pending accept is never dropped.
-    pub(super) async fn run<S: HttpService>(self, permits: &Rc<HttpPermits>, service: &Rc<S>) {
+    pub(super) async fn run<S: HttpService>(self, server: &HttpServerState, service: &S) {
+        let permits = &server.permits;
         let (mut has_failed, mut accepted) = (false, 0);
         while !permits.is_stopping() {
             match self.listener.accept().await {
@@ -109,7 +111,10 @@ impl Acceptor {
                     has_failed = false;
                     accepted += 1;
                     // Near a limit, an evicted connection must release its descriptor before the next accept.
-                    let has_room = self.on_accepted(stream, permits, service);
+                    let has_room = self.on_accepted(stream, server, service);
+                    if !has_room {
+                        server.handshakes.close_if(&|it, _| it.permit.is_evicted());
+                    }
                     if !has_room || accepted >= permits.pacer.batch_size() {
                         accepted = 0;
                         runtime::yield_to_io().await;
@@ -132,9 +137,10 @@ impl Acceptor {
     fn on_accepted<S: HttpService>(
         &self,
         stream: TcpStream,
-        permits: &Rc<HttpPermits>,
-        service: &Rc<S>,
+        server: &HttpServerState,
+        service: &S,
     ) -> bool {
+        let permits = &server.permits;
         // Both fail only if the client has already disconnected.
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
             return true;
@@ -142,8 +148,8 @@ impl Acceptor {
         let peer = canonical(peer);
         match self.admit(peer, canonical(local), permits) {
             Ok((permit, origin)) => {
-                let (tls, service) = (self.tls.clone(), Rc::clone(service));
-                spawn(connection::serve(stream, tls, permit, origin, service));
+                let tls = self.tls.clone();
+                server.handshakes.admit(AcceptedConnection { stream, tls, permit, origin });
             }
             Err(refusal) => {
                 service.on_refused(peer, &refusal);

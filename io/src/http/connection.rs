@@ -315,6 +315,10 @@ async fn run_hyper<S: HttpService>(
             }
             return Poll::Ready(ConnectionOutcome::Finished);
         }
+        if progress.is_idle() || progress.phase() == HttpPhase::Opened {
+            // No request was waiting, or it has its response.
+            progress.unread_for.take();
+        }
         // Flush earlier responses first.
         match exchanges.departure.take() {
             Some(next) if !transport.is_flushed(context) => exchanges.departure.set(Some(next)),

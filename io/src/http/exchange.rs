@@ -116,6 +116,10 @@ impl<S: HttpService> Exchanges<'_, S> {
         if !progress.begin_request(urgency, self.permit.limits()) {
             return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));
         }
+        let unread_for = progress.unread_for.take();
+        if !unread_for.is_zero() {
+            head.extensions.insert(super::UnreadFor(unread_for));
+        }
         let request = HttpRequest { head, body, peer, local: self.origin.local, is_tls };
         let has_waited = match self.service.queue(&context, &request) {
             Some(queued) => match queued.await {

@@ -2,6 +2,7 @@
 
 mod deferred;
 mod handoffs;
+mod handshakes;
 mod heads;
 mod queued;
 mod scripted;

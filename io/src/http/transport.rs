@@ -99,6 +99,8 @@ pub(super) struct HttpProgress {
     waited: Cell<Duration>,
     /// The bytes written since the client last reached the minimum progress.
     written_bytes: Cell<usize>,
+    /// How long the current request has waited for this executor.
+    pub(super) unread_for: Cell<Duration>,
     /// Whether the first line of the current head has ended.
     has_request_line: Cell<bool>,
     /// The limit that ends the connection.
@@ -115,6 +117,7 @@ impl HttpProgress {
             stalled: Cell::new(None),
             waited: Cell::default(),
             written_bytes: Cell::default(),
+            unread_for: Cell::default(),
             has_request_line: Cell::default(),
             cutoff: Cell::default(),
             requests: requests.into(),
@@ -139,6 +142,7 @@ impl HttpProgress {
 
     /// Leaves a wait for this executor out of the client's timeouts.
     pub(super) fn excuse(&self, wait: Duration) {
+        self.unread_for.update(|sum| sum + wait);
         self.since.update(|since| since + wait);
         self.stalled.update(|stalled| stalled.map(|since| since + wait));
     }

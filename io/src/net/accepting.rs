@@ -90,11 +90,13 @@ impl<F: Framing> Net<F> {
         if self.open_proxied(key, forwarded, service)
             && let Some(connection) = self.slots.find(key)
         {
-            // The previous owner has established that it is plaintext.
-            connection.tls_mode = ConnectionTls::Plain;
+            let is_undetected = matches!(connection.tls_mode, ConnectionTls::Undetected);
             connection.partial.extend_from_slice(unread);
             self.partial_bytes += connection.partial.capacity();
-            self.announce(key, service);
+            if is_undetected {
+                // The previous owner has established that it is plaintext.
+                self.admit(key, false, service);
+            }
             self.offer_again(key, service);
         }
     }
@@ -122,9 +124,7 @@ impl<F: Framing> Net<F> {
         }
         let is_proxy = self.accepting.admission.trusted_proxies().contains(peer.ip());
         connection.proxied = is_proxy.then(|| ProxiedSocket::new(peer.ip()));
-        let is_announced_later = is_proxy || self.settings.tls.is_some();
-        connection.announcement =
-            is_announced_later.then(|| Box::new(Announcement { local, is_forwarded: false }));
+        connection.announcement = Some(Box::new(Announcement { local, is_forwarded: false }));
         let key = self.slots.insert(connection);
         // This fails only for a dead socket, whose end is reported soon.
         let _ = listener::spread_keepalive(&socket, key.slot as usize);
@@ -136,8 +136,8 @@ impl<F: Framing> Net<F> {
             return None;
         }
         self.traffic.opened += 1;
-        if !is_announced_later {
-            service.opened(self.id(key), peer, local);
+        if !is_proxy && self.settings.tls.is_none() {
+            self.admit(key, false, service);
         }
         self.schedule(key, Deadline::Idle);
         self.update_reading(key);

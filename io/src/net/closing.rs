@@ -124,7 +124,7 @@ impl<F: Framing> Net<F> {
         connection.close_by = self.now + self.settings.release_max;
         self.partial_bytes -= connection.partial_bytes();
         if let ConnectionTls::Waiting(hello) = &connection.tls_mode {
-            self.handshakes.on_closed(key, connection.peer, hello);
+            self.handshakes.withdraw(connection.peer.ip(), hello.arrived_at, key.to_number());
         }
         connection.tls_mode = ConnectionTls::Plain;
         self.pool.recycle_partial(std::mem::take(&mut connection.partial));

@@ -125,7 +125,7 @@ impl NetConnection {
             ConnectionPhase::Open => {
                 let has_room = match &self.tls_mode {
                     ConnectionTls::Waiting(hello) => {
-                        hello.bytes.len() < limits::TLS_WAITING_BYTES_MAX
+                        hello.bytes.len() < limits::HANDSHAKE_WAITING_BYTES_MAX
                     }
                     _ => self.takes_frames(),
                 };

@@ -102,7 +102,7 @@ impl<F: Framing> Net<F> {
             announcement.is_forwarded = forwarded.is_some();
         }
         if self.settings.tls.is_none() {
-            self.announce(key, service);
+            self.admit(key, false, service);
         }
         true
     }

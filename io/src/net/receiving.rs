@@ -76,7 +76,10 @@ impl<F: Framing> Net<F> {
             }
             SocketEvent::AcceptStopped(error) => self.on_accept_stopped(&error),
             SocketEvent::Received(key, chunk) => self.on_received(key, chunk, service),
-            SocketEvent::ReceiveEnded(key, error) => self.on_receive_ended(key, error),
+            SocketEvent::ReceiveEnded(key, error) => {
+                self.open_half_closed(key, service);
+                self.on_receive_ended(key, error);
+            }
             SocketEvent::Sent(key, flight, result) => self.on_sent(key, flight, result, service),
             SocketEvent::Released(key) => self.on_released(key),
             SocketEvent::Lost => self.on_lost(),
@@ -152,14 +155,14 @@ impl<F: Framing> Net<F> {
                 return self.transport.recycle(chunk);
             }
         }
-        if self.awaits_key_exchange(key) {
-            self.on_hello(key, chunk, service)
+        if self.awaits_admission(key) {
+            self.on_hello(key, chunk)
         } else {
             self.process_input(key, Some(chunk), service)
         }
     }
 
-    fn awaits_key_exchange(&mut self, key: SocketKey) -> bool {
+    fn awaits_admission(&mut self, key: SocketKey) -> bool {
         self.slots.find(key).is_some_and(|it| it.tls_mode.is_waiting())
     }
 
@@ -316,7 +319,7 @@ impl<F: Framing> Net<F> {
     }
 
     pub(super) fn on_receive_ended(&mut self, key: SocketKey, error: Option<io::Error>) {
-        if self.awaits_key_exchange(key) {
+        if self.awaits_admission(key) {
             // A reset takes one packet, and an orderly close two.
             self.transport.reset_on_close(key);
             return self.release(key);

@@ -41,7 +41,10 @@ impl<F: Framing> Net<F> {
             && let Some((key, in_flight)) = self.long_sends.waiting.pop_front()
         {
             let connection = self.slots.find(key);
-            if connection.is_some_and(|connection| connection.phase != ConnectionPhase::Releasing) {
+            if let Some(connection) = connection.filter(|it| it.phase != ConnectionPhase::Releasing)
+            {
+                // The response to a health check may wait behind this send.
+                self.progress.on_delay(self.now, connection.progressed_at);
                 self.send_next_part(key, in_flight)
             } else {
                 self.pool.recycle_send(in_flight)

@@ -32,7 +32,13 @@ impl ReadProgress {
     pub(super) fn on_polled(&mut self, now: Instant, read_until: Instant) {
         // The previous value also covers turns in which the core did not poll.
         let previous = self.read_until.replace(read_until).unwrap_or(read_until);
-        if now.0.saturating_sub(previous.0) >= STALL_THRESHOLD_NS {
+        self.on_delay(now, previous);
+    }
+
+    /// Records that this core has kept input or output of a client waiting from `since` until `now`.
+    #[inline]
+    pub(super) fn on_delay(&mut self, now: Instant, since: Instant) {
+        if now.0.saturating_sub(since.0) >= STALL_THRESHOLD_NS {
             self.excuses_closes_until = now + limits::CATCH_UP_MAX;
         }
     }

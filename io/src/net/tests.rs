@@ -163,11 +163,16 @@ impl TestTable {
     }
 
     fn connects(&mut self) {
+        let accepted = self.new_client();
+        self.happens(accepted);
+    }
+
+    fn new_client(&mut self) -> SocketEvent {
         let address = self.listener.local_addr().expect("a bound socket");
         let client = TcpStream::connect(address).expect("a listener");
         let (accepted, _) = self.listener.accept().expect("a client");
         self.clients.push(client);
-        self.happens(SocketEvent::Accepted(accepted.into()));
+        SocketEvent::Accepted(accepted.into())
     }
 
     /// Advances the time and runs a turn, plus one more for the work that the first deferred.
@@ -427,8 +432,8 @@ fn a_client_that_leaves_a_lagging_core_gets_a_grace_period() {
     assert_eq!(close_after(5, 0), SocketEndedBy::Peer);
 }
 
-/// A table after the turn in which ten clients began a handshake.
-fn table_with_hellos() -> (TestTable, Vec<SocketKey>) {
+/// The settings of a port with a self-signed certificate.
+pub(crate) fn port_tls(is_required: bool) -> PortTls {
     let folder = tempfile::tempdir().expect("a folder");
     let signed =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
@@ -440,12 +445,14 @@ fn table_with_hellos() -> (TestTable, Vec<SocketKey>) {
     };
     std::fs::write(&files.certificate, signed.cert.pem()).expect("room");
     std::fs::write(&files.key, signed.signing_key.serialize_pem()).expect("room");
+    let credentials = TlsCredentials::read(files).expect("good files");
+    PortTls { credentials, protocol: AlpnProtocol::Bolt, is_required }
+}
+
+/// A table after the turn in which ten clients began a handshake.
+fn table_with_hellos() -> (TestTable, Vec<SocketKey>) {
     let mut table = TestTable::new();
-    table.net.settings.tls = Some(PortTls {
-        credentials: TlsCredentials::read(files).expect("good files"),
-        protocol: AlpnProtocol::Bolt,
-        is_required: true,
-    });
+    table.net.settings.tls = Some(port_tls(true));
     for _ in 0..10 {
         table.connects();
     }
@@ -482,4 +489,25 @@ fn a_stopping_table_starts_no_waiting_handshake() {
 
     assert_eq!((table.service.opened.len(), table.net.connections()), (2, 2));
     assert_eq!(table.net.traffic().refused_draining, 8);
+}
+
+#[test]
+fn plaintext_clients_wait_too_and_lose_no_input() {
+    let mut table = TestTable::new();
+    let accepted = Vec::from_iter((0..10).map(|_| table.new_client()));
+    table.kernel.borrow_mut().events.extend(accepted);
+    table.net.poll(table.now, &mut table.service);
+    assert_eq!((table.service.opened.len(), table.net.handshakes().waiting_count()), (2, 8));
+
+    let keys = Vec::from_iter(table.net.slots.iter().map(|(key, _)| key));
+    let request = |&key| SocketEvent::Received(key, Chunk { buffer: 0, len: 1, skipped: 0 });
+    let half_close = SocketEvent::ReceiveEnded(keys[9], None);
+    table.kernel.borrow_mut().events.extend(keys.iter().map(request).chain([half_close]));
+    table.net.poll(table.now, &mut table.service);
+    assert_eq!(table.net.traffic().frames_in, 5);
+
+    table.turn(Duration::ZERO);
+    table.turn(Duration::ZERO);
+    assert_eq!((table.service.opened.len(), table.net.traffic().frames_in), (10, 10));
+    assert_eq!(table.net.partial_bytes(), 0);
 }

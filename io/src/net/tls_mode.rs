@@ -4,7 +4,9 @@
 use rollcall_cluster::limits;
 
 use super::handshakes::WaitingHello;
-use super::{CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey};
+use super::{
+    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey,
+};
 use crate::log_limit::LogLimiter;
 use crate::tls::{self, TlsBuffers, TlsSession, TlsSessionError};
 
@@ -15,7 +17,7 @@ pub(crate) enum ConnectionTls {
     Undetected,
     /// Plaintext.
     Plain,
-    /// TLS, before admission control has let the key exchange start.
+    /// Either, before admission control has let the connection start.
     Waiting(Box<WaitingHello>),
     /// TLS.
     Tls(Box<TlsSession>),
@@ -31,7 +33,7 @@ impl ConnectionTls {
         }
     }
 
-    /// Whether the connection waits for its key exchange.
+    /// Whether the connection waits for admission.
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(self, Self::Waiting(_))
     }
@@ -91,11 +93,7 @@ impl<F: Framing> Net<F> {
         };
         let is_tls = first == tls::FIRST_BYTE;
         match &self.settings.tls {
-            Some(_) if is_tls => {
-                let hello = WaitingHello { bytes: Vec::new(), arrived_at: self.now };
-                connection.tls_mode = ConnectionTls::Waiting(Box::new(hello));
-            }
-            Some(port) if port.is_required => {
+            Some(port) if port.is_required && !is_tls => {
                 let peer = connection.peer;
                 self.traffic.refused_plain += 1;
                 if let Some(suppressed) = self.tls.log_limiter.allow() {
@@ -104,14 +102,13 @@ impl<F: Framing> Net<F> {
                 // The service counts the close.
                 self.announce(key, service);
                 self.abort(key, SocketEndedBy::Us(CloseReason::BadFrame));
-                return false;
+                false
             }
             _ => {
-                connection.tls_mode = ConnectionTls::Plain;
-                self.announce(key, service);
+                self.admit(key, is_tls, service);
+                self.slots.find(key).is_some_and(|it| it.phase == ConnectionPhase::Open)
             }
         }
-        true
     }
 
     /// Acts on the TLS state after input: schedules output, or closes the connection.

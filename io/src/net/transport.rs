@@ -21,6 +21,16 @@ pub(crate) struct SocketKey {
     pub(crate) generation: u32,
 }
 
+impl SocketKey {
+    pub(super) fn to_number(self) -> u64 {
+        u64::from(self.generation) << u32::BITS | u64::from(self.slot)
+    }
+
+    pub(super) fn from_number(number: u64) -> Self {
+        Self { slot: number as u32, generation: (number >> u32::BITS) as u32 }
+    }
+}
+
 /// An I/O result from the kernel.
 #[derive(Debug)]
 pub(crate) enum SocketEvent {

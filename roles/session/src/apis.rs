@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use rollcall_base::config_store::feed::ConfigStoreFeed;
 use rollcall_base::http::access::AccessPolicy;
+use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, Name};
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
+use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::executor::{WakeHandle, rt};
@@ -154,6 +156,21 @@ impl ClientApis {
                 // Clients whose requests are cut off retry on another node.
                 let _ = server.stop(limits::NACOS_LIST_TIMEOUT).await;
             });
+        }
+    }
+
+    /// The new gRPC and HTTPS connections that could not start at once.
+    pub(crate) fn handshake_counts(&self) -> AdmissionCounts {
+        let server = self.http_server.borrow();
+        let http = server.as_ref().map(|it| it.handshakes().counts()).unwrap_or_default();
+        http.plus(self.nacos.handshake_counts())
+    }
+
+    /// Adds the HTTP traffic and the waiting HTTPS connections to `stats`.
+    pub(crate) fn report_http(&self, stats: &mut Stats) {
+        rollcall_io::http::report_traffic(stats);
+        if let Some(server) = &*self.http_server.borrow() {
+            stats.add_admission(server.handshakes().counts(), server.handshakes().waiting_count());
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::log::change_trace::ChangeTracer;
-use rollcall_core::admission::WorkClass;
+use rollcall_core::admission::{RequestSource, WorkClass};
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::model::names::{ConnectId, Interner, Name};
@@ -79,6 +79,7 @@ pub struct ClientHandler {
 impl FrameService<Bolt> for ClientHandler {
     fn opened(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
         self.on_connection_change(ConnectionChange::Opened(connect_id, peer, local));
+        self.requests.borrow_mut().on_opened(RequestSource::Connection(connect_id));
         let stamp = Clock::stamp();
         self.engine.enqueue(Event::Opened { connect_id, stamp, peer, local });
     }

@@ -305,7 +305,7 @@ impl HttpService for HttpPort {
             Destination::Nacos(operation) => operation.work(request)?,
             Destination::AdminPort(_) | Destination::Console => return None,
         };
-        let started = self.gateway.await_turn(request.peer.ip(), work)?;
+        let started = self.gateway.await_turn(request, work)?;
         Some(Box::pin(async move { started.await.map_err(|_| Box::new(self.shed(destination))) }))
     }
 

@@ -136,9 +136,12 @@ impl Nacos {
     }
 
     /// Reads from the gRPC connections. Returns false if there was no input.
-    pub fn poll_grpc(&self, now: Now) -> bool {
+    pub fn poll_grpc(&self, now: Now, unserved_newcomers: u64) -> bool {
         let mut server = self.server.borrow_mut();
-        server.as_mut().is_some_and(|server| server.poll(now))
+        server.as_mut().is_some_and(|server| {
+            server.handshakes_mut().set_unserved_newcomers(unserved_newcomers);
+            server.poll(now)
+        })
     }
 
     /// How far this core is behind with the gRPC connections.
@@ -147,7 +150,7 @@ impl Nacos {
         server.as_ref().map(GrpcServer::backlog).unwrap_or_default()
     }
 
-    /// The TLS handshakes of the gRPC port that could not start at once.
+    /// The new connections of the gRPC port that could not start at once.
     pub fn handshake_counts(&self) -> AdmissionCounts {
         let server = self.server.borrow();
         server.as_ref().map(|it| it.handshakes().counts()).unwrap_or_default()

@@ -17,7 +17,7 @@ pub enum WorkClass {
     Registration,
     /// A change of a config entry or a persistent instance, which Raft must commit.
     StoredWrite,
-    /// The key exchange of a TLS handshake.
+    /// A new connection, with its TLS key exchange if it has one.
     Handshake,
 }
 

@@ -394,6 +394,34 @@ fn a_handshake_waits_until_its_client_leaves_or_a_long_deadline_passes() {
 }
 
 #[test]
+fn only_the_latest_clients_count_as_unserved_newcomers() {
+    let mut control = control();
+    (0..100).for_each(|client| control.on_opened(registration(client).source));
+
+    for client in [0, 1, 98, 99, 99] {
+        assert_eq!(control.hold(at(0), registration(client), client), Ok(()));
+    }
+    assert_eq!(control.unserved_newcomers(), 2);
+
+    release(&mut control, at(10), unconfirmed(0));
+    assert_eq!(control.unserved_newcomers(), 0);
+}
+
+#[test]
+fn a_write_that_was_read_too_late_is_refused_if_its_client_retries() {
+    let mut control = control::<()>();
+    let unrefusable = RequestTraits { is_refusable: false, ..registration(1) };
+    let mut is_refused = |traits, ms| control.refuse_if_late(traits, Duration::from_millis(ms));
+
+    assert!(!is_refused(registration(1), 1_000));
+    assert!(!is_refused(unrefusable, 9_000));
+    assert!(!is_refused(traits(1, WorkClass::Read), 9_000));
+    assert!(is_refused(registration(1), 2_000));
+    assert!(is_refused(registration(1), 1_000), "sooner while it sheds load");
+    assert_eq!(control.counts().late_registrations, 2);
+}
+
+#[test]
 fn a_client_that_is_paused_is_not_refused_too() {
     let (mut control, traits) = (control(), registration(1));
     let mut held = 0;

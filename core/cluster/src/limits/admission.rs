@@ -18,7 +18,7 @@ pub const ADMISSION_READ_DEADLINE_IN_LONG_TURNS: Duration = Duration::from_milli
 pub const ADMISSION_WAIT_MAX_WHEN_SHEDDING: Duration = Duration::from_millis(750);
 /// Those shorter waits apply for this long after a refusal.
 pub const ADMISSION_SHEDDING_PERIOD: Duration = Duration::from_secs(1);
-/// A TLS handshake that has waited this long goes behind newer ones. Its client needs the rest of its
+/// A new connection that has waited this long goes behind newer ones. Its client needs the rest of its
 /// timeout for several round trips.
 pub const ADMISSION_HANDSHAKE_STALE_AFTER: Duration = Duration::from_millis(250);
 /// It is refused only after this long. Its refusal is a close, which tells a client no more than its own timeout.
@@ -86,3 +86,14 @@ pub const ADMISSION_FLOOD_REGISTRATIONS: u64 = 4_096;
 pub const ADMISSION_LATE_CLIENTS_MAX: usize = 256;
 /// The count ends this long after a client's last late registration.
 pub const ADMISSION_LATE_CLIENT_TTL: Duration = Duration::from_secs(60);
+
+/// Number of new connections that a port admits in a turn with little other work.
+pub const HANDSHAKES_PER_TURN: u64 = 2;
+/// A busy turn admits one for this much CPU time. A TLS key exchange takes a tenth of that.
+pub const CPU_TIME_PER_HANDSHAKE: Duration = Duration::from_millis(2);
+/// Maximum number of new connections that a port admits in such a turn.
+pub const HANDSHAKES_PER_TURN_MAX: u64 = 32;
+/// Interval at which a core with new connections measures the CPU time of its turns.
+pub const HANDSHAKE_PACE_INTERVAL: Duration = Duration::from_millis(50);
+/// A connection that waits for admission is not read once it has sent this much.
+pub const HANDSHAKE_WAITING_BYTES_MAX: usize = 16 << 10;

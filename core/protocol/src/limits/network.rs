@@ -91,16 +91,6 @@ pub const SHORT_SEND_BYTES: usize = 64 << 10;
 /// Maximum plaintext encrypted for one send. Each slow reader holds its own copy of this much,
 /// because TLS records cannot be shared.
 pub const TLS_SEND_BYTES: usize = 64 << 10;
-/// Number of TLS key exchanges per protocol in a turn with little other work. Each blocks the core for about 0.2 ms.
-pub const TLS_HANDSHAKES_PER_TURN: usize = 2;
-/// A busy turn has one key exchange for this much CPU time of other work.
-pub const TLS_OTHER_WORK_PER_HANDSHAKE: Duration = Duration::from_millis(2);
-/// Maximum number of key exchanges per protocol in such a turn.
-pub const TLS_HANDSHAKES_PER_BUSY_TURN_MAX: u64 = 32;
-/// Interval at which a core with handshakes measures the CPU time of its turns.
-pub const TLS_HANDSHAKE_PACE_INTERVAL: Duration = Duration::from_millis(50);
-/// A connection that waits for its key exchange is not read once it has sent this much.
-pub const TLS_WAITING_BYTES_MAX: usize = 16 << 10;
 /// A shared body below this size is copied after its prefix instead of being sent as a separate
 /// buffer. On loopback both cost the same up to 4 KiB; a separate buffer saves 8 % of a send at 8
 /// KiB and 40 % at 64 KiB. A copy also needs no entry in the vectored send.

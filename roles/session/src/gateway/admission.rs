@@ -1,7 +1,6 @@
 //! The admission control that all front ends of a core share, and the requests that wait in it.
 
 use std::cell::RefCell;
-use std::net::IpAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::support::address_key::AddressKey;
 use rollcall_io::clock::CoreClock;
+use rollcall_io::http::{HttpRequest, UnreadFor};
 
 use super::{Gateway, GrpcClient};
 
@@ -53,25 +53,31 @@ impl Gateway {
     /// receiver, which fails if it is refused. The HTTP server limits the memory of its body.
     pub(crate) fn await_turn(
         &self,
-        client: IpAddr,
+        request: &HttpRequest,
         work: HttpWork,
     ) -> Option<oneshot::Receiver<()>> {
         let (HttpWork::Refusable(class)
         | HttpWork::Unrefusable(class)
         | HttpWork::Deregistration(class)) = work;
-        let mut requests = self.requests.borrow_mut();
-        if requests.try_start(class) {
-            return None;
-        }
         let traits = RequestTraits {
-            source: RequestSource::Address(AddressKey::exact(client)),
+            source: RequestSource::Address(AddressKey::exact(request.peer.ip())),
             class,
             is_deregistration: matches!(work, HttpWork::Deregistration(_)),
             is_refusable: matches!(work, HttpWork::Refusable(_)),
             bytes: 0,
         };
+        let mut requests = self.requests.borrow_mut();
+        let unread = request.head.extensions.get::<UnreadFor>().map(|it| it.0);
+        if unread.is_some_and(|it| requests.refuse_if_late(traits, it)) {
+            let (_, refused) = oneshot::channel();
+            return Some(refused);
+        }
+        if requests.try_start(class) {
+            return None;
+        }
         let (sender, started) = oneshot::channel();
-        drop(requests.hold(CoreClock::monotonic(), traits, HeldRequest::Task(sender)));
+        let arrived_at = CoreClock::monotonic() - unread.unwrap_or_default();
+        drop(requests.hold(arrived_at, traits, HeldRequest::Task(sender)));
         self.wake_handle.wake_if_asleep();
         Some(started)
     }

@@ -1,6 +1,7 @@
 //! Admits gRPC connections. A client names its application in a setup request on its stream, and
 //! no call is served before that request has passed the application's limit.
 
+use rollcall_core::admission::RequestSource;
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::response;
@@ -19,6 +20,7 @@ impl Nacos {
         if connection.app_permit.borrow().is_some() {
             return true;
         }
+        self.gateway.requests.borrow_mut().on_opened(RequestSource::Connection(connection.id()));
         match self.gateway.admission.acquire_for_app(app) {
             Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
             Err(reason) => {

@@ -22,8 +22,10 @@ use crate::gateway::HeldRequest;
 impl ClientIo for CoreIo {
     fn read_sockets(&mut self) -> bool {
         let now = self.now();
+        let unserved = self.frontends.apis.gateway.requests.borrow().unserved_newcomers();
+        self.frontends.bolt.handshakes_mut().set_unserved_newcomers(unserved);
         let has_bolt_input = self.frontends.bolt.poll(now, &mut self.handler);
-        has_bolt_input | self.frontends.apis.nacos.poll_grpc(now)
+        has_bolt_input | self.frontends.apis.nacos.poll_grpc(now, unserved)
     }
 
     fn serve_dns(&mut self) -> bool {

@@ -2,7 +2,6 @@
 
 use rollcall_base::log::change_trace::ChangeTracer;
 use rollcall_base::messages::{MeshMessage, ToControl};
-use rollcall_core::admission::WorkClass;
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::Engine;
 use rollcall_core::gateway::leases::LeaseMessage;
@@ -35,13 +34,9 @@ impl NodeIo for CoreIo {
 
     fn sample(&mut self) -> CoreSample {
         let apis = &self.frontends.apis;
-        let ports = [self.frontends.bolt.handshakes().counts(), apis.nacos.handshake_counts()];
         let mut sample = CoreSample {
             http_lag: apis.http_lag(),
-            refused_handshakes: ports
-                .iter()
-                .map(|it| it.refused[WorkClass::Handshake.index()])
-                .sum(),
+            handshakes: self.frontends.bolt.handshakes().counts().plus(apis.handshake_counts()),
             was_starved: self.cpu_wait.was_starved(),
             ..CoreSample::default()
         };

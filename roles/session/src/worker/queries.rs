@@ -64,7 +64,7 @@ impl CoreIo {
         stats.publishers += self.handler.engine.stored().served_count();
         self.frontends.bolt.report_traffic(&mut stats);
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
-        rollcall_io::http::report_traffic(&mut stats);
+        self.frontends.apis.report_http(&mut stats);
         self.frontends.apis.gateway.add_config_stats(&mut stats);
         self.frontends.apis.gateway.table().count_connections(&mut stats);
         stats.memory_connections += self.frontends.apis.gateway.table().memory_bytes() as u64;

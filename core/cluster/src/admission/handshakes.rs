@@ -1,0 +1,189 @@
+//! Admits the new connections of a port at the rate that the core can serve.
+//!
+//! A new client brings a key exchange, and all its registrations and subscriptions. If thousands got in at
+//! once, reading and refusing their retries would delay the health checks of the connected clients, which
+//! would then reconnect too. A client that waits here costs one connection attempt in each of its timeouts.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::{
+    AdmissionControl, AdmissionCounts, AdmissionDecision, RequestSource, RequestTraits,
+    TurnConditions, WorkClass,
+};
+use crate::limits;
+use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::address_key::AddressKey;
+use rollcall_protocol::support::tables::Seed;
+
+/// The new connections that wait at one port of a core. The port identifies each by a number.
+#[derive(Debug)]
+pub struct HandshakeQueue {
+    control: AdmissionControl<u64>,
+    pace: HandshakePace,
+    /// Reads the CPU time of the core.
+    cpu_time: fn() -> Duration,
+    /// The last turn that had a handshake. The others do not touch the control.
+    turn: Option<u64>,
+    unserved_newcomers: u64,
+}
+
+/// Sets the handshakes per turn by the CPU time of a turn.
+///
+/// The length of a turn would not do. If a CPU quota makes it long, more handshakes would make the several
+/// turns of each outlast its client. If requests do, too few would lock new clients out.
+#[derive(Debug, Default)]
+struct HandshakePace {
+    sample: Option<CpuSample>,
+    per_turn: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct CpuSample {
+    at: Instant,
+    turn: u64,
+    cpu_time: Duration,
+}
+
+impl HandshakePace {
+    fn per_turn(&mut self, now: Instant, turn: u64, cpu_time: fn() -> Duration) -> u64 {
+        if self.sample.is_none_or(|it| now >= it.at + limits::HANDSHAKE_PACE_INTERVAL) {
+            let sample = CpuSample { at: now, turn, cpu_time: cpu_time() };
+            if let Some(previous) = self.sample.replace(sample) {
+                let used = sample.cpu_time.saturating_sub(previous.cpu_time);
+                let earned = used.div_duration_f64(limits::CPU_TIME_PER_HANDSHAKE) as u64;
+                self.per_turn = earned / (turn - previous.turn).max(1);
+            }
+        }
+        self.per_turn.min(limits::HANDSHAKES_PER_TURN_MAX)
+    }
+}
+
+impl HandshakeQueue {
+    /// Creates an empty queue. The limits on connections bound it.
+    pub fn new(seed: Seed, cpu_time: fn() -> Duration) -> Self {
+        Self {
+            control: AdmissionControl::new(seed, usize::MAX),
+            pace: HandshakePace::default(),
+            cpu_time,
+            turn: None,
+            unserved_newcomers: 0,
+        }
+    }
+
+    /// Takes the result of [`AdmissionControl::unserved_newcomers`]. Each keeps its place in the next turn.
+    #[inline]
+    pub fn set_unserved_newcomers(&mut self, count: u64) {
+        self.unserved_newcomers = count;
+    }
+
+    /// Whether a connection may start at once. If not, it waits for [`Self::release`].
+    pub fn admit(&mut self, now: Instant, turn: u64, peer: IpAddr, connection: u64) -> bool {
+        let traits = RequestTraits {
+            source: source_of(peer),
+            class: WorkClass::Handshake,
+            is_deregistration: false,
+            is_refusable: true,
+            bytes: 0,
+        };
+        let control = self.control_in_turn(now, turn);
+        control.try_start(traits.class) || control.hold(now, traits, connection).is_err()
+    }
+
+    /// The waiting connections that start in this turn, and those that must be closed.
+    pub fn release(&mut self, now: Instant, turn: u64) -> Vec<AdmissionDecision<u64>> {
+        let mut decisions = Vec::new();
+        self.control_in_turn(now, turn).release(&mut decisions);
+        decisions
+    }
+
+    /// Drops a connection that has closed while it waited.
+    pub fn withdraw(&mut self, peer: IpAddr, arrived_at: Instant, connection: u64) {
+        self.control.withdraw_handshake(source_of(peer), arrived_at, &connection);
+    }
+
+    /// The counts since the start. A client that gave up after a long wait counts as refused.
+    pub fn counts(&self) -> AdmissionCounts {
+        self.control.counts()
+    }
+
+    /// The number of waiting connections.
+    pub fn waiting_count(&self) -> usize {
+        self.control.waiting_count()
+    }
+
+    /// Whether any connection waits.
+    #[inline]
+    pub fn has_waiting(&self) -> bool {
+        self.control.has_waiting()
+    }
+
+    fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<u64> {
+        if self.turn.replace(turn) != Some(turn) {
+            // The pace limits the starts, so the length of the last turn must not.
+            let conditions = TurnConditions { has_slept: true, ..TurnConditions::default() };
+            self.control.begin_turn(now, &conditions);
+            let earned = self.pace.per_turn(now, turn, self.cpu_time);
+            let free = earned.saturating_sub(self.unserved_newcomers);
+            self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
+        }
+        &mut self.control
+    }
+}
+
+fn source_of(peer: IpAddr) -> RequestSource {
+    RequestSource::Address(AddressKey::grouped(peer))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    thread_local! {
+        static CPU_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    }
+
+    fn at(ms: u64) -> Instant {
+        Instant::default() + Duration::from_millis(ms)
+    }
+
+    fn storm() -> HandshakeQueue {
+        let mut queue = HandshakeQueue::new(Seed(1), || CPU_TIME.get());
+        let started = (0..100).filter(|&it| queue.admit(at(0), 1, Ipv4Addr::LOCALHOST.into(), it));
+        assert_eq!(started.count(), 2);
+        queue
+    }
+
+    fn started_after_turn(cpu_ms: u64, unserved_newcomers: u64) -> usize {
+        let mut queue = storm();
+        CPU_TIME.set(CPU_TIME.get() + Duration::from_millis(cpu_ms));
+        queue.set_unserved_newcomers(unserved_newcomers);
+        queue.release(at(400), 2).len()
+    }
+
+    #[test]
+    fn the_cpu_time_of_a_turn_sets_the_pace() {
+        assert_eq!(started_after_turn(3, 0), 2, "a CPU quota");
+        assert_eq!(started_after_turn(41, 0), 20);
+        assert_eq!(started_after_turn(400, 0), 32);
+    }
+
+    #[test]
+    fn unserved_newcomers_slow_the_next_ones_but_lock_none_out() {
+        assert_eq!(started_after_turn(400, 1), 31);
+        assert_eq!(started_after_turn(400, 32), 2);
+    }
+
+    #[test]
+    fn a_long_wait_delays_registrations_although_no_client_gives_up() {
+        let mut queue = storm();
+
+        queue.release(at(1_000), 2);
+        assert_eq!(queue.counts().late_registrations, 0);
+        queue.release(at(2_000), 3);
+        assert_eq!(queue.counts().late_registrations, 1);
+    }
+}
