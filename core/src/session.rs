@@ -379,12 +379,14 @@ impl Session {
             .versioned_service()
             .filter(|_| self.service_side.expects_arrivals(now.monotonic))
             .cloned();
+        request.awaits_renewal = arrived.is_some();
         let response = self.connection_side.on_subscription(now, &mut self.context.stats, request);
         out.push(Effect::respond(origin, response));
         self.perform_push_actions(now, out);
         if let Some(data_info_id) = arrived {
             let home = self.home(&data_info_id);
-            self.send_to_home(now, home, ToHome::SubscriberArrived { data_info_id }, out);
+            let message = ToHome::SubscriberArrived { data_info_id, registered_ms: now.wall_ms };
+            self.send_to_home(now, home, message, out);
         }
     }
 

@@ -258,6 +258,11 @@ fn bolt_clients_get_the_time_to_notice_a_silent_node() {
 }
 
 #[test]
+fn a_failover_pushes_at_most_two_lists_and_only_to_moved_subscribers() {
+    holds(4, |_| true, world::run_late_moves);
+}
+
+#[test]
 fn python_registers_again_after_leaving_a_wiped_cluster() {
     seeds_hold(&[7_400_678]);
 }

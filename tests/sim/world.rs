@@ -44,6 +44,7 @@ pub(crate) use clients::churn;
 pub(crate) use clients::fleet::{run_drills, run_full_budget, run_refusals, run_skewed_move};
 pub(crate) use faults::graces::{run_moves_in_grace, run_silent_loss};
 pub(crate) use faults::group_outages::run_group_outage;
+pub(crate) use faults::late_moves::run_late_moves;
 pub(crate) use faults::lost_removals::run_lost_removal;
 pub(crate) use faults::omissions::OmittedRule;
 pub(crate) use faults::overload::{OverloadFault, OverloadPlan, run_overload};

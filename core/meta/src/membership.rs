@@ -40,7 +40,7 @@ use rollcall_protocol::machine::{Instant, Machine, Now};
 use rollcall_protocol::model::names::NodeId;
 
 pub use absent::{AbsentNode, forget_absent_node};
-pub use absent::{lacks_session_node, silent_session_nodes};
+pub use absent::{failed_session_nodes, lacks_session_node, silent_session_nodes};
 pub use cores::CoreWatch;
 pub use event::{Action, EvacuationRound, Event, LocalStatus, Notice, Source};
 pub use health::Problem;

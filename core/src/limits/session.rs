@@ -67,6 +67,8 @@ pub const DEGRADED_AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MISSING_NODE_DELAY: Duration = Duration::from_secs(2);
 /// A session node that has been missing for this long is assumed to be gone.
 pub const MISSING_NODE_TTL: Duration = Duration::from_secs(24 * 3_600);
+/// For this long after its return, such a node may have lists renewed for the clients that it has lost.
+pub const MISSING_NODE_HEALING_TIME: Duration = Duration::from_secs(30);
 /// Maximum number of missing session nodes that are remembered.
 pub const MISSING_NODES_MAX: usize = 64;
 /// Delay between a subscriber that may hold a degraded version and the renewal of its list. Clocks

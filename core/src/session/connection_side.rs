@@ -226,7 +226,8 @@ impl ConnectionSide {
         stats: &mut Stats,
         request: SubscriptionRequest,
     ) -> ClientResponse {
-        let SubscriptionRequest { group, info, registers } = request;
+        let SubscriptionRequest { group, info, registers, awaits_renewal } = request;
+        let arrived = awaits_renewal.then(|| group.clone());
         let kind = if group.topic.projection == Projection::Config {
             RegistrationKind::Configurator
         } else {
@@ -248,6 +249,9 @@ impl ConnectionSide {
                 self.describe(connect_id, kind, version, refusal),
                 stats,
             );
+        }
+        if let Some(group) = arrived {
+            self.pushes.await_renewal(&self.connections, &group, &register_id);
         }
         ClientResponse::registered(kind, register_id, version, stats)
     }
@@ -312,9 +316,9 @@ impl ConnectionSide {
                 };
                 out.push(Effect::respond(origin, response));
             }
-            ToSocket::Body { data_info_id, projection, version, released, body } => {
+            ToSocket::Body { data_info_id, projection, versions, body } => {
                 let key = TopicKey { data_info_id, projection };
-                self.pushes.on_paced_body(now.monotonic, &key, version, released, body);
+                self.pushes.on_paced_body(now.monotonic, &key, versions, body);
             }
             ToSocket::PublishersDropped { connect_id, publishers } => {
                 self.on_publishers_dropped(connect_id, publishers)

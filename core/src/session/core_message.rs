@@ -219,6 +219,8 @@ pub enum ToHome {
     },
     /// A client subscribed that may hold a version from an isolated node.
     SubscriberArrived {
+        /// When its core accepted it, in Unix milliseconds.
+        registered_ms: u64,
         /// The service.
         data_info_id: DataInfoId,
     },
@@ -299,10 +301,8 @@ pub enum ToSocket {
         data_info_id: DataInfoId,
         /// The projection.
         projection: Projection,
-        /// The version of the body.
-        version: DatumVersion,
-        /// Subscribers that have this version need no push yet. `None` if the list is not paced.
-        released: Option<DatumVersion>,
+        /// The version of the body, and which subscribers need it.
+        versions: BodyVersions,
         /// The encoded list, shared by all pushes.
         body: Bytes,
     },
@@ -329,4 +329,24 @@ pub enum ToSocket {
     },
     /// Returns the credit of watch requests, and of requests whose response is delayed.
     Credit(u32),
+}
+
+/// The version of a body, and which subscribers need it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BodyVersions {
+    /// The version of the body.
+    pub version: DatumVersion,
+    /// Subscribers that have this version have the same list.
+    pub changed: DatumVersion,
+    /// Subscribers that have this version need no push yet. `None` if the list is not paced.
+    pub released: Option<DatumVersion>,
+    /// Subscribers that await a renewal need it if they had registered by this time, in Unix milliseconds.
+    pub renews_until_ms: u64,
+}
+
+impl BodyVersions {
+    /// A version that all subscribers need at once.
+    pub fn for_all(version: DatumVersion) -> Self {
+        Self { version, changed: version, released: None, renews_until_ms: 0 }
+    }
 }

@@ -30,6 +30,7 @@ use crate::data::Data;
 use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Now;
+use crate::meta::membership::failed_session_nodes;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, NodeCore, NodeId};
 use crate::model::publisher::Publisher;
@@ -98,7 +99,9 @@ impl ServiceHandler<'_> {
                 self.side.empty_version = self.side.empty_version.max(version);
             }
             ToHome::ClientUnblocked { data_info_id } => self.raise_above_empty_lists(data_info_id),
-            ToHome::SubscriberArrived { data_info_id } => self.on_arrival(data_info_id),
+            ToHome::SubscriberArrived { data_info_id, registered_ms } => {
+                self.on_arrival(data_info_id, registered_ms)
+            }
         }
     }
 
@@ -117,6 +120,12 @@ impl ServiceHandler<'_> {
                 return self.on_deregistered(&data_info_id, &register_id, precedence);
             }
             ToSession::Notice { data_info_id, from, to, changes } => {
+                if changes.is_empty()
+                    && side.is_renewal_selective(now, &data_info_id)
+                    && side.interests.try_renew(&data_info_id, to, |view| view.version == from)
+                {
+                    return;
+                }
                 if let Some(mut cluster) = self.cluster() {
                     cluster.record_removals(&data_info_id, from, &changes);
                 }
@@ -151,6 +160,11 @@ impl ServiceHandler<'_> {
         publishers: Vec<Arc<Publisher>>,
     ) {
         let side = &mut *self.side;
+        if side.is_renewal_selective(self.now.monotonic, service)
+            && side.interests.try_renew(service, version, |view| view.looks_like(&publishers))
+        {
+            return;
+        }
         side.interests.on_snapshot(
             service.clone(),
             version,
@@ -189,6 +203,7 @@ impl ServiceHandler<'_> {
         self.context.identity.set_slot_count(table.count());
         // The slot count decides which services have their home here. Their owners know the changes.
         self.side.load_settings(self.context);
+        self.side.arrivals.on_joined(self.now, &table, &failed_session_nodes(&self.context.meta));
         self.side.refreshes = refreshes::Refreshes::default();
         self.side.degraded.slots.table = Some(Arc::clone(&table));
         self.update_degraded_slots();
@@ -322,7 +337,7 @@ impl ServiceHandler<'_> {
             &mut side.interest_actions,
         );
         let (degraded, actions) = (&mut side.degraded, &mut side.interest_actions);
-        side.arrivals.renew_due(now.monotonic, &side.interests, degraded, actions);
+        side.arrivals.renew_due(now, &mut side.interests, degraded, actions);
         self.perform_interest_actions(None);
         for center in self.side.centers.due(now.monotonic) {
             let SessionContext { options, meta, stats, .. } = &mut *self.context;
@@ -365,9 +380,9 @@ impl ServiceHandler<'_> {
         self.perform_interest_actions(center.as_ref());
     }
 
-    fn on_arrival(&mut self, data_info_id: DataInfoId) {
+    fn on_arrival(&mut self, data_info_id: DataInfoId, registered_ms: u64) {
         if self.side.interests.is_watched(&data_info_id) {
-            self.side.arrivals.on_arrival(self.now.monotonic, data_info_id);
+            self.side.arrivals.on_arrival(self.now.monotonic, data_info_id, registered_ms);
         }
     }
 

@@ -38,6 +38,14 @@ pub(super) enum ListCallKind {
     Watch { is_long_poll: bool },
 }
 
+/// The version of an offered list.
+#[derive(Clone, Copy)]
+pub(super) struct ListVersion {
+    pub(super) version: DatumVersion,
+    /// The version since which the list is unchanged.
+    pub(super) changed: DatumVersion,
+}
+
 /// The calls in progress, by the number of their request. The clients' concurrent calls bound them.
 pub(super) struct ListCalls<C> {
     calls: SeededMap<u32, ListCall<C>>,
@@ -220,7 +228,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         &mut self,
         id: ConnectId,
         subscription: SubscriptionId,
-        version: DatumVersion,
+        ListVersion { version, changed }: ListVersion,
         is_final: bool,
         list: &Bytes,
     ) -> bool {
@@ -257,9 +265,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed || is_stored) {
             let (now, repeats) = (self.now.monotonic, &mut connection.repeats);
             if is_pushed {
-                repeats.on_list(now, subscription, version, is_stored);
+                repeats.on_list(now, subscription, changed, is_stored);
             } else {
-                repeats.on_response_without_push(now, subscription, version);
+                repeats.on_response_without_push(now, subscription, changed);
             }
         }
         is_pushed

@@ -11,6 +11,7 @@ use crate::query::topic::Projection;
 use crate::session::pushes::PushContent;
 use crate::session::{Event, Session};
 
+use super::lists::ListVersion;
 use super::{GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
 
 impl<H: GatewayHost> GatewayTable<H> {
@@ -21,7 +22,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         if !self.host.has_room_for_response(id) {
             return session.on_blocked(id, number);
         }
-        let Some(PushContent { key, version, body, register_ids }) =
+        let Some(PushContent { key, version, changed, body, register_ids }) =
             session.push_content(id, number)
         else {
             return;
@@ -53,7 +54,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                     && self.offer_list(
                         id,
                         (service.clone(), name.clone()),
-                        version,
+                        ListVersion { version, changed },
                         is_denied,
                         json,
                     )

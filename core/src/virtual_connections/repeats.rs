@@ -20,7 +20,7 @@ pub(super) struct PushRepeats(BTreeMap<SubscriptionId, RecentResponse>);
 #[derive(Debug)]
 struct RecentResponse {
     stored_by: Instant,
-    /// The version that was last sent.
+    /// The version of the last change that was sent.
     version: DatumVersion,
     repeat_at: Option<Instant>,
     /// When the first push is due, if the response was sent without one.

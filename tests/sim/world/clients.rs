@@ -94,6 +94,8 @@ pub(super) struct ClusterSubscriber {
     pub(super) seen: BTreeMap<usize, SeenList>,
     /// The last push of each service on the current connection.
     pub(super) pushed: BTreeMap<usize, VersionedList>,
+    /// The number of pushes of each service.
+    pub(super) pushes: [u32; SERVICES],
 }
 
 impl ClusterSubscriber {
@@ -106,6 +108,7 @@ impl ClusterSubscriber {
             held: BTreeMap::new(),
             seen: BTreeMap::new(),
             pushed: BTreeMap::new(),
+            pushes: [0; SERVICES],
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub(super) mod graces;
 pub(super) mod group_outages;
+pub(super) mod late_moves;
 pub(super) mod lost_removals;
 pub(super) mod memory;
 pub(super) mod omissions;

@@ -51,8 +51,14 @@ pub fn forget_absent_node(settings: &MetaState, node: NodeId) -> MetaCommand {
 
 /// Whether a session node has failed and is expected back. It may be cut off with its clients.
 pub fn lacks_session_node(settings: &MetaState) -> bool {
-    let nodes = load(settings);
-    nodes.iter().any(|it| it.has_failed && it.node.roles.session)
+    !failed_session_nodes(settings).is_empty()
+}
+
+/// The session nodes that have failed and are expected back.
+pub fn failed_session_nodes(settings: &MetaState) -> Vec<AbsentNode> {
+    let mut nodes = load(settings);
+    nodes.retain(|it| it.has_failed && it.node.roles.session);
+    nodes
 }
 
 /// The session nodes that fell silent and have not returned.

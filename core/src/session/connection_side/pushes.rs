@@ -32,6 +32,7 @@ use crate::machine::{Instant, Now};
 use crate::model::names::{ConnectId, Name};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
+use crate::session::core_message::BodyVersions;
 use crate::stats::Stats;
 use crate::support::budget::ConsumerShare;
 use crate::support::tables::{Seed, SeededMap};
@@ -241,18 +242,18 @@ impl PushScheduler {
         version: DatumVersion,
         body: Bytes,
     ) {
-        self.on_paced_body(now, key, version, None, body);
+        self.on_paced_body(now, key, BodyVersions::for_all(version), body);
     }
 
-    /// Like [`Self::on_body`], but subscribers that have the version `released` get no push.
+    /// Like [`Self::on_body`], but for a body that not all subscribers may need.
     pub(super) fn on_paced_body(
         &mut self,
         now: Instant,
         key: &TopicKey,
-        version: DatumVersion,
-        released: Option<DatumVersion>,
+        versions: BodyVersions,
         body: Bytes,
     ) {
+        let BodyVersions { version, changed, released, renews_until_ms } = versions;
         let Some(&index) = self.by_key.get(key) else {
             return;
         };
@@ -267,14 +268,18 @@ impl PushScheduler {
         // A requested body counts from its first use, so that a slow core makes progress.
         (topic.is_paced, topic.current_at) =
             (released.is_some(), (!topic.is_awaiting_body).then_some(now));
-        let released = released.unwrap_or(version);
+        let released = released.unwrap_or(version).min(changed);
         let is_released = topic.version.is_none() || topic.released < released;
         if is_newer || topic.body.is_none() {
             topic.body = Some(Rc::new(SharedBody::new(body)));
             topic.crc = None;
         }
         topic.is_awaiting_body = false;
-        topic.version = Some(version);
+        (topic.version, topic.changed) = (Some(version), changed);
+        if renews_until_ms != 0 && renews_until_ms != topic.renews_until_ms {
+            (topic.renews_until_ms, topic.changed_at) = (renews_until_ms, now);
+            topic.begin_fanout();
+        }
         if is_released {
             topic.replaced = std::mem::replace(&mut topic.released, released);
             topic.changed_at = now;
@@ -429,7 +434,7 @@ impl PushScheduler {
             // The gateway answers a call with the first list, which must not wait for unread pushes.
             (connection.connect_id.is_gateway() && group.has_new_subscriber()).then_some(false)
         } else {
-            group.due_push(topic.released)
+            group.due_push(topic)
         };
         let Some(is_change) = due.filter(|_| group.retry_at <= now) else {
             stats.pushes_replaced += u64::from(self.has_missed_version(index));
@@ -485,7 +490,7 @@ impl PushScheduler {
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
         actions.push(PushAction::Push { connect_id: connection.connect_id, request_id });
-        if !is_change && !connection.is_blocked && group.due_push(topic.released).is_some() {
+        if !is_change && !connection.is_blocked && group.due_push(topic).is_some() {
             self.enqueue(index);
         }
     }

@@ -144,7 +144,7 @@ impl ConnectionQueries<'_> {
                 page.add(row(
                     subscriber_row(key, group, subscriber, peer),
                     group.scope,
-                    subscriber.acknowledgement(),
+                    self.pushes.acknowledgement(group, subscriber),
                 ));
             }
         }

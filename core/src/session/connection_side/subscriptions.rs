@@ -29,6 +29,8 @@ pub(in crate::session) struct SubscriptionRequest {
     pub(super) info: RegistrationInfo,
     /// False ends the subscription.
     pub(super) registers: bool,
+    /// The client may hold a higher version from an isolated node.
+    pub(in crate::session) awaits_renewal: bool,
 }
 
 impl SubscriptionRequest {
@@ -40,7 +42,7 @@ impl SubscriptionRequest {
         registers: bool,
     ) -> Self {
         let group = GroupKey::new(connection, &info, projection, scope);
-        Self { group, info, registers }
+        Self { group, info, registers, awaits_renewal: false }
     }
 
     /// The service, if the request starts a subscription whose client may ignore lower versions.

@@ -41,6 +41,7 @@ use idle::IdleServices;
 pub(super) use pace::WaitingRead;
 use sender::MissedTopics;
 use view::DatumView;
+pub(super) use watched::ListRenewal;
 use watched::WatchedService;
 
 /// Work that the interests leave to the service side.
@@ -324,6 +325,31 @@ impl Interests {
         view.apply(to, changes);
         self.viewed.add(&view.publishers);
         self.mark_changed(data_info_id);
+    }
+
+    /// Records that a list is being renewed for its new subscribers.
+    pub(super) fn set_renewal(&mut self, id: &DataInfoId, renewal: ListRenewal) {
+        if let Some(watched) = self.watched.get_mut(id) {
+            watched.renewal = renewal;
+        }
+    }
+
+    /// Gives an unchanged view a version that only new subscribers get. Returns false if all may need it.
+    pub(super) fn try_renew(
+        &mut self,
+        id: &DataInfoId,
+        version: DatumVersion,
+        is_unchanged: impl FnOnce(&DatumView) -> bool,
+    ) -> bool {
+        // A new owner renews a list if clients may hold versions that it lacks.
+        let watched = self.watched.get_mut(id).filter(|it| !it.is_awaiting_owner);
+        let view = watched.and_then(|it| it.view.as_mut());
+        let Some(view) = view.filter(|it| it.is_renewable_to(version) && is_unchanged(it)) else {
+            return false;
+        };
+        view.renew(version);
+        self.mark_changed(id.clone());
+        true
     }
 
     /// Replaces the view, unless the snapshot is not newer.

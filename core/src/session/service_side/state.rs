@@ -5,6 +5,8 @@ use crate::auth::AccessKey;
 use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::machine::{Instant, Now};
+use crate::meta::cluster_settings::absent_nodes_id;
+use crate::meta::membership::failed_session_nodes;
 use crate::meta::{overrides, time_scale};
 use crate::model::memory::{self, SessionMemory};
 use crate::model::names::{CoreId, DataInfoId, NodeId};
@@ -121,6 +123,11 @@ impl ServiceSide {
         self.arrivals.are_expected(now)
     }
 
+    /// Whether only new subscribers need a version of this service that changes no publisher.
+    pub(super) fn is_renewal_selective(&self, now: Instant, service: &DataInfoId) -> bool {
+        self.arrivals.are_renewals_selective(now) && !self.refreshes.contains(service)
+    }
+
     pub(in crate::session) fn forget_idle_centers(&mut self) {
         self.centers.forget_idle();
     }
@@ -210,6 +217,9 @@ impl ServiceSide {
     ) {
         if AccessKey::is_key_id(id) {
             return self.overrides.on_keys_changed();
+        }
+        if *id == absent_nodes_id() {
+            return self.arrivals.set_failed(&failed_session_nodes(&context.meta));
         }
         if *id == time_scale::id() {
             return self.refresh_nacos_lists();

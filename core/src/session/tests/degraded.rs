@@ -1,5 +1,6 @@
 //! Degraded mode: what an isolated node serves, and how it returns to the owner's lists.
 
+mod arrivals;
 mod cluster;
 mod copies;
 mod failovers;

@@ -359,8 +359,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
         message: CoreMessage::ToSocket(ToSocket::Body {
             data_info_id: service(&remote),
             projection: Projection::All,
-            version,
-            released: None,
+            versions: crate::session::core_message::BodyVersions::for_all(version),
             body,
         }),
     };

@@ -83,6 +83,7 @@ impl SimWorld {
         pushed: &VersionedList,
     ) -> Result<(), String> {
         let one = &mut self.subscribers[subscriber];
+        one.pushes[service] += 1;
         let former = one.pushed.insert(service, pushed.clone());
         if let Some(former) = former.as_ref().filter(|it| it.version > pushed.version) {
             return Err(format!("it follows version {}", former.version));

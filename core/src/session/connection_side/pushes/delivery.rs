@@ -11,8 +11,8 @@ use crate::session::connection_side::in_flight::{InFlightPush, PushTarget, Unack
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
-use super::PushScheduler;
 use super::retry::PushTimer;
+use super::{PushScheduler, SubscriberGroup, SubscriberState};
 
 impl PushScheduler {
     /// Handles the client's response to a push.
@@ -118,10 +118,27 @@ impl PushScheduler {
         }
         group.failures = 0;
         group.retry_at = Instant::default();
-        let released = self.topics[group.topic.position()].released;
-        if group.due_push(released).is_some() {
+        let topic = &self.topics[group.topic.position()];
+        if group.is_renewed_by(topic)
+            && group.subscribers.iter().all(|it| it.delivered() >= topic.version)
+        {
+            group.awaits_renewal = false;
+        }
+        if group.due_push(topic).is_some() {
             self.enqueue(push.group);
         }
+    }
+
+    /// What a subscriber has acknowledged. That includes the later versions of the same list.
+    pub(in crate::session) fn acknowledgement(
+        &self,
+        group: &SubscriberGroup,
+        subscriber: &SubscriberState,
+    ) -> Option<Acknowledgement> {
+        let Acknowledgement { version, at_ms } = subscriber.acknowledgement()?;
+        let topic = &self.topics[group.topic.position()];
+        let latest = topic.version.filter(|_| version >= topic.changed);
+        Some(Acknowledgement { version: latest.unwrap_or(version), at_ms })
     }
 
     /// Whether a group never got the version that the current one has replaced.

@@ -31,6 +31,8 @@ pub struct PushContent {
     pub key: TopicKey,
     /// The version of the body.
     pub version: DatumVersion,
+    /// The version since which the list is unchanged.
+    pub changed: DatumVersion,
     /// The encoded list, shared by all subscribers of the topic.
     pub body: Bytes,
     /// The registrations of the connection that the push addresses.
@@ -54,6 +56,7 @@ impl PushScheduler {
         Some(PushContent {
             key: topic.key.clone(),
             version: push.version,
+            changed: topic.changed,
             body: topic.body.as_ref()?.bytes(),
             register_ids: addressed.map(|it| it.register_id.clone()).collect(),
         })

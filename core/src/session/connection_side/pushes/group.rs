@@ -4,13 +4,13 @@ use smallvec::SmallVec;
 
 use crate::machine::Instant;
 use crate::model::names::{Name, RegisterId, Scope};
-use crate::model::version::DatumVersion;
 use crate::query::Acknowledgement;
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
 use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
 use super::membership::GroupKey;
 use super::subscriber::SubscriberState;
+use super::topic::PushTopic;
 
 /// The subscribers of one connection that one push can serve: same service, scope and zone.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(in crate::session) struct SubscriberGroup {
     /// Usually one.
     pub(in crate::session) subscribers: SmallVec<[SubscriberState; 1]>,
     pub(super) change_in_flight: bool,
+    /// The client may hold a higher version from an isolated node, and ignore its first list.
+    pub(super) awaits_renewal: bool,
     /// Its unacknowledged pushes.
     pub(super) pushes: IntrusiveList<PushIndex>,
     pub(super) failures: u8,
@@ -54,6 +56,7 @@ impl SubscriberGroup {
             zone: Name::clone(&key.zone),
             subscribers: SmallVec::new(),
             change_in_flight: false,
+            awaits_renewal: false,
             pushes: IntrusiveList::default(),
             failures: 0,
             retry_at: Instant::default(),
@@ -68,9 +71,16 @@ impl SubscriberGroup {
         subscribers.position(|subscriber| subscriber.register_id == *register_id)
     }
 
-    /// Whether a push of version `newest` is due: `Some(true)` for a change push to all
+    /// Whether the latest version of the topic is the renewal that the group awaits.
+    pub(super) fn is_renewed_by(&self, topic: &PushTopic) -> bool {
+        self.awaits_renewal
+            && self.subscribers.iter().all(|it| it.registered_ms <= topic.renews_until_ms)
+    }
+
+    /// Whether a push of the topic is due: `Some(true)` for a change push to all
     /// subscribers, `Some(false)` for the first push to a new one.
-    pub(super) fn due_push(&self, newest: DatumVersion) -> Option<bool> {
+    pub(super) fn due_push(&self, topic: &PushTopic) -> Option<bool> {
+        let newest = topic.version.filter(|_| self.is_renewed_by(topic)).unwrap_or(topic.released);
         let is_behind = |subscriber: &SubscriberState| {
             subscriber.delivered().is_some_and(|version| version < newest)
         };

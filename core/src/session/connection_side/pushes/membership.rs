@@ -126,6 +126,21 @@ impl PushScheduler {
         }
     }
 
+    /// Makes a new subscriber due the renewal of its list.
+    pub(in crate::session) fn await_renewal(
+        &mut self,
+        connections: &ConnectionTable,
+        group_key: &GroupKey,
+        register_id: &RegisterId,
+    ) {
+        if let Some((index, _)) = self.find(group_key, register_id) {
+            let group = &mut self.groups[index.position()];
+            // A gateway client holds one list for a group. Its further subscribers are queries.
+            let is_gateway = connections.get(group.connection).connect_id.is_gateway();
+            group.awaits_renewal |= !is_gateway || group.subscribers.len() == 1;
+        }
+    }
+
     fn subscriber_bytes(&self, group: GroupIndex, position: usize) -> usize {
         let group = &self.groups[group.position()];
         group.subscribers[position].memory_bytes(&group.zone)

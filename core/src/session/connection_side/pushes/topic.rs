@@ -17,6 +17,10 @@ pub(super) struct PushTopic {
     pub(in crate::session) key: TopicKey,
     /// The latest version received. `None` until the first body arrives.
     pub(super) version: Option<DatumVersion>,
+    /// Subscribers that have this version have the latest list.
+    pub(super) changed: DatumVersion,
+    /// The latest version is the renewal for the subscribers that had registered by this time.
+    pub(super) renews_until_ms: u64,
     /// Subscribers below this version are due a push.
     pub(super) released: DatumVersion,
     /// The previous value of `released`.
@@ -59,6 +63,8 @@ impl PushTopic {
         Self {
             key,
             version: None,
+            changed: DatumVersion::UNKNOWN,
+            renews_until_ms: 0,
             released: DatumVersion::UNKNOWN,
             replaced: DatumVersion::UNKNOWN,
             body: None,

@@ -9,7 +9,7 @@ use crate::model::names::{CoreId, DataInfoId};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::packed;
 use crate::query::topic::Projection;
-use crate::session::core_message::{BarrierResult, ToSocket};
+use crate::session::core_message::{BarrierResult, BodyVersions, ToSocket};
 use crate::stats::Stats;
 
 use super::InterestAction;
@@ -19,7 +19,7 @@ use super::entries::{ListEntries, Unfinished};
 use super::pace::Pace;
 use super::ref_times::{RefTimes, is_nacos};
 use super::view::DatumView;
-use super::watched::{CachedBody, WatchedService, merge_delay};
+use super::watched::{CachedBody, ListRenewal, WatchedService, merge_delay};
 
 /// The topics that each core has missed while its channel was full.
 pub(super) type MissedTopics = BTreeMap<CoreId, BTreeSet<(DataInfoId, Projection)>>;
@@ -53,6 +53,7 @@ pub(super) struct Outcome {
 struct Lists<'a> {
     view: &'a DatumView,
     is_overlay: bool,
+    renewal: ListRenewal,
     first_read_floor: DatumVersion,
     is_merging: bool,
     waiting: BTreeSet<(Projection, CoreId)>,
@@ -77,6 +78,7 @@ impl BodySender<'_> {
         let merges_until = watched.merges_until.filter(|&until| until > self.now);
         let mut lists = Lists {
             view,
+            renewal: watched.renewal,
             is_overlay: watched.overlay.is_some(),
             first_read_floor: watched.first_read_floor,
             is_merging: merges_until.is_some(),
@@ -150,6 +152,12 @@ impl BodySender<'_> {
                 }
             };
             self.outcome.has_sent = true;
+            let versions = BodyVersions {
+                version,
+                changed: lists.view.last_change(projection).min(version),
+                released: is_long.then_some(released),
+                renews_until_ms: lists.renewal.covered_by(version),
+            };
             for &core in
                 cores.iter().filter(|&&core| is_newer || lists.is_waiting(projection, core))
             {
@@ -160,8 +168,7 @@ impl BodySender<'_> {
                 let message = ToSocket::Body {
                     data_info_id: self.id.clone(),
                     projection: projection.clone(),
-                    version,
-                    released: is_long.then_some(released),
+                    versions,
                     body: body.clone(),
                 };
                 self.actions.push(InterestAction::ToSocket(core, message));

@@ -19,6 +19,10 @@ pub(in crate::session) struct DatumView {
     pub(in crate::session) publishers: Publishers,
     /// This is a degraded list that has only local publishers, because no other list is known.
     pub(in crate::session) is_partial: bool,
+    /// The last version that was not a selective renewal.
+    changed: DatumVersion,
+    /// The last version that was one. It applies to every zone.
+    renewed: DatumVersion,
     /// The version of the zones that are not in `zone_versions`.
     base: DatumVersion,
     zone_versions: BTreeMap<Name, DatumVersion>,
@@ -42,6 +46,8 @@ impl DatumView {
             publishers,
             is_partial,
             is_outdated: false,
+            changed: version,
+            renewed: version,
             base: version,
             zone_versions: BTreeMap::new(),
         }
@@ -50,7 +56,24 @@ impl DatumView {
     /// Gives every zone the current version, so that all are pushed.
     pub(super) fn renew_zones(&mut self) {
         self.zone_versions.clear();
-        self.base = self.version;
+        (self.base, self.changed) = (self.version, self.version);
+    }
+
+    /// Whether subscribers could do without this version. They ignore the list of an unknown service.
+    pub(super) fn is_renewable_to(&self, version: DatumVersion) -> bool {
+        !self.is_outdated && DatumVersion::UNKNOWN < self.version && self.version < version
+    }
+
+    /// Takes a version that changes nothing.
+    pub(super) fn renew(&mut self, version: DatumVersion) {
+        (self.version, self.renewed) = (version, version);
+    }
+
+    /// Whether a snapshot is the same list to a subscriber.
+    pub(in crate::session) fn looks_like(&self, snapshot: &[Arc<Publisher>]) -> bool {
+        let mut pairs = self.publishers.iter().zip(snapshot);
+        self.publishers.len() == snapshot.len()
+            && pairs.all(|(a, b)| a.register_id == b.register_id && a.looks_the_same_as(b))
     }
 
     /// Whether any instance was registered as disabled or unhealthy.
@@ -81,7 +104,7 @@ impl DatumView {
                 }
             }
         }
-        self.version = to;
+        (self.version, self.changed) = (to, to);
         // The zones that came and went are forgotten, at the cost of one extra push per zone.
         let has_too_many = self.zone_versions.len() > 2 * limits::ZONES_PER_DATUM_MAX;
         if std::mem::take(&mut self.is_outdated) || has_too_many {
@@ -89,8 +112,13 @@ impl DatumView {
         }
     }
 
-    /// The version of the last change that affected this projection.
+    /// The version under which this projection is sent.
     pub(super) fn projection_version(&self, projection: &Projection) -> DatumVersion {
+        self.last_change(projection).max(self.renewed)
+    }
+
+    /// The version of the last change that affected this projection.
+    pub(super) fn last_change(&self, projection: &Projection) -> DatumVersion {
         match projection {
             Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => {
                 self.zone_versions.get(zone).copied().unwrap_or(self.base)
@@ -101,7 +129,7 @@ impl DatumView {
             | Projection::Instances(_)
             | Projection::Json
             | Projection::Empty
-            | Projection::Config => self.version,
+            | Projection::Config => self.changed,
         }
     }
 }

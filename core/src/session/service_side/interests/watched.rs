@@ -41,10 +41,27 @@ pub(super) struct WatchedService {
     /// one earlier.
     pub(super) postponed_until: Option<Instant>,
     pub(super) ref_times: RefTimes,
+    pub(super) renewal: ListRenewal,
     /// A request to the owner is unanswered.
     pub(super) is_awaiting_owner: bool,
     /// When the entry expires, if it has no subscribers.
     pub(super) expires_at: Option<Instant>,
+}
+
+/// The latest request to renew a list for its new subscribers.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::session) struct ListRenewal {
+    /// Any higher version fulfills it.
+    pub(in crate::session) above: DatumVersion,
+    /// It is for those that had registered by this time, in Unix milliseconds.
+    pub(in crate::session) registered_by_ms: u64,
+}
+
+impl ListRenewal {
+    /// The time by which a subscriber must have registered for this version to be its renewal.
+    pub(super) fn covered_by(self, version: DatumVersion) -> u64 {
+        if version > self.above { self.registered_by_ms } else { 0 }
+    }
 }
 
 #[derive(Debug)]
@@ -113,6 +130,7 @@ impl WatchedService {
             merges_until: None,
             postponed_until: None,
             ref_times: RefTimes::new(),
+            renewal: ListRenewal { above: DatumVersion::MAX, registered_by_ms: 0 },
             is_awaiting_owner: false,
             expires_at: None,
         }

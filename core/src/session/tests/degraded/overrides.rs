@@ -94,13 +94,16 @@ fn only_an_owner_that_is_not_isolated_ends_an_override() {
     }
 }
 
-#[test]
-fn an_override_outlasts_a_partition_that_hides_its_instance() {
-    let record = |version, nodes: &[AbsentNode]| MetaCommand::Put {
+pub(super) fn store_absent(version: i64, nodes: &[AbsentNode]) -> MetaCommand {
+    MetaCommand::Put {
         data_info_id: absent_nodes_id(),
         version,
         value: serde_json::to_string(nodes).unwrap().into(),
-    };
+    }
+}
+
+/// The record of `A` after its failure.
+pub(super) fn failed_node(is_silent: bool) -> AbsentNode {
     let node = NodeRecord {
         id: A,
         incarnation: 7,
@@ -112,7 +115,12 @@ fn an_override_outlasts_a_partition_that_hides_its_instance() {
         version: "1".into(),
         has_previous_data: true,
     };
-    let absent = AbsentNode { node, since_ms: 0, has_failed: true, is_silent: false };
+    AbsentNode { node, since_ms: 0, has_failed: true, is_silent }
+}
+
+#[test]
+fn an_override_outlasts_a_partition_that_hides_its_instance() {
+    let absent = failed_node(false);
     let (mut cluster, ..) = watching();
     let publisher = cluster.open(A);
     cluster.publish(publisher, "c:1", 1);
@@ -120,11 +128,11 @@ fn an_override_outlasts_a_partition_that_hides_its_instance() {
 
     cluster.isolate(A);
     cluster.remove(A);
-    cluster.apply(B, record(1, &[absent]));
+    cluster.apply(B, store_absent(1, &[absent]));
     cluster.advance(5 * limits::OVERRIDE_TTL);
     assert_eq!(cluster.nodes.ending_nodes, []);
 
-    cluster.apply(B, record(2, &[]));
+    cluster.apply(B, store_absent(2, &[]));
     cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
     assert_eq!(cluster.nodes.ending_nodes.first(), Some(&B));
 }
