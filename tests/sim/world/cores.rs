@@ -105,7 +105,7 @@ impl SimCore {
         self
     }
 
-    fn is_in_turn(&self) -> bool {
+    pub(super) fn is_in_turn(&self) -> bool {
         self.slow.as_ref().is_some_and(|it| it.busy_since.is_some())
     }
 }

@@ -226,6 +226,12 @@ impl SimWorld {
     /// Kills a process, and lets its writes complete. A journal without pending records must match
     /// what the shard held.
     pub(super) fn kill(&mut self, node: usize) -> SavedJournals {
+        for core in self.cores_of(node) {
+            // The write of an unfinished turn has left the journal, but has not reached the disk.
+            if self.core(node, core).is_in_turn() {
+                self.submit_to_disk(node, core);
+            }
+        }
         let mut saved = SavedJournals::default();
         for (shard, mut worker) in (0..).zip(self.processes[node].take().expect("it runs").workers)
         {
