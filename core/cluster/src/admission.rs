@@ -167,7 +167,10 @@ impl<T> AdmissionControl<T> {
             .sends_deferred_since
             .is_some_and(|at| now >= at + limits::ADMISSION_SOCKET_LAG_MAX);
         self.registrations.has_slow_node = conditions.has_slow_node;
-        let registrations = self.registrations.room(now, conditions.registrations);
+        let mut registrations = self.registrations.room(now, conditions.registrations);
+        if self.would_confirm_late(conditions.registrations) {
+            registrations = registrations.min(limits::ADMISSION_STARTS_MIN);
+        }
 
         self.room[WorkClass::Read.index()] = if are_sends_behind { 1 } else { u64::MAX };
         let awaits_failover = conditions.has_silent_peer && !conditions.has_slow_node;
@@ -314,7 +317,7 @@ impl<T> AdmissionControl<T> {
         out: &mut Vec<AdmissionDecision<T>>,
     ) {
         let waiting = &mut self.waiting[WorkClass::Registration.index()];
-        let room = self.budget.left();
+        let room = self.budget.left().min(limits::ADMISSION_OVERTAKES_MAX);
         if waiting.is_empty() || !self.has_slept || room == 0 || self.now < self.overtakes_at {
             return;
         }
@@ -413,6 +416,14 @@ impl<T> AdmissionControl<T> {
         self.counts.refused_at.is_some_and(|at| {
             self.now < at + self.budget.turn_length + limits::ADMISSION_SHEDDING_PERIOD
         })
+    }
+
+    /// A registration that waits for another core takes three turns: unread, started and confirmed. If that
+    /// outlasts its client, it only lengthens the turns for which the registrations of other cores wait.
+    fn would_confirm_late(&self, registrations: WorkProgress) -> bool {
+        self.budget.turn_length > limits::ADMISSION_TURN_MAX
+            && self.is_shedding()
+            && registrations.started > registrations.finished
     }
 
     fn is_behind(&self) -> bool {

@@ -531,3 +531,25 @@ fn a_slow_node_gets_no_more_registrations_before_it_has_confirmed_some() {
         assert_eq!(opened_at_ms, Some(opens_at_ms));
     }
 }
+
+#[test]
+fn a_shedding_core_starts_few_registrations_while_its_turns_outlast_their_confirmation() {
+    let started_after = |turn_ms: u32| {
+        let (mut control, mut decisions) = (control(), Vec::new());
+        for turn in 0..5 {
+            let now = at(turn * turn_ms);
+            control.begin_turn(now, &unconfirmed(1));
+            decisions.clear();
+            for client in 0..1_600 {
+                if !control.try_start(WorkClass::Registration) {
+                    assert_eq!(control.hold(now, registration(client), ()), Ok(()));
+                }
+            }
+            control.release(&mut decisions);
+        }
+        decisions.iter().filter(|it| matches!(it, Start(()))).count() as u64
+    };
+
+    assert!(started_after(800) >= 100);
+    assert_eq!(started_after(1_500), limits::ADMISSION_STARTS_MIN);
+}

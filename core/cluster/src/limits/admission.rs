@@ -71,6 +71,9 @@ pub const ADMISSION_COPIES_PER_START: u64 = 4;
 pub const ADMISSION_COPIES_MAX: u64 = ADMISSION_COPIES_PER_START * ADMISSION_REGISTRATIONS_MIN;
 /// To find those registrations, a turn decodes at most this many for each one that it may start.
 pub const ADMISSION_DECODES_PER_START: u64 = 4;
+/// Maximum number of registrations that overtake in one turn. The search then decodes no more requests than
+/// any other turn after a sleep.
+pub const ADMISSION_OVERTAKES_MAX: u64 = ADMISSION_STARTS_AFTER_SLEEP / ADMISSION_DECODES_PER_START;
 /// A Bolt connection with this many waiting requests is not read, as a gRPC client cannot open more calls.
 pub const ADMISSION_WAITING_PER_CONNECTION_MAX: usize = 128;
 /// For this long afterwards, its requests count as the rest of that burst, and are not refused for their wait.

@@ -120,3 +120,12 @@ fn a_peer_that_always_has_the_same_partner_holds_up_only_their_common_slots() {
 
     assert_eq!(core.turn(&[(OWNED, 2_000)]), [1]);
 }
+
+#[test]
+fn a_search_that_finds_nothing_keeps_the_turn_short() {
+    let mut core = HeldUpCore::holding(&[Some(OWNED); 2_000]);
+
+    assert!(core.turn(&LAGGING).is_empty());
+
+    assert_eq!(core.decodes as u64, limits::ADMISSION_STARTS_AFTER_SLEEP);
+}
