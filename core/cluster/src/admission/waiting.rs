@@ -1,6 +1,6 @@
 //! The waiting requests of one class, and the order in which their sources are served.
 //!
-//! Each source stands in one of five lines. An SDK mostly waits for each response, so it has a single
+//! Each source stands in one of six lines. An SDK mostly waits for each response, so it has a single
 //! request and stands in a short line. A client that floods has several, and stands behind its like.
 
 use std::cell::OnceCell;
@@ -18,15 +18,18 @@ enum Line {
     /// Sources that had no waiting request before this one.
     Single,
     /// Those of them that have sent further requests. These could all expire before their source has reached
-    /// the front of `Backlog`. So a few requests start from here, or else the first of many.
+    /// the front of `Backlog`. So a few requests start from here.
     Burst,
+    /// Those that have sent many, of which only the first starts from here. In long turns all requests expire
+    /// together, so every client that floods comes here again and again.
+    LongBurst,
     Backlog,
     /// Sources with only stale handshakes. They are served when no other waits, the newest first.
     Stale,
 }
 
-/// The order in which the first four lines are served. None can starve another.
-const SCHEDULE: [Line; 8] = [
+/// The order in which the first five lines are served. None can starve another.
+const SCHEDULE: [Line; 9] = [
     Line::Urgent,
     Line::Single,
     Line::Burst,
@@ -34,6 +37,7 @@ const SCHEDULE: [Line; 8] = [
     Line::Single,
     Line::Burst,
     Line::Urgent,
+    Line::LongBurst,
     Line::Backlog,
 ];
 
@@ -67,7 +71,7 @@ pub(super) struct SourceVisit {
 
 #[derive(Debug, Default)]
 struct Lines {
-    entries: [VecDeque<(RequestSource, u64)>; 5],
+    entries: [VecDeque<(RequestSource, u64)>; 6],
     last_ticket: u64,
     /// The position in `SCHEDULE`.
     cursor: usize,
@@ -173,15 +177,19 @@ impl<T> WaitingRequests<T> {
                 self.lines.repeat();
                 continue;
             }
+            let is_short = queue.requests.len() <= limits::ADMISSION_SHORT_BURST_MAX;
             if queue.line == Line::Single && queue.requests.len() > 1 {
-                self.lines.join(Line::Burst, source, queue);
+                self.lines.join(
+                    if is_short { Line::Burst } else { Line::LongBurst },
+                    source,
+                    queue,
+                );
                 self.lines.repeat();
                 continue;
             }
-            let is_short_burst = queue.line == Line::Burst
-                && queue.requests.len() <= limits::ADMISSION_SHORT_BURST_MAX;
+            let is_short_burst = queue.line == Line::Burst && is_short;
             let room = match queue.line {
-                Line::Burst if !is_short_burst => 1,
+                Line::Burst | Line::LongBurst if !is_short_burst => 1,
                 _ => room.min(limits::ADMISSION_STARTS_PER_CLIENT as u64),
             };
             let visit = queue.serve(room, cutoff, &mut self.totals, out);
