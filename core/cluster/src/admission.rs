@@ -170,6 +170,8 @@ impl<T> AdmissionControl<T> {
         let mut registrations = self.registrations.room(now, conditions.registrations);
         if self.would_confirm_late(conditions.registrations) {
             registrations = registrations.min(limits::ADMISSION_STARTS_MIN);
+        } else if self.is_shedding() {
+            registrations = registrations.min(self.registrations.batch_max);
         }
 
         self.room[WorkClass::Read.index()] = if are_sends_behind { 1 } else { u64::MAX };

@@ -12,6 +12,9 @@ use rollcall_protocol::machine::Instant;
 /// Even a full window makes room after this many completions. Renewals bypass admission and can register
 /// an instance, so they could otherwise keep it full.
 const COMPLETIONS_PER_START_MAX: u64 = 4;
+/// A late window fills in at least this many turns. Work waits for a turn at each hop, so large batches
+/// would keep it late.
+const LATE_BATCHES_MIN: u64 = 4;
 
 /// Counts of work since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub(super) struct ProgressWindow {
     /// The count and the time of the start whose end gives the next `latency`.
     timed: Option<(u64, Instant)>,
     latency: Duration,
+    /// How much of the last room an overloaded core should use in one turn.
+    pub(super) batch_max: u64,
     /// The work that started up to this count is stuck if it is unfinished.
     stuck_through: u64,
     /// The next value of `stuck_through`, and when it applies.
@@ -52,6 +57,7 @@ impl ProgressWindow {
             shared: 0,
             timed: None,
             latency: Duration::ZERO,
+            batch_max: u64::MAX,
             aged_at: Instant::default(),
             stuck_through: 0,
             next_stuck: (0, Instant::default()),
@@ -72,6 +78,8 @@ impl ProgressWindow {
             recent = (recent as f64 * self.time.div_duration_f64(self.latency)) as u64;
         }
         let size = self.size_min + recent;
+        let is_late = self.latency > self.time + self.time / 2;
+        self.batch_max = if is_late { size / LATE_BATCHES_MIN } else { u64::MAX };
         let in_progress =
             progress.started.saturating_sub(progress.finished.max(self.stuck_through));
         let room_min = progress.finished.saturating_sub(self.shared) / COMPLETIONS_PER_START_MAX;
