@@ -14,6 +14,7 @@
 
 mod addresses;
 mod capacity;
+mod claim_sums;
 mod claims;
 pub mod datum;
 mod directory;

@@ -3,7 +3,7 @@
 //! They should never differ. If they do, the slot is resynchronized within seconds and the repair
 //! is counted.
 
-use std::ops::{AddAssign, Sub};
+use std::ops::{AddAssign, Sub, SubAssign};
 
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,21 @@ impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
         self.count = self.count.wrapping_add(1);
         self.sum = self.sum.wrapping_add(publisher.digest());
+    }
+}
+
+impl SubAssign<&Publisher> for ClaimDigest {
+    fn sub_assign(&mut self, publisher: &Publisher) {
+        self.count = self.count.wrapping_sub(1);
+        self.sum = self.sum.wrapping_sub(publisher.digest());
+    }
+}
+
+impl<'a> FromIterator<&'a Publisher> for ClaimDigest {
+    fn from_iter<I: IntoIterator<Item = &'a Publisher>>(claims: I) -> Self {
+        let mut digest = Self::default();
+        claims.into_iter().for_each(|it| digest += it);
+        digest
     }
 }
 

@@ -301,6 +301,14 @@ impl Datum {
         listed.chain(hidden.flat_map(Claims::live_publishers))
     }
 
+    /// Like [`Self::live_claims`], for one id.
+    pub(super) fn live_claims_to(&self, id: &RegisterId) -> impl Iterator<Item = &Arc<Publisher>> {
+        let is_held = self.extras.as_ref().is_some_and(|extras| extras.held.contains(id));
+        let listed = self.publishers.find(id).filter(|_| !is_held);
+        let hidden = self.extras.as_ref().and_then(|extras| extras.hidden.get(id));
+        listed.into_iter().chain(hidden.into_iter().flat_map(Claims::live_publishers))
+    }
+
     /// The claimed ids, possibly with duplicates.
     pub(super) fn register_ids(&self) -> Vec<RegisterId> {
         self.claims().map(|it| it.register_id.clone()).collect()
@@ -517,7 +525,7 @@ impl Datum {
     }
 
     /// Whether this id has hidden claims, or its listed publisher is held.
-    fn is_contested(&self, register_id: &RegisterId) -> bool {
+    pub(super) fn is_contested(&self, register_id: &RegisterId) -> bool {
         self.extras.as_ref().is_some_and(|extras| {
             extras.hidden.contains_key(register_id) || extras.held.contains(register_id)
         })

@@ -267,7 +267,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
             state.release_if_unused(now.monotonic, service);
             return false;
         }
-        let (change, _) = datum.put(Arc::new(claim), None);
+        let (change, _) = state.sums.track(service, datum, id, |it| it.put(Arc::new(claim), None));
         let has_changed = matches!(change, ListChange::Put { .. });
         self.0.topology.mark_dirty(service, Some(id));
         self.0.commit(now, service, change, cause);

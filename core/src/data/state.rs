@@ -11,6 +11,7 @@ use crate::support::budget::RemovalAllowance;
 use crate::support::tables::Seed;
 
 use super::capacity::ShardCapacity;
+use super::claim_sums::ClaimSums;
 use super::history::ShardHistory;
 use super::journal::Journal;
 use super::memory::GrownPublishers;
@@ -26,6 +27,7 @@ use super::store::DatumStore;
 #[derive(Debug)]
 pub(super) struct ShardState {
     pub(super) datums: DatumStore,
+    pub(super) sums: ClaimSums,
     pub(super) versions: VersionClock,
     pub(super) recent_changes: RecentChanges,
     pub(super) outbox: SessionOutbox,
@@ -50,6 +52,7 @@ impl ShardState {
     pub(super) fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
         Self {
             datums: DatumStore::new(seed),
+            sums: ClaimSums::new(seed),
             versions: VersionClock::new(floor, 0),
             recent_changes: RecentChanges::default(),
             outbox: SessionOutbox::default(),

@@ -62,6 +62,11 @@ impl DatumStore {
         self.drop_lookups();
     }
 
+    /// `None` without the index by slot.
+    pub(super) fn slot_count(&self) -> Option<SlotCount> {
+        self.by_slot.as_ref().map(|it| it.count)
+    }
+
     pub(super) fn lookups(&self) -> Option<&Lookups> {
         self.lookups.as_deref()
     }
@@ -73,7 +78,7 @@ impl DatumStore {
 
     /// Takes one step toward a directory that is up to date.
     pub(super) fn update_directory(&mut self) {
-        let slots = self.by_slot.as_ref().map(|it| it.count);
+        let slots = self.slot_count();
         let directory = &mut self.lookups.get_or_insert_default().directory;
         directory
             .get_or_insert_with(|| Directory::new(slots, self.datums.capacity()))

@@ -190,11 +190,13 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             self.state.release_if_unused(now.monotonic, &data_info_id);
             return Some(Denial::NoRoom(bound));
         }
-        let (change, refused) = if T::IS_CLUSTER && !check_capacity {
-            datum.put_resynced(Arc::clone(&publisher), tombstone)
-        } else {
-            datum.put(Arc::clone(&publisher), tombstone)
-        };
+        let (change, refused) = self.state.sums.track(&data_info_id, datum, register_id, |datum| {
+            if T::IS_CLUSTER && !check_capacity {
+                datum.put_resynced(Arc::clone(&publisher), tombstone)
+            } else {
+                datum.put(Arc::clone(&publisher), tombstone)
+            }
+        });
         let predecessor = match change {
             ListChange::Put { old: None, .. } if datum.awaited_count > 0 => {
                 datum.remove_predecessor(&publisher)
@@ -254,7 +256,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let datum = state.datums.get_mut(id)?;
         let (protection, stats) = (&mut state.protection, &mut state.stats);
         let is_held = protection.try_hold(at, id, datum, &register_id, removal, stats);
-        let (change, refused) = datum.remove(&register_id, removal, tombstone, is_held);
+        let (change, refused) = state.sums.track(id, datum, &register_id, |it| {
+            it.remove(&register_id, removal, tombstone, is_held)
+        });
         let is_unchanged = matches!(change, ListChange::Unchanged);
         self.commit(now, id, change, cause);
         if is_held {

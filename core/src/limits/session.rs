@@ -94,9 +94,6 @@ pub const IDLE_INTEREST_TTL_WHEN_FULL: Duration = Duration::from_millis(500);
 pub const IDLE_INTERESTS_MAX: usize = 64 << 10;
 /// Interval at which a session sends digests of its publishers to their owners.
 pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of claims that a session adds to digests in one turn. The rest are compared the
-/// next time.
-pub const DIGEST_CLAIMS_PER_TURN_MAX: usize = 20_000;
 /// Changes to a long list are coalesced for one millisecond per this many encoded bytes, the time
 /// that a core and its peers need to deliver them. A list that has not changed recently is pushed
 /// at once, whatever its size.

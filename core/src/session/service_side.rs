@@ -201,6 +201,7 @@ impl ServiceHandler<'_> {
 
     pub(super) fn join(&mut self, seed: Seed, table: Arc<SlotTable>) {
         self.context.identity.set_slot_count(table.count());
+        self.side.registrations.sum_by_slot(table.count());
         // The slot count decides which services have their home here. Their owners know the changes.
         self.side.load_settings(self.context);
         self.side.arrivals.on_joined(self.now, &table, &failed_session_nodes(&self.context.meta));

@@ -49,6 +49,7 @@ impl<'a> ReplicaWriter<'a> {
         if let Some(registration) = step.registration {
             let register_id = registration.register_id;
             let (old, new) = datum.import_claims(&register_id, registration.claims);
+            state.sums.discard(id);
             state.stored.replace(old.as_deref(), new.as_deref());
             state.datums.on_change(id, old.as_deref(), new.as_deref());
             if let Some(new) = new.as_ref().filter(|it| it.awaits_client()) {
@@ -115,6 +116,7 @@ impl<'a> ReplicaWriter<'a> {
             let Some(datum) = state.datums.remove(&data_info_id) else {
                 continue;
             };
+            state.sums.discard(&data_info_id);
             state.stored.subtract(datum.publishers());
             state.retention.remove_datum(&datum, &mut state.capacity);
             for publisher in datum.publishers().iter() {

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::digest::{ClaimDigest, SlotDigests};
-use crate::cluster::slots::Slot;
+use crate::cluster::slots::{SessionNode, Slot};
 use crate::model::names::{Incarnation, NodeId};
-use crate::model::publisher::Holder;
 use crate::stats::Stats;
 
 use super::cluster::ShardCluster;
+use crate::data::claim_sums::ClaimSums;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
@@ -17,12 +17,13 @@ use crate::data::{Effect, ShardState};
 pub(super) struct DigestChecker<'a> {
     cluster: &'a mut ShardCluster,
     datums: &'a DatumStore,
+    sums: &'a mut ClaimSums,
     stats: &'a mut Stats,
 }
 
 impl<'a> DigestChecker<'a> {
     pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
-        Self { cluster, datums: &state.datums, stats: &mut state.stats }
+        Self { cluster, datums: &state.datums, sums: &mut state.sums, stats: &mut state.stats }
     }
 
     /// Checks a session's periodic digests of several slots.
@@ -44,13 +45,12 @@ impl<'a> DigestChecker<'a> {
         let reported = digests.slots.iter().map(|&(slot, _)| slot);
         let reported = reported.filter(|&slot| cluster.is_local(slot));
         // All other slots are empty on both sides.
-        let slots: BTreeSet<_> = self.datums.slots().chain(reported).collect();
-        for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
-            if !cluster.is_complete_owner(slot) {
-                continue;
-            }
-            let difference =
-                digests.get(slot) - stored_digest(self.datums, slot, node, incarnation);
+        let slots = self.datums.slots().chain(reported);
+        let is_checked = |&slot: &Slot| digests.covers(slot) && cluster.is_complete_owner(slot);
+        let slots: BTreeSet<_> = slots.filter(is_checked).collect();
+        for slot in slots {
+            let difference = digests.get(slot)
+                - self.sums.digest(self.datums, slot, SessionNode { node, incarnation });
             if difference == ClaimDigest::default() {
                 continue;
             }
@@ -72,34 +72,17 @@ impl<'a> DigestChecker<'a> {
     /// owner may not have received all its requests. Returns the session's incarnation if the digest
     /// matches.
     pub(super) fn on_slot_digest(
-        &self,
+        &mut self,
         slot: Slot,
         node: NodeId,
         digest: ClaimDigest,
         out: &mut Vec<Effect>,
     ) -> Option<Incarnation> {
         let incarnation = self.cluster.table.session(node)?;
-        if stored_digest(self.datums, slot, node, incarnation) != digest {
+        if self.sums.digest(self.datums, slot, SessionNode { node, incarnation }) != digest {
             out.extend(self.cluster.request_resync(slot, node));
             return None;
         }
         Some(incarnation)
     }
-}
-
-/// The digest of a session's claims in a slot.
-fn stored_digest(
-    datums: &DatumStore,
-    slot: Slot,
-    node: NodeId,
-    incarnation: Incarnation,
-) -> ClaimDigest {
-    let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
-    let mut digest = ClaimDigest::default();
-    for datum in datums.in_slot(slot) {
-        for claim in datum.live_claims().filter(|claim| is_session(claim.holder)) {
-            digest += &**claim;
-        }
-    }
-    digest
 }

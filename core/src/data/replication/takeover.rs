@@ -283,7 +283,7 @@ impl<'a> TakeoverHandler<'a> {
         digest: ClaimDigest,
         out: &mut Vec<Effect>,
     ) {
-        let checker = DigestChecker::new(self.state, self.cluster);
+        let mut checker = DigestChecker::new(self.state, self.cluster);
         if let Some(incarnation) = checker.on_slot_digest(slot, node, digest, out)
             && let Some(owned) = self.cluster.owned_mut(slot)
             && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase

@@ -196,7 +196,11 @@ fn replace(
     publisher: Publisher,
 ) {
     if let Some(datum) = writer.state.datums.get_mut(service) {
-        let change = datum.replace_listed(Arc::new(publisher));
+        let id = publisher.register_id.clone();
+        let (change, ()) = writer
+            .state
+            .sums
+            .track(service, datum, &id, |it| (it.replace_listed(Arc::new(publisher)), ()));
         writer.commit(now, service, change, Cause::HeartbeatTimeout);
     }
 }

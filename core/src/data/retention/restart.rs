@@ -40,6 +40,7 @@ pub(in crate::data) fn restore(
         let datum = Datum::replayed(service.version, service.publishers);
         state.stored.add(datum.publishers());
         let is_empty = datum.publishers().is_empty();
+        state.sums.discard(&data_info_id);
         state.datums.restore(&data_info_id, datum);
         if is_empty {
             state.schedule_expiry(now, &data_info_id);

@@ -37,7 +37,6 @@ use super::interests::Interests;
 use super::list_requests::{ListRequest, ListRequests};
 use super::registrations::SessionRegistrations;
 use departed::{DepartedPublishers, DepartureRecorder};
-use digests::DigestCursor;
 
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
@@ -58,7 +57,6 @@ pub(super) struct SessionCluster {
     /// The slots whose owners have asked for a resync in this turn.
     resyncs_due: BTreeSet<Slot>,
     pub(super) list_requests: ListRequests,
-    digests: DigestCursor,
     digests_due: Instant,
 }
 
@@ -99,7 +97,6 @@ impl SessionCluster {
             retained: RetainedPuts::default(),
             resyncs_due: BTreeSet::new(),
             list_requests: ListRequests::default(),
-            digests: DigestCursor::default(),
             digests_due: Instant::default(),
         }
     }
@@ -371,8 +368,8 @@ impl SessionClusterHandler<'_> {
         if self.context.meta.switch(Switch::SessionRenew) == Some(false) {
             return;
         }
-        let SessionCluster { table, digests, .. } = &mut *self.cluster;
-        for digests in digests.next_round(self.context, table, self.registrations) {
+        for digests in digests::of_all_slots(self.context, &self.cluster.table, self.registrations)
+        {
             self.send(digests.first, PeerPayload::Digests(digests));
         }
     }
@@ -393,7 +390,7 @@ impl SessionClusterHandler<'_> {
         }
         self.resync(resynced);
         for slot in digested {
-            let digests = digests::of_slot(context, &self.cluster.table, self.registrations, slot);
+            let digests = digests::of_slot(context, self.registrations, slot);
             self.send(slot, PeerPayload::Digests(digests));
         }
     }

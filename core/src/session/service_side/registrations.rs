@@ -17,6 +17,7 @@ mod resends;
 mod revocation;
 mod sent_away;
 mod service;
+mod sums;
 mod unconfirmed;
 mod withdrawals;
 
@@ -25,7 +26,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::{Removal, ToData, Token};
+use crate::cluster::slots::{Slot, SlotCount};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -144,6 +147,16 @@ impl SessionRegistrations {
         hashes: RangeInclusive<u64>,
     ) -> impl Iterator<Item = &DataInfoId> {
         self.ledger.services_within(hashes)
+    }
+
+    /// Starts keeping the digest of each slot.
+    pub(super) fn sum_by_slot(&mut self, count: SlotCount) {
+        self.ledger.sum_by_slot(count);
+    }
+
+    /// The digest of the active publishers in a slot.
+    pub(super) fn digest(&self, slot: Slot) -> ClaimDigest {
+        self.ledger.digest(slot)
     }
 
     pub(super) fn set_obstacle(&mut self, now: Instant, is_ongoing: bool) {

@@ -12,7 +12,9 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 
+use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::Token;
+use crate::cluster::slots::{Slot, SlotCount};
 use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
@@ -27,6 +29,7 @@ use crate::support::sets::SmallSet;
 use crate::support::tables::{Seed, SeededMap};
 
 use super::service::{CONFIRMED, RegistrationClaims, ServiceRegistrations};
+use super::sums::SumsBySlot;
 
 /// The number of registrations that are prefetched together.
 pub(in crate::session) const PREFETCH_BATCH: usize = 16;
@@ -111,6 +114,7 @@ pub(super) struct ClaimLedger {
     /// The ledger's share of the node's memory budget.
     share: BudgetShare,
     count: usize,
+    sums: SumsBySlot,
     /// Hashes the registration ids of all services.
     hasher: RandomState,
 }
@@ -123,6 +127,7 @@ impl ClaimLedger {
             by_connection: seed.map(),
             share,
             count: 0,
+            sums: SumsBySlot::new(seed),
             hasher: seed.hasher(),
         }
     }
@@ -282,6 +287,7 @@ impl ClaimLedger {
             check_update(&mut self.share, &registration.publisher, publisher, allowance)?;
             self.share.replace(active_bytes, bytes);
             let previous_token = std::mem::replace(&mut registration.last_token, token);
+            self.sums.replace(data_info_id, Some(&registration.publisher), Some(publisher));
             let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
             return Ok(ClaimOutcome::active(
                 CountChange::Unchanged,
@@ -303,6 +309,7 @@ impl ClaimLedger {
         let previous = registration.take_displaced(connect_id);
         if active {
             let other_token = std::mem::replace(&mut registration.last_token, token);
+            self.sums.replace(data_info_id, Some(&registration.publisher), Some(publisher));
             let other = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
             registration.displace(other, other_token);
         } else {
@@ -331,6 +338,7 @@ impl ClaimLedger {
         let Publisher { holder, precedence, .. } = *registration.publisher;
         let successor = registration.take_newest_displaced();
         if let Some((successor, _)) = &successor {
+            self.sums.replace(data_info_id, Some(&registration.publisher), Some(successor));
             registration.publisher = Arc::clone(successor);
         }
         self.share.replace(before, registration.memory_bytes());
@@ -394,6 +402,7 @@ impl ClaimLedger {
                 return Rollback::Dropped(refused);
             };
             let is_own = active.holder == holder;
+            self.sums.replace(data_info_id, Some(&registration.publisher), Some(&active));
             (registration.publisher, registration.last_token) = (active, token);
             if is_own { Rollback::Restored } else { Rollback::Promoted(token) }
         });
@@ -428,12 +437,15 @@ impl ClaimLedger {
         removed: Precedence,
         token: Token,
     ) -> Option<Arc<Publisher>> {
-        let registration = self.find_mut(data_info_id, register_id)?;
+        let registration =
+            self.services.get_mut(data_info_id)?.find_mut(&self.hasher, register_id)?;
         if registration.publisher.precedence.version < removed.version {
             return None;
         }
         let stamp = registration.publisher.precedence.stamp.max(removed.stamp.saturating_add(1));
-        registration.publisher = Arc::new(registration.publisher.restamped(stamp));
+        let raised = Arc::new(registration.publisher.restamped(stamp));
+        self.sums.replace(data_info_id, Some(&registration.publisher), Some(&raised));
+        registration.publisher = raised;
         registration.last_token = token;
         Some(Arc::clone(&registration.publisher))
     }
@@ -454,6 +466,34 @@ impl ClaimLedger {
     ) {
         let services = self.services.values_mut();
         services.for_each(|service| service.set_incarnation(&rejoin, &is_unconfirmed));
+        if let Some(count) = self.sums.slot_count() {
+            self.sum_by_slot(count);
+        }
+    }
+
+    /// Computes the digest of each slot, and maintains it from then on.
+    pub(super) fn sum_by_slot(&mut self, count: SlotCount) {
+        self.sums.reset(count);
+        for id in self.index.starting_at(None) {
+            let claims =
+                self.services.get(id).into_iter().flat_map(ServiceRegistrations::publishers);
+            claims.for_each(|it| self.sums.replace(id, None, Some(it)));
+        }
+    }
+
+    /// The digest of the active claims in a slot.
+    pub(super) fn digest(&self, slot: Slot) -> ClaimDigest {
+        let digest = self.sums.get(slot);
+        if cfg!(debug_assertions)
+            && let Some(count) = self.sums.slot_count()
+        {
+            let services =
+                self.services_within(count.hashes(slot)).filter_map(|it| self.service(it));
+            let scanned: ClaimDigest =
+                services.flat_map(ServiceRegistrations::publishers).map(Arc::as_ref).collect();
+            assert_eq!(digest, scanned, "the running sum of {slot:?} differs from its claims");
+        }
+        digest
     }
 
     /// Removes a registration with all its claims.
@@ -522,6 +562,7 @@ impl ClaimLedger {
             }
         };
         service.insert(&self.hasher, RegistrationClaims::new(Arc::clone(publisher), token));
+        self.sums.replace(data_info_id, None, Some(publisher));
         self.count += 1;
         self.share.replace(0, bytes);
         Ok(())
@@ -546,6 +587,7 @@ impl ClaimLedger {
             return;
         };
         if let Some(registration) = service.remove(&self.hasher, register_id) {
+            self.sums.replace(data_info_id, Some(&registration.publisher), None);
             self.count -= 1;
             self.share.replace(registration.memory_bytes(), 0);
         }

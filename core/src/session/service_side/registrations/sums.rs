@@ -1,0 +1,55 @@
+//! Running digests of the active claims in each slot, so that sending digests reads no publisher.
+
+use crate::cluster::digest::ClaimDigest;
+use crate::cluster::slots::{Slot, SlotCount};
+use crate::model::names::DataInfoId;
+use crate::model::publisher::Publisher;
+use crate::support::tables::{Seed, SeededMap};
+
+/// The digest of each slot that has had a claim.
+#[derive(Debug)]
+pub(super) struct SumsBySlot {
+    /// `None` on a standalone node, which keeps no sums.
+    count: Option<SlotCount>,
+    sums: SeededMap<Slot, ClaimDigest>,
+}
+
+impl SumsBySlot {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self { count: None, sums: seed.map() }
+    }
+
+    pub(super) fn slot_count(&self) -> Option<SlotCount> {
+        self.count
+    }
+
+    /// Starts again without any claim.
+    pub(super) fn reset(&mut self, count: SlotCount) {
+        self.count = Some(count);
+        self.sums.clear();
+    }
+
+    pub(super) fn get(&self, slot: Slot) -> ClaimDigest {
+        self.sums.get(&slot).copied().unwrap_or_default()
+    }
+
+    /// Records that one active claim has replaced another. Either may be absent.
+    #[inline]
+    pub(super) fn replace(
+        &mut self,
+        service: &DataInfoId,
+        old: Option<&Publisher>,
+        new: Option<&Publisher>,
+    ) {
+        let Some(count) = self.count else {
+            return;
+        };
+        let sum = self.sums.entry(count.slot_of(service.ring_hash())).or_default();
+        if let Some(old) = old {
+            *sum -= old;
+        }
+        if let Some(new) = new {
+            *sum += new;
+        }
+    }
+}
