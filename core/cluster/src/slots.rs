@@ -17,13 +17,15 @@ pub mod assigner;
 mod batch;
 mod change;
 pub mod plan;
+mod set;
 mod table;
 
 pub use batch::{BatchLimits, StoredAmount};
 pub use change::{InSyncReport, OwnerReport, TableChange, TakeoverReport};
+pub use set::SlotSet;
 pub use table::{
     Completeness, Epoch, InvalidSlotTable, NodeState, PreviousReplica, SessionNode, SlotFollower,
-    SlotRow, SlotTable, SlotTableNode, TableVersion,
+    SlotRow, SlotTable, SlotTableNode, SlotsOfNode, TableVersion,
 };
 
 /// One partition of the dataInfoIds, numbered from 0.

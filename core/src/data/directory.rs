@@ -100,7 +100,7 @@ impl Directory {
         }
         let selects = |slot: Option<Slot>, content| {
             content >= query.content
-                && query.slots.as_ref().zip(slot).is_none_or(|(slots, slot)| slots.contains(&slot))
+                && query.slots.as_ref().zip(slot).is_none_or(|(slots, slot)| slots.contains(slot))
         };
         let counts = self
             .counts
@@ -198,7 +198,7 @@ mod tests {
             while found.is_empty() || query.after.is_some() {
                 let mut page = NamePage::default();
                 for owner in 0..2 {
-                    query.slots = Some(slots.slots().skip(owner).step_by(2).collect());
+                    query.slots = Some(Vec::from_iter(slots.slots().skip(owner).step_by(2)).into());
                     page.merge(directory.page(&query).unwrap());
                 }
                 page.truncate(100);

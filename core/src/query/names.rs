@@ -1,11 +1,10 @@
 //! Queries for the sorted names of services, whose cost follows the page and not the registry.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::slots::Slot;
+use crate::cluster::slots::SlotSet;
 use crate::model::names::DataInfoId;
 
 /// A service, ordered by namespace, group and name.
@@ -47,7 +46,7 @@ pub struct NameQuery {
     /// What the services must have.
     pub content: ServiceContent,
     /// The slots to read; `None` on a standalone node.
-    pub slots: Option<BTreeSet<Slot>>,
+    pub slots: Option<SlotSet>,
     /// Services that the caller counts itself.
     pub uncounted: Vec<DataInfoId>,
     /// The page starts after this service.

@@ -15,6 +15,7 @@ use std::rc::Rc;
 
 use rollcall_base::messages::GroupNames;
 use rollcall_base::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::meta::nacos_switches;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::switches;
@@ -101,6 +102,10 @@ pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -
             encode(&clients::local_subscribers(node, &service).await.ok()?)
         }
         CatalogPeerQuery::Names(query) => encode(&directory::read_local(node, query).await?),
+        CatalogPeerQuery::NamesInBitmap(words, mut query) => {
+            query.slots = Some(SlotSet::from_words(words));
+            encode(&directory::read_local(node, query).await?)
+        }
         CatalogPeerQuery::Clients => encode(&clients::local_clients(node).await.ok()?),
     })
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::task::Poll;
 
-use rollcall_core::cluster::slots::{Slot, SlotRow, SlotTable};
+use rollcall_core::cluster::slots::{Slot, SlotRow, SlotSet, SlotTable};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -70,26 +70,27 @@ impl<'a> CopySources<'a> {
     pub(crate) fn assign(
         &self,
         table: &SlotTable,
-        slots: impl IntoIterator<Item = Slot>,
-    ) -> Option<BTreeMap<NodeId, BTreeSet<Slot>>> {
+        slots: &SlotSet,
+    ) -> Option<BTreeMap<NodeId, SlotSet>> {
         let now = self.node.monotonic();
         // The usual case needs no ranking for each of thousands of slots.
         let are_owners_best = !self.is_isolated
             && self.excluded.is_empty()
             && self.timeouts.borrow().is_empty()
             && table.nodes().iter().all(|it| self.node.late_peers().late_at(now, it.id).is_none());
-        let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for slot in slots {
-            let row = table.find_row(slot)?;
-            let source = if are_owners_best { row.owner } else { self.choose(now, slot, row)? };
-            assigned.entry(source).or_default().push(slot);
+        if are_owners_best {
+            let owned =
+                table.slots_by_node().iter().map(|(&id, it)| (id, it.owned.intersection(slots)));
+            return Some(owned.filter(|(_, slots)| !slots.is_empty()).collect());
         }
-        Some(
+        let mut assigned: BTreeMap<_, SlotSet> = BTreeMap::new();
+        for slot in slots.to_vec() {
             assigned
-                .into_iter()
-                .map(|(source, slots)| (source, BTreeSet::from_iter(slots)))
-                .collect(),
-        )
+                .entry(self.choose(now, slot, table.find_row(slot)?)?)
+                .or_default()
+                .insert(slot);
+        }
+        Some(assigned)
     }
 
     /// Stops choosing a node for these slots.
@@ -131,28 +132,23 @@ impl<'a> CopySources<'a> {
 /// Those of `slots` of which this node has no whole copy. `None` stands for a standalone node.
 pub(crate) async fn lacking_slots(
     node: &dyn AdminNode,
-    slots: Option<&BTreeSet<Slot>>,
-) -> Result<BTreeSet<Slot>, QueryError> {
+    slots: Option<&SlotSet>,
+) -> Result<SlotSet, QueryError> {
     let (Some(slots), Some(table), Some(cluster)) = (slots, node.slot_table(), node.cluster())
     else {
         return Ok(slots.cloned().unwrap_or_default());
     };
-    let mut lacking = BTreeSet::new();
-    let mut has_replicas = false;
-    for &slot in slots {
-        match table.find_row(slot) {
-            Some(row) if row.is_complete && row.owner == cluster.node => {}
-            Some(row) if row.holders().any(|it| it == cluster.node) => has_replicas = true,
-            _ => {
-                lacking.insert(slot);
-            }
-        }
-    }
+    let Some(own) = table.slots_by_node().get(&cluster.node) else {
+        return Ok(slots.clone());
+    };
+    let uncertain = slots.difference(&own.complete);
+    let mut lacking = uncertain.difference(&own.held);
+    let has_replicas = lacking != uncertain;
     // The table does not show whether a replica has arrived.
     for core in cores(node).filter(|_| has_replicas) {
         match node.query_core(core, Query::LackingSlots).await? {
             QueryResult::LackingSlots(Some(of_core)) => {
-                lacking.extend(of_core.into_iter().filter(|it| slots.contains(it)))
+                lacking.insert_all(&slots.intersection(&of_core.into()))
             }
             // The node serves the data that it has saved with this table.
             QueryResult::LackingSlots(None) if node.facts().is_isolated => {}

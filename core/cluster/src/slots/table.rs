@@ -11,9 +11,11 @@ use super::{InvalidSlotCount, Slot, SlotCount};
 use crate::link::Roles;
 use rollcall_protocol::model::names::{DataInfoId, Incarnation, NodeId};
 
+mod by_node;
 mod rows;
 mod wire;
 
+pub use by_node::SlotsOfNode;
 use rows::SharedRows;
 
 /// The version of a slot table. A higher version replaces a lower one.

@@ -1,8 +1,6 @@
 //! The queries with which a node collects the Nacos catalog. Their answers are bincode.
 
-use std::collections::BTreeSet;
-
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::names::NameQuery;
 use serde::{Deserialize, Serialize};
@@ -22,6 +20,29 @@ pub enum CatalogPeerQuery {
     Clients,
     /// One page of the sorted names of the services that it stores.
     Names(NameQuery),
+    /// Like `Names`, with the slots as the words of a [`SlotSet`].
+    NamesInBitmap(Vec<u64>, NameQuery),
+}
+
+impl CatalogPeerQuery {
+    /// The shortest form of a query for names.
+    pub(crate) fn names(mut query: NameQuery) -> Self {
+        match query.slots.take() {
+            Some(slots) => Self::NamesInBitmap(slots.into_words(), query),
+            None => Self::Names(query),
+        }
+    }
+
+    /// The form for a link with this protocol, or `None` if it has none.
+    pub fn for_protocol(&self, protocol: u8) -> Option<Self> {
+        match (self, protocol) {
+            (Self::NamesInBitmap(words, query), ..=9) => {
+                let slots = Some(SlotSet::from_words(words.clone()));
+                Some(Self::Names(NameQuery { slots, ..query.clone() }))
+            }
+            _ => Some(self.clone()),
+        }
+    }
 }
 
 /// Selects a page of the services that have publishers.
@@ -31,7 +52,7 @@ pub struct PageRequest {
     /// Whether the page has the publishers, or only the names.
     pub(crate) has_publishers: bool,
     /// The slots to read; `None` on a standalone node.
-    pub(crate) slots: Option<BTreeSet<Slot>>,
+    pub(crate) slots: Option<SlotSet>,
     /// The core and the position at which the page starts.
     pub(crate) start: ScanPosition,
 }
@@ -47,5 +68,25 @@ impl ScanFilter {
     pub(crate) fn matches(&self, id: &DataInfoId) -> bool {
         let is = |wanted: &Option<String>, name| wanted.as_deref().is_none_or(|it| it == name);
         is(&self.instance_id, id.instance_id()) && is(&self.data_id, id.data_id())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::cluster::slots::SlotCount;
+    use rollcall_meta::database::encode;
+
+    use super::*;
+
+    #[test]
+    fn only_a_link_with_protocol_10_gets_the_slots_as_a_bitmap() {
+        let bare = NameQuery::new("public", None);
+        let query = NameQuery { slots: Some(SlotSet::all(SlotCount::new(4))), ..bare.clone() };
+        let sent = |protocol| {
+            encode(&CatalogPeerQuery::names(query.clone()).for_protocol(protocol).unwrap())
+        };
+
+        assert_eq!(sent(9), encode(&(4_u32, &query)));
+        assert_eq!(sent(10), encode(&(5_u32, vec![0b1111_u64], bare)));
     }
 }

@@ -3,11 +3,11 @@
 //! A scan runs in rounds. In a round, each chosen node has one request in flight, so they all work
 //! at the same time. The next round asks other copies for the slots that a node has left unread.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Slot, SlotTable};
+use rollcall_core::cluster::slots::{Slot, SlotCount, SlotSet, SlotTable};
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -76,17 +76,19 @@ pub(super) struct Source {
     pub(super) name: Name,
     /// `None` on a standalone node.
     id: Option<NodeId>,
-    /// The slots that the node is asked for, and their table. `None` selects all its rows.
-    assigned: Option<(BTreeSet<Slot>, SlotTable)>,
+    /// The slots that the node is asked for, and the number of all. `None` selects all its rows.
+    assigned: Option<(SlotSet, SlotCount)>,
     /// The slots that it did not have all the while.
-    lost: BTreeSet<Slot>,
+    lost: SlotSet,
     failure: Option<PeerError>,
 }
 
 impl Source {
     /// Whether the node's rows of a service are complete. If not, another part has that service.
     pub(super) fn is_whole(&self, id: &DataInfoId) -> bool {
-        self.assigned.as_ref().is_none_or(|(_, table)| !self.lost.contains(&table.slot_of(id)))
+        self.assigned
+            .as_ref()
+            .is_none_or(|(_, count)| !self.lost.contains(count.slot_of(id.ring_hash())))
     }
 }
 
@@ -121,11 +123,11 @@ impl<'a> ClusterScan<'a> {
         mut on_page: impl AsyncFnMut(&mut Part<T>, Vec<Q::Row>) -> Result<(), E>,
     ) -> Result<Vec<Part<T>>, E> {
         let mut unread = match coverage {
-            Coverage::Slots { only: Some(slot), .. } if self.cluster.is_some() => vec![slot],
+            Coverage::Slots { only: Some(slot), .. } if self.cluster.is_some() => vec![slot].into(),
             Coverage::Slots { .. } if self.cluster.is_some() => {
-                self.slot_table()?.count().slots().collect()
+                SlotSet::all(self.slot_table()?.count())
             }
-            _ => Vec::new(),
+            _ => SlotSet::default(),
         };
         let mut parts = Vec::new();
         let mut waiting_since = None;
@@ -137,7 +139,7 @@ impl<'a> ClusterScan<'a> {
                     self.choose_copies(&unread, move_timeout, &mut waiting_since).await?
                 }
             };
-            unread.clear();
+            unread = SlotSet::default();
             let finished = self.read_round(query, sources, &mut on_page).await?;
             for part in finished {
                 if self.settle(&part.source, &mut unread)? {
@@ -164,15 +166,15 @@ impl<'a> ClusterScan<'a> {
     /// The best remaining copy of each slot. All rounds of a read share the timeout.
     async fn choose_copies(
         &mut self,
-        slots: &[Slot],
+        slots: &SlotSet,
         move_timeout: Duration,
         waiting_since: &mut Option<Instant>,
     ) -> Result<Vec<Source>, ScanError> {
         loop {
             let table = self.slot_table()?;
-            if let Some(assigned) = self.copies.assign(&table, slots.iter().copied()) {
+            if let Some(assigned) = self.copies.assign(&table, slots) {
                 let sources = assigned.into_iter().map(|(id, slots)| Source {
-                    assigned: Some((slots, table.clone())),
+                    assigned: Some((slots, table.count())),
                     ..self.source(id)
                 });
                 return Ok(sources.collect());
@@ -215,7 +217,7 @@ impl<'a> ClusterScan<'a> {
             if !is_local && self.node.monotonic() >= until {
                 return Err(ScanError::Local(too_slow()).into());
             }
-            part.source.lost.extend(page.lost);
+            part.source.lost.insert_all(&page.lost);
             let next = page.next.map(|from| self.request(query, &part.source, from));
             on_page(&mut part, page.rows).await?;
             // A listing of all nodes starts with all rows of this node.
@@ -255,7 +257,7 @@ impl<'a> ClusterScan<'a> {
 
     /// Adds the slots that a source has not delivered to `unread`, or else reports it if it has
     /// failed. Returns whether its part belongs to the result.
-    fn settle(&mut self, source: &Source, unread: &mut Vec<Slot>) -> Result<bool, ScanError> {
+    fn settle(&mut self, source: &Source, unread: &mut SlotSet) -> Result<bool, ScanError> {
         let (Some(id), Some((slots, _))) = (source.id, &source.assigned) else {
             if source.failure.is_some() {
                 // A standalone node is not a member, and has the only copy.
@@ -266,13 +268,13 @@ impl<'a> ClusterScan<'a> {
         };
         let missing = match source.failure {
             Some(_) => slots.clone(),
-            None => slots & &source.lost,
+            None => slots.intersection(&source.lost),
         };
-        let has_whole_slot = missing.len() < slots.len();
-        unread.extend(&missing);
+        let has_whole_slot = missing != *slots;
+        unread.insert_all(&missing);
         // A late node may only be slow. It gets more time if no other copy is better.
         if source.failure != Some(PeerError::TimedOut) {
-            self.copies.exclude(id, missing);
+            self.copies.exclude(id, missing.to_vec());
         }
         Ok(has_whole_slot)
     }

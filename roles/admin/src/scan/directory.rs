@@ -3,11 +3,11 @@
 //! Each node answers for all the slots that it is asked for or for none. If that leaves a slot
 //! unread, the caller reads all services instead, and waits for slots that move.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::query::names::{ByName, NamePage, NameQuery};
@@ -21,7 +21,7 @@ use crate::peer_query::{CatalogPeerQuery, ScanPosition};
 use crate::peers::peer_queries;
 
 peer_queries! {
-    Names(query: NameQuery) -> bincode(NamePage) = Catalog(CatalogPeerQuery::Names(query));
+    Names(query: NameQuery) -> bincode(NamePage) = Catalog(CatalogPeerQuery::names(query));
 }
 
 /// A node's response is a single row. The next names start where the merged responses end, so they
@@ -29,7 +29,7 @@ peer_queries! {
 impl PagedQuery for Names {
     type Row = NamePage;
 
-    fn for_page(&self, slots: Option<BTreeSet<Slot>>, _: ScanPosition) -> Self {
+    fn for_page(&self, slots: Option<SlotSet>, _: ScanPosition) -> Self {
         Self(NameQuery { slots, ..self.0.clone() })
     }
 
@@ -38,7 +38,7 @@ impl PagedQuery for Names {
     }
 
     fn into_page(response: NamePage) -> Page<NamePage> {
-        Page { rows: vec![response], next: None, lost: BTreeSet::new() }
+        Page { rows: vec![response], next: None, lost: SlotSet::default() }
     }
 }
 

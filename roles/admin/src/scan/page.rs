@@ -1,8 +1,6 @@
 //! A page of any table: how a scan requests it, and how a node fills it from its cores.
 
-use std::collections::BTreeSet;
-
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::limits;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::query::{PageCursor, Query, QueryResult, ResultPage};
@@ -18,7 +16,7 @@ pub(super) trait PagedQuery: PeerQuery {
     type Row: 'static;
 
     /// The same query for the page at `from`. Without `slots`, it selects all rows of a node.
-    fn for_page(&self, slots: Option<BTreeSet<Slot>>, from: ScanPosition) -> Self;
+    fn for_page(&self, slots: Option<SlotSet>, from: ScanPosition) -> Self;
 
     /// This node's response. With `None`, the scan turns to another copy; an error ends it.
     async fn read_local(self, node: &dyn AdminNode) -> Result<Option<Self::Response>, QueryError>;
@@ -48,7 +46,7 @@ pub(crate) struct Page<R> {
     pub(super) next: Option<ScanPosition>,
     /// The requested slots that the node did not have all the while. Their rows may be incomplete.
     #[serde(default)]
-    pub(super) lost: BTreeSet<Slot>,
+    pub(super) lost: SlotSet,
 }
 
 /// Collects slices until the page is full. A page also ends after a fixed time, so it may be empty
@@ -76,7 +74,7 @@ pub(super) async fn fill<T: Table>(
             break;
         }
     }
-    Ok(Page { rows, next: (from.core < cores).then_some(from), lost: BTreeSet::new() })
+    Ok(Page { rows, next: (from.core < cores).then_some(from), lost: SlotSet::default() })
 }
 
 /// Converts the rows of a slice, and drops those for which `select` returns `None`.
@@ -89,6 +87,9 @@ pub(super) fn convert<T, R>(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use rollcall_core::cluster::slots::Slot;
     use rollcall_meta::database::encode;
 
     use super::*;
@@ -96,9 +97,10 @@ mod tests {
     #[test]
     fn the_binary_layout_of_a_page_never_changes() {
         let next = Some(ScanPosition { core: 3, after: PageCursor::at(9) });
-        let page = Page { rows: vec!["row"], next, lost: BTreeSet::new() };
+        let page = Page { rows: vec!["row"], next, lost: vec![Slot(70), Slot(2)].into() };
 
-        let expected = (vec!["row"], Some((3_u16, PageCursor::at(9))), BTreeSet::<Slot>::new());
+        let expected =
+            (vec!["row"], Some((3_u16, PageCursor::at(9))), BTreeSet::from([Slot(2), Slot(70)]));
         assert_eq!(encode(&page), encode(&expected));
     }
 }

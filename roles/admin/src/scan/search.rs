@@ -1,8 +1,6 @@
 //! The view of the console and the admin API: the rows of all nodes that match a search.
 
-use std::collections::BTreeSet;
-
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::model::names::Name;
 
 use super::cluster::{ClusterScan, Coverage, Part};
@@ -19,7 +17,7 @@ peer_queries! {
 impl PagedQuery for RowPage {
     type Row = ScanRow;
 
-    fn for_page(&self, _: Option<BTreeSet<Slot>>, from: ScanPosition) -> Self {
+    fn for_page(&self, _: Option<SlotSet>, from: ScanPosition) -> Self {
         Self(ScanRequest { from, ..self.0.clone() })
     }
 

@@ -3,11 +3,11 @@
 //! Each slot is read from one node that has all of it. A slot whose node loses it or falls silent meanwhile is
 //! read again, so neither rebalancing nor a failure loses or repeats a service.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::Slot;
+use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, listed_instances};
@@ -40,7 +40,7 @@ impl StoredPage {
 impl PagedQuery for StoredPage {
     type Row = StoredRow;
 
-    fn for_page(&self, slots: Option<BTreeSet<Slot>>, start: ScanPosition) -> Self {
+    fn for_page(&self, slots: Option<SlotSet>, start: ScanPosition) -> Self {
         Self(PageRequest { slots, start, ..self.0.clone() })
     }
 
@@ -175,7 +175,7 @@ pub(crate) async fn has_all_slots(node: &dyn AdminNode, peers: &[NodeId]) -> boo
     let Some(table) = node.slot_table() else {
         return false;
     };
-    let Ok(mut lacking) = lacking_slots(node, Some(&table.count().slots().collect())).await else {
+    let Ok(mut lacking) = lacking_slots(node, Some(&SlotSet::all(table.count()))).await else {
         return false;
     };
     let sources = CopySources::new(node);

@@ -24,7 +24,7 @@ pub(crate) async fn read(
     let table = StoredServices { request, slot_table: node.slot_table() };
     let mut lost = lacking_slots(node, request.slots.as_ref()).await?;
     let page = page::fill(node, table, request.start.clone()).await?;
-    lost.extend(lacking_slots(node, request.slots.as_ref()).await?);
+    lost.insert_all(&lacking_slots(node, request.slots.as_ref()).await?);
     Ok(Page { lost, ..page })
 }
 
@@ -37,7 +37,7 @@ impl StoredServices<'_> {
     fn is_selected(&self, id: &DataInfoId) -> bool {
         let slots = self.request.slots.as_ref().zip(self.slot_table.as_ref());
         self.request.filter.matches(id)
-            && slots.is_none_or(|(slots, table)| slots.contains(&table.slot_of(id)))
+            && slots.is_none_or(|(slots, table)| slots.contains(table.slot_of(id)))
     }
 }
 

@@ -268,7 +268,17 @@ impl ClusterMember {
         node: NodeId,
         request: &NodeRequest,
     ) -> Result<Vec<u8>, PeerError> {
-        let (body, timeout) = (encode(request), request.kind.timeout());
+        let body = match &request.kind {
+            // A relay does the same for the link to the target.
+            NodeRequestKind::AdminQuery(AdminPeerQuery::Catalog(query)) => {
+                let protocol = self.links.protocol(node).ok_or(PeerError::Unreachable)?;
+                let query = query.for_protocol(protocol).ok_or(PeerError::Declined)?;
+                let kind = NodeRequestKind::AdminQuery(AdminPeerQuery::Catalog(query));
+                encode(&NodeRequest { target: request.target, kind })
+            }
+            _ => encode(request),
+        };
+        let timeout = request.kind.timeout();
         let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
         Ok(answer?)
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Index;
 use std::sync::Arc;
 
+use super::by_node::SlotsByNode;
 use super::{Slot, SlotRow};
 
 /// The number of rows in a chunk.
@@ -17,6 +18,7 @@ const CHUNK_ROWS: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::slots) struct SharedRows {
     chunks: Vec<Arc<[Arc<SlotRow>]>>,
+    pub(super) by_node: SlotsByNode,
 }
 
 /// The different rows that have been seen.
@@ -28,7 +30,10 @@ impl SharedRows {
     pub(super) fn new(rows: Vec<SlotRow>) -> Self {
         let mut distinct = DistinctRows::default();
         let rows: Vec<_> = rows.into_iter().map(|row| distinct.share(row)).collect();
-        Self { chunks: rows.chunks(CHUNK_ROWS).map(Arc::from).collect() }
+        Self {
+            chunks: rows.chunks(CHUNK_ROWS).map(Arc::from).collect(),
+            by_node: SlotsByNode::default(),
+        }
     }
 
     pub(super) fn get(&self, slot: Slot) -> Option<&SlotRow> {
@@ -58,6 +63,7 @@ impl SharedRows {
         items: impl IntoIterator<Item = (Slot, T)>,
         mut change: impl FnMut(&mut SlotRow, T) -> bool,
     ) -> bool {
+        self.by_node = SlotsByNode::default();
         let (mut distinct, mut is_changed) = (DistinctRows::default(), false);
         for (slot, item) in items {
             let Some(before) = self.get(slot) else {
