@@ -21,6 +21,7 @@ pub mod refusal;
 pub mod request;
 pub mod response;
 mod service_side;
+mod write_epoch;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub use event::{CenterList, Effect, Event};
 pub use identity::SessionIdentity;
 pub use options::{Pacing, SessionOptions};
 pub use refusal::{RefusalReason, RefusedRegistration};
+pub use write_epoch::WriteEpoch;
 // The old paths of internal modules.
 #[doc(hidden)]
 pub use self::{core_message as lane, queries as questions, response as answer};

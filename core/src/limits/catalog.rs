@@ -22,6 +22,9 @@ pub const LATE_PEER_TTL: Duration = Duration::from_secs(3);
 /// A relay is probed if a read through it is unanswered for this long, and has as long again to respond.
 /// Both fit into the first attempt of the read.
 pub const RELAY_LATE_AFTER: Duration = Duration::from_millis(200);
+/// How long a core of a cluster node reuses the service names of a group, from the start of their scan. A
+/// write through that node ends the reuse at once.
+pub const SERVICE_NAMES_TTL: Duration = Duration::from_millis(200);
 /// How often a read that waits checks again.
 pub const CATALOG_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a read occupies the control executor before other tasks run.

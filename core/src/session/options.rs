@@ -8,6 +8,8 @@ use crate::model::names::{DEFAULT_DATA_CENTER, Name};
 use crate::protocol::nacos::Visibility;
 use crate::support::budget::MemoryBudget;
 
+use super::write_epoch::WriteEpoch;
+
 /// The settings of the session role.
 #[derive(Clone, Debug)]
 pub struct SessionOptions {
@@ -19,6 +21,8 @@ pub struct SessionOptions {
     pub pacing: Pacing,
     /// The memory budget for registrations, shared by all cores of the node.
     pub memory: Arc<MemoryBudget>,
+    /// Tracks the answered writes of all cores of the node.
+    pub writes: Arc<WriteEpoch>,
     /// The size of each core's cache of encoded lists, which serves late subscribers.
     pub body_cache_bytes_max: usize,
     /// The size limit of a list, in any encoding.
@@ -38,6 +42,7 @@ impl Default for SessionOptions {
             push_interval_min: Duration::ZERO,
             pacing: Pacing::every(limits::PUSH_PACING),
             memory: MemoryBudget::new(usize::MAX),
+            writes: Arc::default(),
             body_cache_bytes_max: limits::BODY_CACHE_BYTES_MAX,
             list_bytes_max: limits::LIST_BYTES_DEFAULT,
             is_cluster_node: false,

@@ -452,6 +452,7 @@ impl ServiceHandler<'_> {
                 }
                 registrations::RegistrationAction::Respond { pending: request, outcome } => {
                     let PendingResponse { origin, register_id, version, .. } = request;
+                    self.context.options.writes.on_write();
                     let message = ToSocket::Registered { origin, register_id, version, outcome };
                     self.send_to_socket(origin.connect_id.core, message);
                 }

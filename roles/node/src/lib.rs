@@ -378,6 +378,7 @@ fn session_options(config: &Config, memory: MemoryShares) -> SessionOptions {
         grace_period: config.session.grace,
         push_interval_min: config.session.push_floor,
         memory: MemoryBudget::new(memory.registered),
+        writes: Arc::default(),
         body_cache_bytes_max: memory.bodies,
         list_bytes_max: config.session.list_bytes_max as usize,
         is_cluster_node: config.cluster.is_enabled(),
@@ -433,6 +434,9 @@ impl CorePlan {
                 config_feeds: (0..cores)
                     .map(|_| Arc::new(ConfigStoreFeed::new(Arc::clone(&configs))))
                     .collect(),
+                writes: session_options
+                    .is_cluster_node
+                    .then(|| Arc::clone(&session_options.writes)),
                 transfer_memory: TransferMemory::new(&session_options.memory),
                 traced_clients: config.nacos.traced.0.clone().into(),
                 context_path: config.nacos.context_path.clone(),

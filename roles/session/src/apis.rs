@@ -16,6 +16,7 @@ use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, Name};
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
+use rollcall_core::session::WriteEpoch;
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
@@ -37,6 +38,8 @@ pub struct ApiOptions {
     pub config_feeds: Vec<Arc<ConfigStoreFeed>>,
     /// The node's memory for large requests and responses.
     pub transfer_memory: Arc<TransferMemory>,
+    /// Lets the cores reuse service names. `None` on a standalone node, whose scans are cheap.
+    pub writes: Option<Arc<WriteEpoch>>,
     /// The zone of publishers whose protocol has no zones.
     pub zone: Name,
     /// Which publishers are visible across protocols.
@@ -97,6 +100,7 @@ impl ClientApis {
         let gateway_options = GatewayOptions {
             config_feed: Arc::clone(&options.config_feeds[core.index()]),
             transfer_memory: options.transfer_memory,
+            writes: options.writes,
             zone: options.zone,
             visibility: options.visibility,
             access: options.access,

@@ -18,6 +18,7 @@ mod logins;
 mod outlets;
 mod overrides;
 mod permit;
+mod recent_names;
 mod service_lists;
 mod shared_scans;
 mod stored;
@@ -38,6 +39,7 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
 use rollcall_core::protocol::nacos::datagram::DatagramEncoder;
 use rollcall_core::protocol::nacos::{Visibility, response};
+use rollcall_core::session::WriteEpoch;
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
@@ -72,6 +74,7 @@ pub(crate) type Table = GatewayTable<Outlets>;
 pub(crate) struct GatewayOptions {
     pub(crate) config_feed: Arc<ConfigStoreFeed>,
     pub(crate) transfer_memory: Arc<TransferMemory>,
+    pub(crate) writes: Option<Arc<WriteEpoch>>,
     /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,
     /// Which publishers are visible across protocols.
@@ -129,6 +132,7 @@ impl Gateway {
         let GatewayOptions {
             config_feed,
             transfer_memory,
+            writes,
             zone,
             visibility,
             access,
@@ -160,7 +164,7 @@ impl Gateway {
             waiters: RefCell::default(),
             poll_messages: RefCell::default(),
             configs: ServedConfigs::new(config_feed),
-            service_scans: ServiceScans::default(),
+            service_scans: ServiceScans::new(writes),
             refused_count: Cell::default(),
             stored_log: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
         }

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Cluster, Registration, Rollcall, eventually};
 use serde_json::{Value as Json, json};
 
@@ -57,6 +58,27 @@ fn wait_for_the_same_answers(nodes: &[Rollcall]) {
     }
 }
 
+/// Each write follows a listing, which the node must not reuse.
+fn assert_names_follow_own_writes(node: &Rollcall) {
+    let (tool, mut client) = (Tool::new(node), NacosGrpcClient::connect(node.nacos_grpc()));
+    let names = |size: usize| {
+        let page = tool.get(&format!("v1/ns/service/list?pageNo=1&pageSize={size}"));
+        items(&page["doms"]).len()
+    };
+    assert_eq!([names(1), names(500)], [1, 121]);
+    let leases = (0..4).map(|number| format!("instance?serviceName=l{number}&ip=10.0.0.2&port=80"));
+    for path in leases.chain(["service?serviceName=created".to_owned()]) {
+        for (method, expected) in [("POST", 122), ("DELETE", 121)] {
+            tool.ok(method, &format!("v1/ns/{path}"));
+            assert_eq!(names(500), expected, "{method} {path}");
+        }
+    }
+    client.register("connected", &json!({"ip": "10.0.0.2", "port": 80}));
+    assert_eq!(names(500), 122);
+    drop(client);
+    eventually("the service of the closed connection is gone", || names(500) == 121);
+}
+
 #[test]
 fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     let cluster = Cluster::new();
@@ -71,6 +93,7 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     tools[2].ok("POST", "v1/ns/service?serviceName=empty");
 
     wait_for_the_same_answers(&nodes);
+    assert_names_follow_own_writes(&nodes[0]);
 
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {

@@ -95,6 +95,9 @@ impl ServiceHandler<'_> {
         let Barrier { number, service, kind } = barrier;
         let now = self.now.monotonic;
         self.side.reads.used_since.get_or_insert(now);
+        if matches!(kind, BarrierKind::Write) {
+            self.context.options.writes.on_write();
+        }
         if let BarrierKind::Read(read) = &kind
             && let Some(fallback) = read.fallback
             && self.side.interests.shown(&service).is_none()

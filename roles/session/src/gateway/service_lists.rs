@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use futures_channel::oneshot;
 use rollcall_base::messages::GroupNames;
@@ -16,12 +17,14 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::tools::ToolApi;
+use rollcall_core::session::WriteEpoch;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use super::Gateway;
 use super::control::no_response;
 use super::permit::RequestQueue;
+use super::recent_names::RecentNames;
 use super::shared_scans::SharedScans;
 
 type ScanResult = Result<Rc<GroupNames>, Refusal>;
@@ -46,15 +49,17 @@ struct TargetSelection {
 /// The requests that wait for a scan.
 pub(super) struct ServiceScans {
     by_group: SharedScans<DataInfoId, WaitingList>,
+    recent: Option<Rc<RecentNames>>,
     of_targets: SharedScans<TargetSelection, WaitingScrape>,
     /// Apart from the other queries, so that tools do not hold up clients.
     of_catalog: Rc<RequestQueue>,
 }
 
-impl Default for ServiceScans {
-    fn default() -> Self {
+impl ServiceScans {
+    pub(super) fn new(writes: Option<Arc<WriteEpoch>>) -> Self {
         Self {
             by_group: SharedScans::new(),
+            recent: writes.map(RecentNames::new),
             of_targets: SharedScans::new(),
             of_catalog: RequestQueue::new("catalog queries", limits::CATALOG_SCANS_MAX),
         }
@@ -166,16 +171,30 @@ impl Gateway {
         // Only a permission for every name covers the name `*`.
         let sees_all = is_nacos && self.is_visible(caller, &group, "*");
         let needed = if sees_all { needed } else { usize::MAX };
-        let (sender, scanned) = oneshot::channel();
-        if self.service_scans.by_group.join(&group, (needed, sender))? {
-            rt::spawn(Rc::clone(self).scan_group(caller.peer.ip(), group.clone()));
-        }
-        let found = scanned.await.map_err(|_| no_response())??;
+        let found = self.group_names(caller.peer.ip(), &group, needed).await?;
         let visible = found.names.iter().take(needed).filter(|(name, has_publishers)| {
             (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
         });
         let names = Vec::from_iter(visible.map(|(name, _)| name.clone()));
         Ok((if sees_all { found.count } else { names.len() }, names))
+    }
+
+    /// The result of a recent scan, or else of the next one.
+    async fn group_names(
+        self: &Rc<Self>,
+        client: IpAddr,
+        group: &DataInfoId,
+        needed: usize,
+    ) -> ScanResult {
+        let scans = &self.service_scans;
+        if let Some(found) = scans.recent.as_ref().and_then(|it| it.find(group, needed)) {
+            return Ok(found);
+        }
+        let (sender, scanned) = oneshot::channel();
+        if scans.by_group.join(group, (needed, sender))? {
+            rt::spawn(Rc::clone(self).scan_group(client, group.clone()));
+        }
+        scanned.await.map_err(|_| no_response())?
     }
 
     /// Scans until no request for the group is left.
@@ -186,7 +205,11 @@ impl Gateway {
             let waiting = scans.begin(&group);
             let needed = waiting.iter().map(|(needed, _)| *needed).max();
             let request = ListServices(group.clone(), needed.unwrap_or_default());
+            let recent = self.service_scans.recent.as_ref().map(|it| (it, it.begin_scan()));
             let names = async { self.control.exchange(permit?, request).await }.await.map(Rc::new);
+            if let (Some((recent, validity)), Ok(names)) = (recent, &names) {
+                recent.insert(&group, validity, Rc::clone(names));
+            }
             for (_, sender) in waiting {
                 // The client may have disconnected.
                 let _ = sender.send(names.clone());
