@@ -7,6 +7,7 @@
 pub mod names;
 mod page_builder;
 pub mod topic;
+pub mod totals;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -140,6 +141,8 @@ pub enum Query {
     },
     /// The slots of this core of which it has no whole copy. Returns [`QueryResult::LackingSlots`].
     LackingSlots,
+    /// The numbers of services and instances. Returns [`QueryResult::Totals`].
+    Totals(Arc<totals::TotalsQuery>),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -308,6 +311,8 @@ pub enum QueryResult {
     Listeners(ListenerList),
     /// For [`Query::LackingSlots`]. `None` if the core has not joined a cluster.
     LackingSlots(Option<Vec<Slot>>),
+    /// For [`Query::Totals`]. `None` while the core updates its counters, which each query advances.
+    Totals(Option<totals::RegistryTotals>),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.

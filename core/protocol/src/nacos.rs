@@ -55,7 +55,7 @@ pub const PUBLIC_NAMESPACE: &str = "public";
 const GROUP_SEPARATOR: &str = "@@";
 
 /// How Nacos and SOFARegistry clients see each other's publishers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Visibility {
     /// Subscribers see only the publishers of their own protocol.
     pub is_isolated: bool,

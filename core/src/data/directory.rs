@@ -16,6 +16,7 @@ use crate::protocol::nacos::instance::InstanceText;
 use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
 
 use super::datum::Datum;
+use super::marks::DatumMarks;
 
 /// A namespace, or a group in it.
 type Scope = (String, Option<String>);
@@ -26,44 +27,25 @@ pub(super) struct Directory {
     slots: Option<SlotCount>,
     names: BTreeMap<ByName, ServiceContent>,
     counts: BTreeMap<Scope, BTreeMap<(Option<Slot>, ServiceContent), usize>>,
-    /// The indexes of the changed datums, each once.
-    changed: Vec<usize>,
-    is_changed: Vec<bool>,
-    /// The updates in a row that have not caught up.
-    rounds: usize,
+    pub(super) changed: DatumMarks,
 }
 
 impl Directory {
     /// Creates a directory in which the first `datums` indexes are marked.
     pub(super) fn new(slots: Option<SlotCount>, datums: usize) -> Self {
-        Self {
-            slots,
-            changed: (0..datums).collect(),
-            is_changed: vec![true; datums],
-            ..Self::default()
-        }
+        Self { slots, changed: DatumMarks::new(datums), ..Self::default() }
     }
 
-    pub(super) fn mark(&mut self, index: usize) {
-        self.is_changed.resize(self.is_changed.len().max(index + 1), false);
-        if !std::mem::replace(&mut self.is_changed[index], true) {
-            self.changed.push(index);
-        }
-    }
-
-    /// Looks at a slice of the changed datums. The slices grow, so that they overtake any rate of changes.
+    /// Looks at a slice of the changed datums.
     pub(super) fn update(&mut self, datums: &Slab<(DataInfoId, Datum)>) {
-        for _ in 0..limits::QUERY_SCAN_ENTRIES_MAX / 64 * (32 + self.rounds) {
+        for _ in 0..self.changed.begin_slice() {
             let Some(index) = self.changed.pop() else {
-                self.rounds = 0;
                 return;
             };
-            self.is_changed[index] = false;
             if let Some((id, datum)) = datums.get(index) {
                 self.set(id, content_of(datum));
             }
         }
-        self.rounds += 1;
     }
 
     pub(super) fn set(&mut self, id: &DataInfoId, content: Option<ServiceContent>) {

@@ -24,6 +24,7 @@ impl Data {
     pub fn index_for(&mut self, query: &Query) {
         match query {
             Query::Names(_) => self.state.datums.update_directory(),
+            Query::Totals(query) => self.state.datums.update_counters(query.visibility),
             Query::Listed { data_info_id, address: Some(_), .. } => {
                 self.state.datums.index_addresses(data_info_id)
             }
@@ -57,6 +58,7 @@ impl Data {
             Query::Names(query) => QueryResult::Names(
                 datums.lookups().and_then(|it| it.directory.as_ref()?.page(query)),
             ),
+            Query::Totals(query) => QueryResult::Totals(datums.totals(query)),
             Query::LackingSlots => {
                 QueryResult::LackingSlots(self.cluster.as_ref().map(|it| it.lacking_slots()))
             }

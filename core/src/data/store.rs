@@ -9,9 +9,12 @@ use crate::cluster::exchange::Removal;
 use crate::cluster::slots::{Slot, SlotCount};
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
+use crate::protocol::nacos::Visibility;
+use crate::query::totals::{RegistryTotals, TotalsQuery};
 use crate::support::tables::{Seed, SeededMap};
 
 use super::addresses::AddressIndexes;
+use super::counters::InstanceCounters;
 use super::datum::Datum;
 use super::directory::Directory;
 
@@ -33,6 +36,8 @@ pub(super) struct DatumStore {
 pub(super) struct Lookups {
     pub(super) directory: Option<Directory>,
     pub(super) addresses: AddressIndexes,
+    /// One for each visibility that was asked for. Nodes with the same configuration ask for the same.
+    counters: Vec<InstanceCounters>,
 }
 
 /// The datums of each slot.
@@ -85,6 +90,26 @@ impl DatumStore {
             .update(&self.datums);
     }
 
+    /// Takes one step toward counters that are up to date.
+    pub(super) fn update_counters(&mut self, visibility: Visibility) {
+        let slots = self.slot_count().unwrap_or_default();
+        let counters = &mut self.lookups.get_or_insert_default().counters;
+        let index =
+            counters.iter().position(|it| it.visibility == visibility).unwrap_or_else(|| {
+                counters.push(InstanceCounters::new(visibility, self.datums.capacity()));
+                counters.len() - 1
+            });
+        counters[index].update(slots, &self.datums);
+    }
+
+    /// Returns `None` unless the counters are up to date.
+    pub(super) fn totals(&self, query: &TotalsQuery) -> Option<RegistryTotals> {
+        let counters =
+            self.lookups()?.counters.iter().find(|it| it.visibility == query.visibility)?;
+        let uncounted = query.uncounted.iter().filter_map(|id| self.indexes.get(id).copied());
+        counters.totals(query.slots.as_ref(), uncounted)
+    }
+
     pub(super) fn index_addresses(&mut self, id: &DataInfoId) {
         if let Some(&index) = self.indexes.get(id) {
             self.lookups
@@ -104,11 +129,18 @@ impl DatumStore {
     ) {
         if let Some(lookups) = &mut self.lookups {
             lookups.addresses.on_change(id, old, new);
-            if let Some(directory) = &mut lookups.directory
-                && let Some(&index) = self.indexes.get(id)
-            {
-                directory.mark(index);
-            }
+        }
+        self.mark(id);
+    }
+
+    /// Makes the next query look at a datum again.
+    #[inline]
+    pub(super) fn mark(&mut self, id: &DataInfoId) {
+        if let Some(lookups) = &mut self.lookups
+            && let Some(&index) = self.indexes.get(id)
+        {
+            lookups.directory.iter_mut().for_each(|it| it.changed.insert(index));
+            lookups.counters.iter_mut().for_each(|it| it.changed.insert(index));
         }
     }
 
@@ -236,6 +268,7 @@ impl DatumStore {
         if let Some(lookups) = &mut self.lookups {
             lookups.addresses.remove(id);
             lookups.directory.iter_mut().for_each(|it| it.set(id, None));
+            lookups.counters.iter_mut().for_each(|it| it.changed.insert(index));
         }
         let (_, datum) = self.datums.remove(index);
         self.service_count -= usize::from(datum.is_service);

@@ -29,6 +29,7 @@ mod persistent;
 mod protection;
 mod restart;
 mod seal;
+mod totals;
 
 struct TestShard {
     data: Data,

@@ -278,6 +278,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             ListChange::HolderMoved { old, new } => {
                 self.restart().count_if_awaited(now.monotonic, id, &new);
                 self.topology.mark_dirty(id, Some(&new.register_id));
+                // Of two registrations of an instance, the newer one is counted.
+                self.state.datums.mark(id);
                 if old.registered.has_same_lifetime(new.registered) {
                     self.state.journal.count_unlogged(id, &new, Some(&old));
                 } else {

@@ -23,7 +23,7 @@ use rollcall_meta::database::encode;
 
 use super::node::AdminNode;
 use super::peer_query::CatalogPeerQuery;
-use super::scan::{NameScan, Pacer, directory, stored};
+use super::scan::{NameScan, Pacer, directory, stored, totals};
 use context::Context;
 
 /// Answers a tool's request.
@@ -106,6 +106,7 @@ pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -
             query.slots = Some(SlotSet::from_words(words));
             encode(&directory::read_local(node, query).await?)
         }
+        CatalogPeerQuery::Totals(query) => encode(&totals::read_local(node, query).await?),
         CatalogPeerQuery::Clients => encode(&clients::local_clients(node).await.ok()?),
     })
 }

@@ -301,7 +301,7 @@ impl FakeNode {
         let core = &cores[core.index()];
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
-            Query::Names(_) => unreachable!("the admin ports list no names by page"),
+            Query::Names(_) | Query::Totals(_) => unreachable!("only the Nacos ports ask this"),
             Query::LackingSlots => QueryResult::LackingSlots(Some(Default::default())),
             Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),

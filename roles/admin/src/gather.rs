@@ -199,6 +199,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Names(_) => "names",
         QueryResult::Listeners(_) => "listeners",
         QueryResult::LackingSlots(_) => "slots",
+        QueryResult::Totals(_) => "totals",
     };
     QueryError { core: Some(core), why: format!("unexpected reply with {variant}") }
 }

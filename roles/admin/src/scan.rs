@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | [`search_rows`] | Every node | Names it, and returns the other rows. Operators need them most during an outage |
 //! | [`ServiceScan`], [`paged_publishers`] | One whole copy of each slot | Reads another copy, or fails. A client takes a missing service for a removed one |
-//! | [`NameScan`] | The sorted index of such a copy | Reads another copy, or falls back to a [`ServiceScan`] |
+//! | [`NameScan`], [`totals`] | The sorted index or the counters of such a copy | Reads another copy, or falls back to a [`ServiceScan`] |
 
 mod address;
 mod budget;
@@ -21,11 +21,12 @@ pub(crate) mod rows;
 mod search;
 mod services;
 pub(crate) mod stored;
+pub(crate) mod totals;
 
 pub(crate) use address::AddressSearch;
 pub(crate) use budget::{Pacer, ResultBudget, core_failure, unavailable};
 pub(crate) use cluster::ClusterScan;
-pub(crate) use names::{NameScan, ServiceKind, created};
+pub(crate) use names::{NameScan, ServiceKind};
 pub(crate) use rows::ScanRow;
 pub(crate) use search::search_rows;
 pub(crate) use services::{ServiceScan, has_all_slots, listed, paged_publishers};

@@ -70,7 +70,8 @@ pub struct Instance {
 pub struct InstanceText<'a> {
     /// The instance's IP address or host name.
     pub host: &'a str,
-    pub(crate) port: u16,
+    /// The port.
+    pub port: u16,
     query: &'a str,
 }
 
@@ -103,13 +104,22 @@ impl<'a> InstanceText<'a> {
         self.field(HEALTHY).is_none_or(|value| value != "false")
     }
 
-    #[cfg(any(test, feature = "fixtures"))]
-    pub(crate) fn cluster(self) -> String {
+    /// Whether the instance ends with its client's connection or heartbeats.
+    pub fn is_ephemeral(self) -> bool {
+        self.field(EPHEMERAL).is_none_or(|value| value != "false")
+    }
+
+    /// The cluster within the service.
+    pub fn cluster(self) -> String {
         self.field(CLUSTER).unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
     }
 
     /// The last value of a field, which is the one that counts.
     fn field(self, name: &str) -> Option<String> {
+        // Most fields are absent, and a search is faster than splitting the query.
+        if !self.query.contains(name) {
+            return None;
+        }
         let (_, value) = self.parameters().rfind(|&(key, _)| key == name)?;
         Some(decoded(value))
     }

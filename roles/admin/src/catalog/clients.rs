@@ -5,20 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::stored::Author;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::tools::services::NacosSubscriber;
 use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
-use rollcall_core::query::names::ByName;
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::gather::{self, deadline, for_each};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{CatalogPeerQuery, ScanFilter};
+use crate::peer_query::CatalogPeerQuery;
 use crate::peers::{PeerQuery, ask_all, peer_queries};
-use crate::scan::{self, ServiceScan, core_failure, unavailable};
+use crate::scan::{core_failure, totals, unavailable};
 
 use super::context::{Context, Pieces};
 
@@ -66,27 +63,21 @@ pub(super) async fn subscribers(
 
 /// The counts of `/ns/operator/metrics`. Only a caller that sees everything gets those of clients.
 pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
-    let scan = ServiceScan {
-        pacer: &context.pacer,
-        filter: ScanFilter::default(),
-        is_wanted: &|id| context.sees_service(id),
-        instances: Some(context.request.visibility),
-        reduce: async |_: &DataInfoId, instances: Vec<Instance>| {
-            let persistent = instances
-                .iter()
-                .filter(|it| !it.ephemeral)
-                .filter_map(|it| InstanceAddress::new(&it.ip, it.port));
-            Ok::<_, Refusal>((instances.len(), persistent.collect::<Vec<_>>()))
-        },
+    let visibility = context.request.visibility;
+    let counted = if context.sees_all() {
+        totals::read_counters(context.node, visibility).await
+    } else {
+        None
     };
-    let services = scan.run().await?;
-    let created = scan::created(context.node).into_iter().map(ByName);
-    let empty = created.filter(|id| context.sees_service(&id.0) && !services.contains_key(id));
-    let mut counts = json!({
-        "status": "UP",
-        "serviceCount": services.len() + empty.count(),
-        "instanceCount": services.values().map(|(count, _)| count).sum::<usize>(),
-    });
+    let totals = match counted {
+        Some(totals) => totals,
+        None => {
+            totals::read_services(&context.pacer, visibility, &|id| context.sees_service(id))
+                .await?
+        }
+    };
+    let mut counts =
+        json!({"status": "UP", "serviceCount": totals.services, "instanceCount": totals.instances});
     if !context.sees_all() {
         return context.value(&counts);
     }
@@ -96,15 +87,15 @@ pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
         let counts = others.iter().map(of);
         counts.fold(of(&own), u64::saturating_add)
     };
-    let persistent: BTreeSet<_> = services.values().flat_map(|(_, it)| it).collect();
+    let persistent = totals.into_persistent_count() as u64;
     let (connected, connectionless) = (total(|it| it.connected), total(|it| it.connectionless));
     let clients = connected.saturating_add(connectionless);
     for (name, count) in [
         ("subscribeCount", total(|it| it.subscriptions)),
-        ("clientCount", clients.saturating_add(persistent.len() as u64)),
+        ("clientCount", clients.saturating_add(persistent)),
         ("connectionBasedClientCount", connected),
         ("ephemeralIpPortClientCount", connectionless),
-        ("persistentIpPortClientCount", persistent.len() as u64),
+        ("persistentIpPortClientCount", persistent),
         ("responsibleInstanceCount", own.publishers),
         ("responsibleClientCount", own.connected + own.connectionless),
     ] {

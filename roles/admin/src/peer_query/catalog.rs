@@ -3,6 +3,7 @@
 use rollcall_core::cluster::slots::SlotSet;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::names::NameQuery;
+use rollcall_core::query::totals::TotalsQuery;
 use serde::{Deserialize, Serialize};
 
 use super::ScanPosition;
@@ -22,6 +23,8 @@ pub enum CatalogPeerQuery {
     Names(NameQuery),
     /// Like `Names`, with the slots as the words of a [`SlotSet`].
     NamesInBitmap(Vec<u64>, NameQuery),
+    /// The numbers of the services and instances that it stores.
+    Totals(TotalsQuery),
 }
 
 impl CatalogPeerQuery {
@@ -40,6 +43,7 @@ impl CatalogPeerQuery {
                 let slots = Some(SlotSet::from_words(words.clone()));
                 Some(Self::Names(NameQuery { slots, ..query.clone() }))
             }
+            (Self::Totals(_), ..=9) => None,
             _ => Some(self.clone()),
         }
     }
@@ -77,6 +81,13 @@ mod tests {
     use rollcall_meta::database::encode;
 
     use super::*;
+
+    #[test]
+    fn a_link_with_protocol_9_gets_no_query_for_totals() {
+        let query = CatalogPeerQuery::Totals(TotalsQuery::default());
+
+        assert_eq!([9, 10].map(|it| query.for_protocol(it).is_some()), [false, true]);
+    }
 
     #[test]
     fn only_a_link_with_protocol_10_gets_the_slots_as_a_bitmap() {

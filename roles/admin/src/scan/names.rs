@@ -117,7 +117,7 @@ impl NameScan<'_> {
 }
 
 /// The services that have stored settings.
-pub(crate) fn created(node: &dyn AdminNode) -> Vec<DataInfoId> {
+pub(super) fn created(node: &dyn AdminNode) -> Vec<DataInfoId> {
     let settings = node.meta();
     let stored = settings.values_in(ServiceSettings::STORAGE_GROUP);
     let services = stored.filter_map(|(id, _)| ServiceSettings::service(id));
