@@ -30,6 +30,7 @@ mod ramp;
 mod ramp_pacer;
 pub(crate) mod result;
 mod schedule;
+mod stage;
 pub(crate) mod tally;
 mod view;
 mod worker;

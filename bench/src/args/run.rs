@@ -10,6 +10,7 @@ use crate::load::workload::{Preset, Workload};
 
 const EXAMPLES: &str = "Examples:
   rollcall-bench run                 start three local nodes, and load them for 30 s
+  rollcall-bench run --failover      the same, while one node is killed and restarted
   rollcall-bench run deploy --target n1,n2,n3 --html deploy.html
   rollcall-bench run --ramp --operation query --target n1,n2,n3
   rollcall-bench run --workload shop.toml --target n1,n2,n3 --tls-ca nodes-ca.pem
@@ -33,6 +34,9 @@ pub(crate) struct Run {
     /// Number of local nodes to start without --target [default: 3].
     #[arg(long, value_name = "N", conflicts_with = "target", value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(crate) nodes: Option<u8>,
+    /// Kill one of the local nodes after a quarter of the duration, and start it again after half.
+    #[arg(long)]
+    pub(crate) failover: bool,
     /// Write the plot of --ramp, answered against offered, as an SVG image.
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,

@@ -19,6 +19,7 @@ use super::context::Run;
 use super::link::{Failure, Link, Push, Request};
 use super::list::Arrival;
 use super::observer::{Attachment, ClientStatus};
+use super::stage::Stage;
 use super::tally::Timing;
 use super::workload::Protocol;
 use caller::{Caller, backoff};
@@ -46,8 +47,12 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn start(run: &Arc<Run>, number: usize) -> Rc<Self> {
         let caller = Rc::new(Caller::new(run, number));
-        let providers = Providers::start(&caller);
-        let client = Rc::new(Self {
+        let providers = Providers::new(&caller);
+        // The lists of a fleet must also have the providers of clients that join later.
+        if run.is_observed() {
+            providers.register_all();
+        }
+        Rc::new(Self {
             ramp_calls: RampCalls::new(&caller, &providers),
             providers,
             caller,
@@ -56,11 +61,26 @@ impl Client {
             attachment: Cell::new(None),
             disconnects: Cell::new(0),
             lost_at: Cell::new(None),
-        });
-        if !run.is_observed() {
-            spawn_local(Rc::clone(&client).stay_connected());
+        })
+    }
+
+    pub(super) fn begin(self: &Rc<Self>, stage: Stage) {
+        match stage {
+            Stage::Register => {
+                self.providers.register_all();
+                spawn_local(Rc::clone(self).stay_connected());
+            }
+            Stage::Subscribe => self.subscribe(),
+            Stage::Deregister => self.providers.deregister_all(),
         }
-        client
+    }
+
+    pub(super) fn has_finished(&self, stage: Stage) -> bool {
+        match stage {
+            Stage::Register => self.attachment.get().is_some() && !self.providers.has_changes(),
+            Stage::Subscribe => self.consumers.borrow().values().all(|it| !it.is_pending.get()),
+            Stage::Deregister => !self.providers.has_changes(),
+        }
     }
 
     /// Connects a client of a fleet, which then registers and subscribes at once.
@@ -97,7 +117,7 @@ impl Client {
         });
     }
 
-    pub(super) fn subscribe(&self) {
+    fn subscribe(&self) {
         let topics = self.caller.role().consumes.iter();
         self.consumers.replace(topics.map(|&it| (it, Consumer::start(&self.caller, it))).collect());
     }

@@ -1,5 +1,6 @@
 //! The course of a run: probe, register, subscribe, measure, wait for the last changes, clean up.
 
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,6 +17,7 @@ use super::monitor::{self, Samples};
 use super::plan::Plan;
 use super::ramp::step::StepOutcome;
 use super::ramp_pacer::Pacer;
+use super::stage::Stage;
 use super::tally::{Counter, Tally};
 use super::worker::{Order, Workers, runtime};
 use super::workload::{Protocol, Workload};
@@ -29,6 +31,26 @@ use crate::harness::{host, interrupt, wire};
 /// A phase fails if no operation ends for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Disrupts the cluster during the measurement, which lasts until this returns. It runs on the thread that
+/// called [`execute`], because a server ends with the thread that started it.
+pub(crate) type Disruption<'a> = &'a mut dyn FnMut() -> io::Result<()>;
+
+/// What is left of a phase. A lower value is progress: operations only increase when further clients begin.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Remaining {
+    clients: usize,
+    operations: u64,
+}
+
+impl fmt::Display for Remaining {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.clients > 0 {
+            write!(formatter, "{} clients and ", self.clients)?;
+        }
+        write!(formatter, "{} operations", self.operations)
+    }
+}
 
 /// Everything that a run has measured.
 pub(crate) struct Outcome {
@@ -57,6 +79,7 @@ pub(crate) fn execute(
     workload: Workload,
     cluster: &Cluster,
     threads: usize,
+    disruption: Option<Disruption<'_>>,
 ) -> io::Result<Outcome> {
     // New threads inherit the namespace.
     let _netns = cluster.netns_pid.map(NetnsGuard::enter).transpose()?;
@@ -77,7 +100,7 @@ pub(crate) fn execute(
     let warnings = probe(&run)?;
     warnings.iter().for_each(|it| eprintln!("warning: {it}"));
     let phases = Phases { run: &run, workers: Workers::start(&run)?, status: StatusLine::new() };
-    let outcome = phases.set_up().and_then(|()| phases.measure());
+    let outcome = phases.set_up().and_then(|()| phases.measure(disruption));
     let leftover = phases.clean_up();
     let mut outcome =
         outcome.inspect_err(|_| leftover.iter().for_each(|it| eprintln!("warning: {it}")))?;
@@ -99,13 +122,11 @@ impl Phases<'_> {
             ))),
             None => interrupt::check(),
         };
-        for (order, what) in [(Order::Check, "registering"), (Order::Subscribe, "subscribing")] {
-            if let pending @ 1.. = self.complete(order, what, check)? {
+        for (stage, what) in [(Stage::Register, "registering"), (Stage::Subscribe, "subscribing")] {
+            if let Some(left) = self.complete(Some(stage), what, check)? {
                 let tally = self.run.take_tally();
                 let cause = tally.most_frequent_error().unwrap_or("no response");
-                return Err(io::Error::other(format!(
-                    "{what} failed with {pending} requests left: {cause}"
-                )));
+                return Err(io::Error::other(format!("{what} failed with {left} left: {cause}")));
             }
         }
         self.await_lists()?;
@@ -113,7 +134,7 @@ impl Phases<'_> {
         Ok(())
     }
 
-    fn measure(&self) -> io::Result<Outcome> {
+    fn measure(&self, disruption: Option<Disruption<'_>>) -> io::Result<Outcome> {
         self.run.measured_from.get_or_init(Instant::now);
         let (run, runtime, setup) = (self.run, runtime()?, self.run.take_tally());
         let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
@@ -127,16 +148,23 @@ impl Phases<'_> {
             let (started_at, mut skipped, mut steps) = (Instant::now(), 0, Vec::new());
             let applied = if run.plan.workload.ramp {
                 Pacer::new(run, &self.workers, &self.status).run(&mut steps)
+            } else if let Some(disrupt) = disruption {
+                thread::scope(|scope| {
+                    let load = scope.spawn(|| self.apply_load(started_at, &mut skipped));
+                    disrupt().and(load.join().expect("it does not panic"))
+                })
             } else {
                 self.apply_load(started_at, &mut skipped)
             };
             let unanswered = applied.and_then(|()| {
-                self.complete(Order::Check, "waiting for responses", interrupt::check)
+                // The threads begin their queued operations before they answer.
+                self.workers.order(Order::Check);
+                self.complete(None, "waiting for responses", interrupt::check)
             });
             let window = meter.stop();
             let mut problems = match unanswered.and_then(|it| self.await_lists().map(|()| it)) {
-                Ok(0) => Vec::new(),
-                Ok(count) => vec![format!("{count} operations never succeeded")],
+                Ok(None) => Vec::new(),
+                Ok(Some(left)) => vec![format!("{left} never succeeded")],
                 Err(error) => vec![format!("the run ended early: {error}")],
             };
             self.workers.order(Order::StopConsuming);
@@ -176,25 +204,28 @@ impl Phases<'_> {
         sleep_until(started_at + Duration::from_secs_f64(self.run.plan.workload.duration))
     }
 
-    /// Gives an order, and waits while operations keep ending. Returns the number of those that have not.
+    /// Takes the clients through a stage, if one is given, and waits while operations keep ending. Returns
+    /// what is left if they stop.
     fn complete(
         &self,
-        order: Order,
+        stage: Option<Stage>,
         what: &str,
         check: impl Fn() -> io::Result<()>,
-    ) -> io::Result<u64> {
-        self.workers.order(order);
-        let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
+    ) -> io::Result<Option<Remaining>> {
+        let (mut least, mut progress_at) = (None, Instant::now());
         loop {
             check()?;
-            let pending = self.run.pending();
-            if pending < fewest {
-                (fewest, progress_at) = (pending, Instant::now());
+            let clients = stage.map_or(0, |it| self.workers.advance(it));
+            let left = Remaining { clients, operations: self.run.pending() };
+            if left == Remaining::default() {
+                return Ok(None);
             }
-            if pending == 0 || progress_at.elapsed() > STALL_TIMEOUT {
-                return Ok(pending);
+            if least.is_none_or(|least| left < least) {
+                (least, progress_at) = (Some(left), Instant::now());
+            } else if progress_at.elapsed() > STALL_TIMEOUT {
+                return Ok(Some(left));
             }
-            self.status.show(format!("{what}: {pending} left"));
+            self.status.show(format!("{what}: {left} left"));
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -228,7 +259,8 @@ impl Phases<'_> {
         } else {
             "until they expire, instances of services"
         };
-        (!matches!(self.complete(Order::Deregister, "cleaning up", || Ok(())), Ok(0))).then(|| {
+        let remaining = self.complete(Some(Stage::Deregister), "cleaning up", || Ok(()));
+        (!matches!(remaining, Ok(None))).then(|| {
             format!(
                 "the cleanup is incomplete: {left} named {}* may be left in the namespace {}",
                 plan.name_prefix(),

@@ -15,6 +15,7 @@ use super::context::Run;
 use super::ledger::Step;
 use super::observer::ClientStatus;
 use super::schedule::Operation;
+use super::stage::{Stage, StagePacer};
 use super::tally::Timing;
 
 /// A further operation of a thread is skipped and counted.
@@ -25,15 +26,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) enum Order {
     Check,
-    Subscribe,
     Stall,
     StopConsuming,
-    Deregister,
 }
 
 enum Command {
     One { client: usize, operation: Operation, due_at: Instant },
     All(Order, oneshot::Sender<usize>),
+    Advance(Stage, oneshot::Sender<usize>),
     Inspect(oneshot::Sender<Vec<ClientStatus>>),
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// Starts the clients, which connect and register. Those of a fleet wait until they join.
+    /// Creates the clients. They connect in [`Stage::Register`], or when they join their fleet.
     pub(super) fn start(run: &Arc<Run>) -> io::Result<Self> {
         let mut workers = Self { run: Arc::clone(run), queues: Vec::new(), threads: Vec::new() };
         for thread in 0..run.threads.len() {
@@ -76,6 +76,11 @@ impl Workers {
     /// Returns when all clients have begun to carry out the order, with the number of lists that lack a change.
     pub(super) fn order(&self, order: Order) -> usize {
         self.ask(|reply| Command::All(order, reply)).iter().sum()
+    }
+
+    /// Lets more clients begin a stage. Returns the number of those that have not finished it.
+    pub(super) fn advance(&self, stage: Stage) -> usize {
+        self.ask(|reply| Command::Advance(stage, reply)).iter().sum()
     }
 
     /// The state of all clients, thread by thread.
@@ -112,6 +117,7 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
     let clients = Vec::from_iter(
         (thread..run.plan.clients.len()).step_by(threads).map(|it| Client::start(run, it)),
     );
+    let mut pacer = StagePacer::new(Stage::Register, 0..clients.len(), threads);
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -146,6 +152,15 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                 }
             }
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),
+            Some(Command::Advance(stage, reply)) => {
+                if pacer.stage != stage {
+                    pacer = StagePacer::new(stage, 0..clients.len(), threads);
+                }
+                for &next in pacer.advance(Instant::now(), |it| clients[it].has_finished(stage)) {
+                    clients[next].begin(stage);
+                }
+                let _ = reply.send(pacer.unfinished());
+            }
             Some(Command::Inspect(reply)) => {
                 let _ = reply.send(clients.iter().map(|it| it.status()).collect());
             }
@@ -159,10 +174,8 @@ fn carry_out(order: Order, clients: &[Rc<Client>]) -> usize {
     for client in clients {
         match order {
             Order::Check => behind += client.check(now),
-            Order::Subscribe => client.subscribe(),
             Order::Stall => client.stall(),
             Order::StopConsuming => client.stop_consuming(),
-            Order::Deregister => client.providers.deregister_all(),
         }
     }
     behind

@@ -6,6 +6,7 @@
 
 mod centers;
 mod discovery;
+pub(super) mod failover;
 mod floor;
 mod footprint;
 mod goals;

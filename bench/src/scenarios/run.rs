@@ -4,8 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::cluster::nodes::Nodes;
+use super::cluster::failover;
+use super::cluster::nodes::{DISCOVERY_PORT, Nodes};
 use crate::args::run::{Access, Compare, Run};
 use crate::harness::endpoint::{BOLT_PORT, Endpoint, GRPC_PORT, NACOS_HTTP_PORT};
 use crate::harness::host::{self, CpuLayout};
@@ -14,6 +16,7 @@ use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
 use crate::harness::{interrupt, tls};
 use crate::load::cluster::{Cluster, DEFAULT_PORTS, Key, Node};
+use crate::load::phases::Disruption;
 use crate::load::result::RunResult;
 use crate::load::workload::{ProtocolMix, Workload};
 use crate::load::{output, phases};
@@ -47,6 +50,13 @@ pub(crate) fn workload(
             "--nodes and --cores apply only to local Rollcall nodes",
         ),
         (
+            options.failover
+                && (!is_rollcall
+                    || !common.target.is_empty()
+                    || options.nodes.is_some_and(|it| it < 3)),
+            "--failover needs at least three local Rollcall nodes",
+        ),
+        (
             options.access.key.as_ref().is_some_and(|it| !it.contains(':')),
             "the key must have the form NAME:SECRET",
         ),
@@ -66,6 +76,9 @@ pub(crate) fn workload(
     if options.svg.is_some() && !workload.ramp {
         return Err("--svg needs --ramp".to_owned());
     }
+    if options.failover && workload.ramp {
+        return Err("--failover cannot be combined with --ramp".to_owned());
+    }
     phases::check(&workload).map(|()| workload)
 }
 
@@ -82,25 +95,34 @@ pub(crate) fn run(common: &CommonOptions, options: &Run, workload: Workload) -> 
     });
     let environment = host::environment(layout, "unchanged", host::raise_descriptors());
     // The servers run until these are dropped.
-    let (peer, nodes);
+    let peer;
+    let mut nodes = None;
     let mut cluster = if !common.target.is_empty() {
         remote_cluster(&common.target, &options.access, workload.protocols)?
     } else if common.spawn.is_peer() {
         peer = Target::start(common.spawn, layout, 1)?;
         Cluster::from(&peer)
     } else {
-        nodes = Nodes::start_default(
+        local_cluster(nodes.insert(Nodes::start_default(
             common.spawn,
             options.nodes.unwrap_or(3).into(),
             common.cores,
             layout,
-        )?;
-        local_cluster(&nodes)
+        )?))
     };
     cluster.namespace.clone_from(&options.access.namespace);
     let threads =
         options.threads.map_or_else(std::thread::available_parallelism, |it| Ok(it.into()))?;
-    let result = RunResult::new(&phases::execute(workload, &cluster, threads.get())?, &environment);
+    if options.failover {
+        // The restarted node has another process id.
+        (cluster.pids, cluster.metrics_port) = (Vec::new(), Some(DISCOVERY_PORT));
+    }
+    let duration = Duration::from_secs_f64(workload.duration);
+    let mut restart =
+        || nodes.iter_mut().try_for_each(|it| failover::kill_and_restart(it, duration));
+    let disruption = options.failover.then_some::<Disruption<'_>>(&mut restart);
+    let outcome = phases::execute(workload, &cluster, threads.get(), disruption)?;
+    let result = RunResult::new(&outcome, &environment);
     let printed = output::print(&result);
     if let Some(path) = &common.json {
         fs::write(path, serde_json::to_string_pretty(&result)? + "\n").map_err(about(path))?;

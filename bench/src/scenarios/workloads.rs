@@ -186,7 +186,7 @@ fn measure(
                     .flat_map(|it| Node::all_of(it, [it.port.unwrap_or(BOLT_PORT); 3]))
                     .collect();
             }
-            let outcome = phases::execute(workload.clone(), &cluster, 1)?;
+            let outcome = phases::execute(workload.clone(), &cluster, 1, None)?;
             it.total.merge(&outcome.samples.total);
             it.rounds.push(outcome);
         }

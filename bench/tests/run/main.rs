@@ -297,6 +297,17 @@ fn local_nodes_are_started_and_two_results_are_compared() {
 }
 
 #[test]
+fn a_local_node_is_killed_and_restarted_while_the_lists_are_checked() {
+    let folder = Folder::new();
+    let line = "run --failover --clients 90 --services 18 --duration 3 --json result.json";
+
+    let (summary, progress) = finish(folder.spawn(line), 0);
+
+    assert!(progress.contains("has its slots again"), "{progress}");
+    assert!(count(&folder.result(), "reconnect") >= 30, "{summary}");
+}
+
+#[test]
 fn a_ramp_overloads_a_node_in_every_protocol_and_plots_the_result() {
     let folder = Folder::new();
     let line = "run --ramp --nodes 1 --protocols grpc,bolt,http --clients 6 --services 6 --consumers 1 \
@@ -327,6 +338,7 @@ fn a_mistake_gets_an_error_that_names_it() {
     folder.write("bad.toml", "services = 3\nprovider = 2\n");
 
     folder.assert_fails("run --workload bad.toml", 2, "unknown field `provider`");
+    folder.assert_fails("run --failover --nodes 2", 2, "three local");
     folder.assert_fails("compare bad.toml bad.toml", 1, "not a result");
     folder.assert_fails("run --json missing/result.json", 1, "missing/result.json");
     folder.assert_fails(&format!("run --target {}:1", ip(4)), 1, "Connection refused");

@@ -27,7 +27,7 @@ pub(super) struct Consumer {
     view: RefCell<View>,
     is_due: Notify,
     /// Its first subscription has not succeeded yet.
-    is_pending: Cell<bool>,
+    pub(super) is_pending: Cell<bool>,
     /// When its subscription on the current link succeeded.
     pub(super) answered_at: Cell<Option<Instant>>,
     /// Since when the lists on that link have had every change. Only a fleet records this and the versions.

@@ -41,31 +41,42 @@ pub(in crate::load) struct Providers {
     /// The positions of those with work, each at most once.
     queue: RefCell<VecDeque<usize>>,
     tasks: Cell<usize>,
+    /// The number of revisions that are not done.
+    changes: Cell<usize>,
     /// When a task last ran out of work.
     finished_at: Cell<Instant>,
 }
 
 impl Providers {
-    pub(super) fn start(caller: &Rc<Caller>) -> Rc<Self> {
+    pub(super) fn new(caller: &Rc<Caller>) -> Rc<Self> {
         let all = caller.role().provides.iter().map(|&(topic, index)| Provider {
             topic,
             index,
             ..Provider::default()
         });
-        let this = Rc::new(Self {
+        Rc::new(Self {
             caller: Rc::clone(caller),
             all: all.collect(),
             queue: RefCell::default(),
             tasks: Cell::new(0),
+            changes: Cell::new(0),
             finished_at: Cell::new(Instant::now()),
-        });
-        let plan = &caller.run().plan;
-        for (position, provider) in this.all.iter().enumerate() {
+        })
+    }
+
+    /// Makes the registrations and config writes of the setup.
+    pub(super) fn register_all(self: &Rc<Self>) {
+        let plan = &self.caller.run().plan;
+        for (position, provider) in self.all.iter().enumerate() {
             if plan.workload.change != ChangeKind::Register || plan.is_config(provider.topic) {
-                this.change_at(position, Step::Register, None);
+                self.change_at(position, Step::Register, None);
             }
         }
-        this
+    }
+
+    /// Whether a change has not succeeded yet.
+    pub(super) fn has_changes(&self) -> bool {
+        self.changes.get() > 0
     }
 
     /// Since when every request has had its response.
@@ -86,6 +97,7 @@ impl Providers {
     fn change_at(self: &Rc<Self>, position: usize, step: Step, due_at: Option<Instant>) {
         let provider = &self.all[position];
         self.caller.run().ledger_mut(provider.topic).push(provider.index, step, due_at);
+        self.changes.update(|it| it + 1);
         self.caller.dialer.thread().begin();
         self.wake(position);
     }
@@ -99,7 +111,7 @@ impl Providers {
         }
     }
 
-    pub(in crate::load) fn deregister_all(self: &Rc<Self>) {
+    pub(super) fn deregister_all(self: &Rc<Self>) {
         for (position, provider) in self.all.iter().enumerate() {
             if self.make_obsolete(provider) {
                 self.change_at(position, Step::Deregister, None);
@@ -239,6 +251,7 @@ impl Providers {
             }
         }
         provider.done.set(instance.revision);
+        self.changes.update(|it| it - 1);
         self.caller.dialer.thread().end();
         Ok(())
     }

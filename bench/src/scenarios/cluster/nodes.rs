@@ -28,8 +28,8 @@ pub(in crate::scenarios) use spec::NodeSpec;
 pub(in crate::scenarios) const ALL_ROLES: &str = "session,data,meta";
 /// The default port for links between nodes.
 const LINK_PORT: u16 = 9614;
-/// The default port for session server discovery.
-const DISCOVERY_PORT: u16 = 9603;
+/// The default port for session server discovery, which also serves metrics.
+pub(in crate::scenarios) const DISCOVERY_PORT: u16 = 9603;
 /// The last octet of the first node's address. Clients use the low ones.
 const FIRST_OCTET: u8 = 200;
 /// The time limit for slot assignment to finish.
@@ -208,6 +208,12 @@ impl Nodes {
             let resident = nodes.up(number).and_then(Target::resident_kib);
             Ok(resident.is_none_or(|kib| kib == 0))
         }
+    }
+
+    /// Whether a node passes its readiness check. It may still be starting.
+    pub(super) fn is_ready(&self, number: usize) -> bool {
+        let body = target::get((self.nodes[number].address, DISCOVERY_PORT).into(), "/readyz");
+        body.is_ok_and(|it| it == "ok" || it.starts_with("degraded"))
     }
 
     /// Whether all running nodes report balanced, fully replicated slots.
