@@ -21,6 +21,7 @@ mod proposals;
 mod reach;
 mod report;
 mod rollout;
+mod room;
 mod saved;
 mod slots;
 mod steady_clock;
@@ -47,6 +48,7 @@ pub use health::Problem;
 pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};
 pub use rollout::lacks_copies;
+pub use room::NoRoom;
 
 use departures::Departures;
 use evacuation::Evacuation;
@@ -57,6 +59,7 @@ use lifecycle::Lifecycle;
 use log::FollowedLog;
 use proposals::{Proposals, Purpose};
 use report::Reporter;
+use room::Room;
 use saved::SavedData;
 use slots::SlotDriver;
 use steady_clock::{SteadyClock, SteadyTime};
@@ -83,6 +86,8 @@ pub struct MembershipOptions {
 pub struct Membership {
     me: NodeRecord,
     settings: ConfiguredSettings,
+    /// The open files that links and clients share.
+    open_files: usize,
     clock: SteadyClock,
     /// When the periodic work is due.
     tick_at: Instant,
@@ -160,6 +165,7 @@ impl Membership {
         let restored = options.restored_publishers + u64::from(import.is_pending());
         Self {
             settings: options.settings,
+            open_files: usize::MAX,
             clock: SteadyClock::default(),
             tick_at: Instant::default(),
             is_dirty: true,
@@ -183,6 +189,20 @@ impl Membership {
     /// The entry that this node wants in the member list.
     pub fn me(&self) -> &NodeRecord {
         &self.me
+    }
+
+    /// Sets the number of open files that links and clients share. By default there is no limit.
+    pub fn set_open_files(&mut self, count: usize) {
+        self.open_files = count;
+    }
+
+    /// How many of those files clients must leave to the links.
+    pub fn reserved_files(&self) -> usize {
+        self.room().reserved_files(self.absent_nodes())
+    }
+
+    fn room(&self) -> Room<'_> {
+        Room { me: &self.me, state: self.state(), files: self.open_files }
     }
 
     /// This node's replica of the cluster state.
@@ -522,6 +542,7 @@ impl Machine for Membership {
             self.log.check_currency(time, out);
         }
         self.proposals.expire(time, self.log.source());
+        self.health.no_room = if self.is_in_sync() { None } else { self.room().check().err() };
         let turn = &mut Turn {
             now: now.monotonic,
             time,
@@ -549,6 +570,7 @@ impl Machine for Membership {
         let may_join = self.import.advance(turn)
             && self.reporter.may_join(turn)
             && has_scale
+            && self.health.no_room.is_none()
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
         self.lifecycle.advance(turn, &self.health, self.reporter.received_at(), may_join);

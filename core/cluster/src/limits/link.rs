@@ -50,9 +50,12 @@ pub const LINK_HANDSHAKE_GRACE: Duration = Duration::from_millis(2_500);
 pub const LINK_FIRST_TABLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval at which an accepted connection checks whether it has to wait any longer.
 pub const LINK_ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Maximum number of links per node, over all its executors: a few for each core of each other
-/// node.
-pub const LINKS_MAX: usize = 16 << 10;
+/// A node does not join if a member would then need more data links. Two nodes have one for each core
+/// of either, and the heartbeats of this many take most of a CPU.
+pub const DATA_LINKS_MAX: usize = 16 << 10;
+/// Maximum number of links per node, over all its executors. It leaves room for control links, relays,
+/// links that are being replaced, and nodes that have joined at the same moment.
+pub const LINKS_MAX: usize = 2 * DATA_LINKS_MAX;
 /// Interval between link checks: heartbeats, silent peers and full queues. A peer that is silent
 /// for three intervals is considered gone.
 pub const LINK_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ pub const JOURNAL_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 /// nodes differ.
 pub const DEREGISTRATION_SKEW_MS: i64 = 2_000;
 
-/// Maximum number of nodes in a cluster.
+/// Maximum number of nodes in a cluster. `DATA_LINKS_MAX` allows fewer if they have over eight cores.
 pub const NODES_MAX: usize = 1_024;
 /// A node reports a sign of overload for this long after it last saw it.
 pub const LOAD_SIGN_TTL: Duration = Duration::from_secs(5);

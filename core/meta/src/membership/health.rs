@@ -12,6 +12,7 @@ use super::import;
 use super::links::LinkWatch;
 use super::reach::{ReachWatch, serving_peers};
 use super::report::SilentPeer;
+use super::room::NoRoom;
 use super::steady_clock::{SteadyTime, Streak};
 use super::verdict::{ClientPolicy, ClusterView, Contact, PeerView, Verdict};
 use crate::limits;
@@ -59,6 +60,9 @@ pub enum Problem {
         "waiting for a former single node to copy its settings into the cluster; start that node if it is down"
     )]
     Importing,
+    /// The cluster is too large for the node to join.
+    #[error("no room in the cluster: {0}")]
+    NoRoom(NoRoom),
 }
 
 impl Problem {
@@ -74,6 +78,8 @@ pub(super) struct Health {
     cores: CoreWatch,
     links: LinkWatch,
     pub(super) reach: ReachWatch,
+    /// Why this process, which has not been a member, may not join.
+    pub(super) no_room: Option<NoRoom>,
     status: LocalStatus,
     setting_differences: Vec<String>,
     problem: Option<Problem>,
@@ -105,6 +111,7 @@ impl Health {
             cores: CoreWatch::new(cores),
             links: LinkWatch::default(),
             reach: ReachWatch::default(),
+            no_room: None,
             status: LocalStatus::default(),
             setting_differences: Vec::new(),
             problem: Some(Problem::Joining),
@@ -244,6 +251,7 @@ impl Health {
             self.importing.update(time, import::is_awaited(turn.state()));
             let is_slow = self.importing.has_lasted(time, limits::SLOW_IMPORT_AFTER);
             let problem = self.foreign_cluster(time).or(is_slow.then_some(Problem::Importing));
+            let problem = problem.or_else(|| self.no_room.clone().map(Problem::NoRoom));
             self.problem = Some(problem.unwrap_or(Problem::Joining));
             return self.log_change(turn);
         }

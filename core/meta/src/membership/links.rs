@@ -176,6 +176,6 @@ impl LinkWatch {
     }
 }
 
-fn has_data_links(roles: Roles) -> bool {
+pub(super) fn has_data_links(roles: Roles) -> bool {
     roles.session || roles.data
 }

@@ -8,6 +8,7 @@ mod last_owner;
 mod overload;
 mod partitions;
 mod rollout;
+mod room;
 mod saved;
 
 use super::*;
