@@ -141,8 +141,8 @@ impl HostResources {
         DESCRIPTORS_OF_NODE + DESCRIPTORS_PER_CORE * self.cores
     }
 
-    /// The descriptors left for clients, so that clients are refused before the journal or the
-    /// admin API runs out.
+    /// The descriptors left for clients and links, so that clients are refused before the journal or
+    /// the admin API runs out. The membership reserves the share of the links.
     fn connections(&self) -> u32 {
         let http = HTTP_PORTS * http_connections_of(self.descriptors);
         let accepted = (ACCEPTED_AT_ONCE * self.cores).min(self.descriptors / 8);

@@ -120,6 +120,7 @@ impl Control {
             cores: Rc::downgrade(&self.cores),
             settings: Rc::downgrade(&self.settings),
             listeners: Rc::clone(&self.listeners),
+            connections: self.pressure.borrow().connections(),
             admin: Rc::<Self>::downgrade(self),
         }
     }

@@ -18,7 +18,7 @@ use rollcall_protocol::support::networks::Networks;
 pub struct ConnectionLimits {
     /// The most connections of the whole process.
     pub connections: usize,
-    /// The most connections of the process that each hold a file descriptor.
+    /// The file descriptors that the connections of clients share with the links to other nodes.
     pub sockets: usize,
     /// Per address. The sockets of loopback and of trusted proxies are exempt.
     pub per_address: usize,
@@ -36,6 +36,8 @@ pub struct Admission {
     limits: ConnectionLimits,
     connections: AtomicUsize,
     sockets: AtomicUsize,
+    /// The limit of `sockets`: what the links leave of [`ConnectionLimits::sockets`].
+    sockets_max: AtomicUsize,
     /// Counts of the addresses and applications that have a limit. At most three entries per
     /// connection.
     counted: Mutex<BTreeMap<LimitKey, usize>>,
@@ -99,6 +101,7 @@ impl Admission {
     /// Starts with no open connections.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         Arc::new(Self {
+            sockets_max: AtomicUsize::new(limits.sockets),
             limits,
             connections: AtomicUsize::new(0),
             sockets: AtomicUsize::new(0),
@@ -117,7 +120,7 @@ impl Admission {
             (limit > 0 && count.load(Ordering::Relaxed) >= limit).then_some(limit)
         };
         reached(&self.connections, self.limits.connections)
-            .or_else(|| reached(&self.sockets, self.limits.sockets))
+            .or_else(|| reached(&self.sockets, self.sockets_max.load(Ordering::Relaxed)))
     }
 
     /// The peers that may name the address of their clients.
@@ -133,10 +136,32 @@ impl Admission {
                 && !self.limits.overrides.contains_key(&*key.to_string())
     }
 
+    /// The file descriptors that clients and links share, if they are limited.
+    pub fn files(&self) -> Option<usize> {
+        Some(self.limits.sockets).filter(|&it| it > 0)
+    }
+
+    /// Keeps this many of those from further clients. Open connections stay.
+    pub fn reserve_files(&self, count: usize) {
+        // 0 would lift the limit.
+        let left = self.files().map_or(0, |it| it.saturating_sub(count).max(1));
+        self.sockets_max.store(left, Ordering::Relaxed);
+    }
+
+    /// Counts only the file descriptor of a connection, until [`Self::release_file`], or refuses it.
+    pub fn take_file(&self) -> Result<(), AdmissionError> {
+        take(&self.sockets, self.sockets_max.load(Ordering::Relaxed))
+    }
+
+    /// Stops counting a file descriptor.
+    pub fn release_file(&self) {
+        give_back(&self.sockets);
+    }
+
     /// Counts a socket from `address` until [`Self::leave`], or refuses it.
     pub fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
-        take(&self.sockets, self.limits.sockets)?;
-        self.enter_without_socket(address).inspect_err(|_| give_back(&self.sockets))
+        self.take_file()?;
+        self.enter_without_socket(address).inspect_err(|_| self.release_file())
     }
 
     fn enter_without_socket(&self, address: IpAddr) -> Result<(), AdmissionError> {
@@ -150,7 +175,7 @@ impl Admission {
 
     /// Stops counting a socket that has closed.
     pub fn leave(&self, address: IpAddr) {
-        give_back(&self.sockets);
+        self.release_file();
         self.leave_without_socket(address);
     }
 
@@ -377,6 +402,19 @@ mod tests {
         assert!(admit(false).is_ok());
         drop(watcher);
         assert_eq!(admission.enter(address(1)), Ok(()));
+    }
+
+    #[test]
+    fn clients_leave_the_reserved_files() {
+        let admission =
+            Admission::new(ConnectionLimits { sockets: 5, ..ConnectionLimits::default() });
+        let admitted = |reserved| {
+            admission.reserve_files(reserved);
+            (0..9).filter(|&it| admission.enter(address(it)).is_ok()).count()
+        };
+
+        assert_eq!([3, 5, 7, 1].map(admitted), [2, 0, 0, 2]);
+        assert_eq!(admission.reached_limit(), Some(4));
     }
 
     #[test]

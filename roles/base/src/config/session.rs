@@ -29,7 +29,7 @@ pub struct SessionConfig {
     pub idle_close: Duration,
     /// The maximum number of client connections on this node.
     pub connections_max: u32,
-    /// How many client sockets the limit of open files allows, once the host has been checked.
+    /// How many client sockets and links the limit of open files allows, once the host has been checked.
     #[serde(skip)]
     pub sockets_max: u32,
     /// The maximum number of connections from one non-loopback address; 0 means no limit.

@@ -27,6 +27,10 @@ impl PressureWatch {
         }
     }
 
+    pub(super) fn connections(&self) -> Arc<Admission> {
+        Arc::clone(&self.connections)
+    }
+
     /// The current report. A connection limit shows as soon as it is reached.
     pub(super) fn report(&self) -> NodePressure {
         let mut report = self.tracker.report();

@@ -112,6 +112,7 @@ impl ClusterMember {
 
     fn install_table(&self, table: Arc<SlotTable>) {
         let machine = self.machine();
+        self.node.connections.reserve_files(machine.reserved_files());
         let (state, me) = (machine.state(), machine.me());
         let others = || state.nodes().filter(|node| node.id != me.id);
         // Operators may have added meta nodes that are not in this node's configuration.

@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use rollcall_admin as admin;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::ToCore;
+use rollcall_io::net::Admission;
 
 use crate::admin_settings::AdminSettings;
 use crate::core_client::CoreClient;
@@ -16,6 +18,8 @@ pub(crate) struct LocalNode {
     pub(crate) settings: Weak<AdminSettings>,
     /// The addresses of all of this node's listeners.
     pub(crate) listeners: Rc<[SocketAddr]>,
+    /// The limits of client connections, which share the open files with the links.
+    pub(crate) connections: Arc<Admission>,
     /// Answers the admin queries of peers.
     pub(crate) admin: Weak<dyn admin::AdminNode>,
 }

@@ -64,7 +64,8 @@ pub(crate) struct ClusterMember {
 }
 
 impl ClusterMember {
-    pub(super) fn new(options: MemberOptions, links: Links, node: LocalNode) -> Self {
+    pub(super) fn new(mut options: MemberOptions, links: Links, node: LocalNode) -> Self {
+        options.machine.set_open_files(node.connections.files().unwrap_or(usize::MAX));
         let share = node.settings.upgrade().map_or(0, |it| it.config_memory.borrow().share());
         Self {
             local: Arc::clone(&options.raft_options.local),
