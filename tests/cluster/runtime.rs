@@ -1,15 +1,16 @@
 //! The choice between io_uring and epoll, the epoll fallback, and starts that must fail instead of losing a listener.
 
-use std::net::Ipv4Addr;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::thread;
 
 use rollcall_tests::addresses::free_port;
-use rollcall_tests::program::{Addresses, wait};
+use rollcall_tests::program::{Addresses, binary, wait};
 use rollcall_tests::seccomp::{self, ENOSYS, EPERM, IO_URING_CALLS};
-use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, http};
+use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
 
 const ON_EPOLL: &str = r#"rollcall_runtime_info{runtime="epoll"}"#;
 const FALLBACK: &str = "using the slower epoll runtime";
@@ -165,6 +166,38 @@ fn http_instances_do_not_use_up_the_limit_of_open_files() {
 
     node.kill().and_then(|()| node.wait()).expect("our child");
     assert_eq!(accepted, Some(COUNT));
+}
+
+#[test]
+fn clients_of_all_ports_leave_open_files_for_the_links_of_a_growing_cluster() {
+    // What 1,024 open files leave to the clients and links of one core.
+    const FILES: usize = 553;
+    let (cluster, folder) = (Cluster::of(1), tempfile::tempdir().expect("a temporary folder"));
+    let script = folder.path().join("rollcall");
+    let text = format!("#!/bin/sh\nulimit -n 1024 && exec '{}' \"$@\"", binary().display());
+    // A child process writes it, because a file that this process has had open may be busy.
+    let write = ["-c", r#"echo "$0" > "$1" && chmod +x "$1""#, &text];
+    assert!(Command::new("sh").args(write).arg(&script).status().expect("a shell").success());
+    let node = Rollcall::with(cluster.options(0).with_nacos().with_binary(&script));
+    let _added = Rollcall::with(cluster.non_meta_options("added").set("node.roles", "session"));
+
+    let connect = |_| TcpStream::connect(node.addresses.bolt).expect("the port is open");
+    let clients = Vec::from_iter((0..FILES).map(connect));
+
+    let is_http_served = || {
+        let reply = http::try_get(node.nacos(), "/v1/services", WAIT_TIMEOUT);
+        reply.is_some_and(|it| it.status != 503)
+    };
+    eventually("three links and their spares are reserved", || {
+        let is_closed = |it: &&TcpStream| {
+            it.set_nonblocking(true).expect("a socket");
+            !it.peek(&mut [0]).is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
+        };
+        clients.iter().filter(is_closed).count() == 6
+    });
+    assert!(!is_http_served());
+    drop(clients);
+    eventually("HTTP clients get the free files", is_http_served);
 }
 
 #[test]

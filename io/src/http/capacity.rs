@@ -9,6 +9,8 @@ use std::time::Duration;
 use rollcall_cluster::limits;
 use rollcall_protocol::support::address_key::AddressKey;
 
+use crate::net::Admission;
+
 /// The limits of one HTTP port. The [budget](crate::buffer_budget) of an executor may leave it less
 /// memory.
 #[derive(Clone, Debug)]
@@ -81,6 +83,7 @@ impl HttpLimits {
 pub struct HttpCapacity {
     pub(super) limits: HttpLimits,
     counts: Arc<PortCounts>,
+    files: Option<Arc<Admission>>,
 }
 
 #[derive(Debug, Default)]
@@ -125,11 +128,17 @@ pub(super) enum FullLimit {
 impl From<HttpLimits> for HttpCapacity {
     fn from(limits: HttpLimits) -> Self {
         let counts = Arc::default();
-        Self { limits, counts }
+        Self { limits, counts, files: None }
     }
 }
 
 impl HttpCapacity {
+    /// Shares the open files with other ports. This port is then also full when none is left.
+    #[must_use]
+    pub fn with_files_of(self, others: &Arc<Admission>) -> Self {
+        Self { files: Some(Arc::clone(others)), ..self }
+    }
+
     /// The connection limit of the port, if it is reached.
     pub fn reached_limit(&self) -> Option<usize> {
         Some(self.limits.connections).filter(|&limit| self.connections().open >= limit)
@@ -145,7 +154,9 @@ impl HttpCapacity {
         if !is_proxy {
             self.check_address(&connections, address)?;
         }
-        if connections.open >= self.limits.connections {
+        if connections.open >= self.limits.connections
+            || self.files.as_ref().is_some_and(|it| it.take_file().is_err())
+        {
             return Err(FullLimit::Port);
         }
         Ok(self.add(&mut connections, address))
@@ -176,6 +187,9 @@ impl HttpCapacity {
 
     pub(super) fn leave(&self, address: AddressKey) {
         self.connections().remove(address);
+        if let Some(files) = &self.files {
+            files.release_file();
+        }
     }
 
     fn check_address(

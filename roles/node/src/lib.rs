@@ -57,7 +57,7 @@ use rollcall_io::host::{memory_bytes, random};
 use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::mesh::{self, Mesh};
-use rollcall_io::net::{Admission, ConnectionLimits, NetOptions, TransportKind};
+use rollcall_io::net::{Admission, NetOptions, TransportKind};
 use rollcall_io::signal;
 use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
 use rollcall_meta::store::SettingsStore;
@@ -423,7 +423,7 @@ impl CorePlan {
                 tls: ports.tls.bolt(),
                 ..NetOptions::default()
             },
-            admission: Admission::new(connection_limits(config)),
+            admission: Arc::clone(&ports.connections),
             dns: dns::DnsOptions::from_config(config),
             nacos_tls: ports.tls.nacos_grpc(),
             links_tls: ports.tls.links(),
@@ -495,18 +495,6 @@ impl CorePlan {
         let guard = &self.nacos.access.node_guard;
         let started = (0..count).try_for_each(|_| guard.start_password_thread());
         started.map_err(|error| StartError::Unavailable(format!("cannot start a thread: {error}")))
-    }
-}
-
-fn connection_limits(config: &Config) -> ConnectionLimits {
-    let session = &config.session;
-    ConnectionLimits {
-        connections: session.connections_max as usize,
-        sockets: session.sockets_max as usize,
-        per_address: session.connections_per_ip_max as usize,
-        per_app: session.connections_per_app_max as usize,
-        overrides: session.connection_limits.0.clone(),
-        trusted_proxies: config.access.trusted_proxies.0.clone(),
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct BoundPorts {
     pub(crate) client_handoff: Option<HandoffChannel>,
     /// The connection limits and counts of HTTP clients.
     pub(crate) http_capacity: HttpCapacity,
+    /// The limits of all other client connections, and the open files of both.
+    pub(crate) connections: Arc<Admission>,
     /// The listeners for peer links; `None` on a standalone node.
     pub(crate) links: Option<Vec<TcpListener>>,
     /// The TLS configuration of the ports.
@@ -93,7 +95,8 @@ impl BoundPorts {
         let addresses = addresses.map(|address| ("nacos", address));
         let handoff = HandoffChannel::new(cores).map_err(|error| BindError(error.to_string()));
         let (client_handoff, from_admin_port) = handoff?;
-        let capacity = client_http_capacity(config, cores);
+        let connections = Admission::new(connection_limits(config));
+        let capacity = client_http_capacity(config, cores).with_files_of(&connections);
         let prepare =
             |port: HttpListener| port.with_tls(tls.nacos_http()).with_admission(&admission);
         let dns_addresses = dns.iter().map(|bound| ("dns", bound.streams.address));
@@ -106,6 +109,7 @@ impl BoundPorts {
         });
         Ok(Self {
             other_listeners,
+            connections,
             bolt: bolt.iter().map(|bound| bound.address).collect(),
             clients: by_core(bolt, cores)
                 .into_iter()
@@ -154,6 +158,18 @@ fn http_admission(config: &Config) -> Arc<Admission> {
         trusted_proxies: config.access.trusted_proxies.0.clone(),
         ..ConnectionLimits::default()
     })
+}
+
+fn connection_limits(config: &Config) -> ConnectionLimits {
+    let session = &config.session;
+    ConnectionLimits {
+        connections: session.connections_max as usize,
+        sockets: session.sockets_max as usize,
+        per_address: session.connections_per_ip_max as usize,
+        per_app: session.connections_per_app_max as usize,
+        overrides: session.connection_limits.0.clone(),
+        trusted_proxies: config.access.trusted_proxies.0.clone(),
+    }
 }
 
 /// The limits of Nacos HTTP and `/v1` clients.
