@@ -5,6 +5,7 @@ mod fleet;
 mod gray_release;
 mod gray_upgrade;
 mod guides;
+mod large_cluster;
 mod overload;
 mod persistent;
 mod sdks;

@@ -140,11 +140,13 @@ impl Options {
         setting.map(|(_, value)| value.as_str())
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// The name of the node.
+    pub fn name(&self) -> &str {
         self.get("node.name").unwrap_or("standalone")
     }
 
-    pub(crate) fn has_role(&self, role: &str) -> bool {
+    /// Whether the node has this role.
+    pub fn has_role(&self, role: &str) -> bool {
         self.get("node.roles").is_none_or(|roles| roles.contains(role))
     }
 
@@ -215,7 +217,8 @@ const WAITING_TO_JOIN: &str =
 #[derive(Debug)]
 pub struct Rollcall {
     process: Child,
-    pub(crate) options: Options,
+    /// The options that the node was started with.
+    pub options: Options,
     data_dir: PathBuf,
     /// The temporary data directory, if any, which is removed with the node.
     _temporary: Option<TempDir>,
