@@ -12,6 +12,7 @@ use super::{NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode};
 use crate::limits;
 use rollcall_protocol::model::names::NodeId;
 
+mod pending;
 mod placement;
 mod quotas;
 mod ring;
@@ -19,6 +20,7 @@ mod ring;
 mod tests;
 mod zones;
 
+pub use pending::moving_slots;
 use placement::SlotPlacement;
 use ring::HashRing;
 pub use zones::NodeZones;
@@ -91,19 +93,6 @@ impl TargetAssignment {
     pub fn spans_zones(&self, zones: &NodeZones) -> bool {
         let first = self.replicas.first();
         first.is_some_and(|&first| zones.are_apart(self.owner, first))
-    }
-
-    /// Returns whether a row with all its copies has them in fewer zones than this target, or has
-    /// its first replica in the owner's zone although the target does not.
-    pub fn is_better_spread_than(&self, row: &SlotRow, zones: &NodeZones) -> bool {
-        if !self.spans_zones(zones) || row.holders().count() <= self.replicas.len() {
-            return false;
-        }
-        let holders: Vec<_> = row.holders().collect();
-        let targets = self.replicas.iter().copied().chain([self.owner]);
-        let is_near = |first| !zones.are_apart(row.owner, first);
-        row.first_replica.is_some_and(is_near)
-            || zones.count(holders.iter().copied()) < zones.count(targets)
     }
 
     fn from_row(row: &SlotRow) -> Self {

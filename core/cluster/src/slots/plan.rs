@@ -5,12 +5,12 @@
 //! none ─ Learn ─► learner ─ InSync ─► first replica ─ Move ─► owner ─ Complete ─► next
 //!   └─── Follow ─► further replica                    surplus replicas are released last
 //! ```
-//! `InSync` and `Complete` are owners' reports; the other changes are planned here. A plan depends
-//! only on the latest table, so a new leader continues where the previous one stopped.
+//! `InSync` and `Complete` are owners' reports; the other changes are planned here. A plan needs
+//! only the latest table, so a new leader continues where the previous one stopped.
 
 mod first_replicas;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Slot;
 use super::assigner::{self, NodeZones, TargetAssignment};
@@ -70,6 +70,17 @@ pub fn next_within(
     replicas: usize,
     refill: Refill,
 ) -> Vec<TableChange> {
+    next_toward(&assigner::assign(table, zones, replicas), limits, table, zones, refill)
+}
+
+/// Like [`next_within`], for a target that was computed for the same nodes.
+pub fn next_toward(
+    targets: &[TargetAssignment],
+    limits: BatchLimits,
+    table: &SlotTable,
+    zones: &NodeZones,
+    refill: Refill,
+) -> Vec<TableChange> {
     let mut builder = PlanBuilder { limits, ..PlanBuilder::default() };
     if refill == Refill::LastDuringStop {
         let nodes = table.nodes().iter();
@@ -84,8 +95,8 @@ pub fn next_within(
             *builder.handoffs.entry(row.owner).or_default() += 1;
         }
     }
-    for ((slot, row), target) in table.rows().zip(assigner::assign(table, zones, replicas)) {
-        builder.plan(slot, row, &target, zones, refill);
+    for ((slot, row), target) in table.rows().zip(targets) {
+        builder.plan(slot, row, target, zones, refill);
     }
     let mut changes = activations(table);
     changes.extend(builder.changes());
@@ -112,12 +123,10 @@ fn transfer_targets(row: &SlotRow) -> impl Iterator<Item = NodeId> {
 fn activations(table: &SlotTable) -> Vec<TableChange> {
     let joining = table.nodes().iter();
     let joining = joining.filter(|node| node.roles.data && node.state == NodeState::Join);
-    let has_slots = |node: NodeId| {
-        let mut rows = table.rows();
-        rows.any(|(_, row)| row.owner == node || row.has_replica_on(node))
-    };
-    let started = joining.filter(|node| has_slots(node.id));
-    started.map(|node| TableChange::State { node: node.id, state: NodeState::Working }).collect()
+    let mut waiting: BTreeSet<_> = joining.map(|node| node.id).collect();
+    let holders = table.rows().flat_map(|(_, row)| row.holders());
+    let started = BTreeSet::from_iter(holders.filter(|node| waiting.remove(node)));
+    started.into_iter().map(|node| TableChange::State { node, state: NodeState::Working }).collect()
 }
 
 impl PlanBuilder {

@@ -289,7 +289,7 @@ impl SlotRow {
 
     /// Iterates over all nodes that have the slot: the owner, the first replica, then the
     /// followers.
-    pub fn holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn holders(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         let followers = self.followers.iter().map(|follower| follower.node);
         [self.owner].into_iter().chain(self.first_replica).chain(followers)
     }

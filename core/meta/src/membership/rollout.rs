@@ -3,7 +3,7 @@
 //! The verdict never goes back. Otherwise the loss of one node would fail the probes of all others.
 
 use super::Turn;
-use rollcall_cluster::slots::assigner::{NodeZones, assign};
+use rollcall_cluster::slots::assigner::{NodeZones, moving_slots};
 use rollcall_cluster::slots::{NodeState, SlotRow, SlotTable, TableVersion};
 
 #[derive(Debug, Default)]
@@ -52,6 +52,5 @@ fn is_replicated(table: &SlotTable, copies: usize) -> bool {
 
 /// Zones do not influence which node owns a slot.
 fn is_balanced(table: &SlotTable, copies: usize) -> bool {
-    let mut rows = table.rows().zip(assign(table, &NodeZones::default(), copies));
-    rows.all(|((_, row), target)| row.owner == target.owner)
+    moving_slots(table, &NodeZones::default(), copies) == 0
 }

@@ -1,7 +1,7 @@
 //! The cluster status that the admin API and the metrics report.
 
 use rollcall_admin::{ClusterFacts, DiscoveryPreference, NodeEntry, RaftFacts, SlotFacts};
-use rollcall_core::cluster::slots::assigner::assign;
+use rollcall_core::cluster::slots::assigner::moving_slots;
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::drained;
@@ -74,18 +74,15 @@ impl ClusterMember {
         let data = || table.nodes().iter().filter(|node| node.roles.data);
         let leaving: Vec<_> = data().filter(is_leaving).map(|node| node.id).collect();
         let (data, replicas) = (data().count() - leaving.len(), self.machine().copies());
-        let zones = self.state().zones();
-        let target = assign(table, &zones, replicas);
         let mut facts = SlotFacts {
-            count: target.len(),
+            count: table.count().get().into(),
+            moving: moving_slots(table, &self.state().zones(), replicas),
             replica_count: replicas,
             expected_copies: self.machine().expected_copies(),
             leaving,
             ..SlotFacts::default()
         };
-        for ((_, row), target) in table.rows().zip(target) {
-            let changes_owner = row.handoff_from.is_some() || row.owner != target.owner;
-            facts.moving += usize::from(changes_owner || target.is_better_spread_than(row, &zones));
+        for (_, row) in table.rows() {
             facts.incomplete += usize::from(!row.is_complete);
             facts.out_of_sync += usize::from(row.learner().is_some());
             facts.under_replicated += usize::from(row.holders().count() < replicas.min(data));

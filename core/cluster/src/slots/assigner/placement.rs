@@ -1,6 +1,9 @@
 //! Places each slot on a number of distinct nodes, by quota and then by the ring. A node retains
 //! its slots unless it is over quota, or its zone has a copy that another zone lacks.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use super::Candidate;
 use super::quotas::{quotas, replica_quotas};
 use super::ring::HashRing;
@@ -123,7 +126,8 @@ impl<'a> SlotPlacement<'a> {
                 self.loads[next].add(slot);
             }
         }
-        (0..self.nodes.len()).for_each(|node| self.fill_quota(node));
+        let mut offered = (0..self.assigned.len()).map(slot_at).collect();
+        (0..self.nodes.len()).for_each(|node| self.fill_quota(node, &mut offered));
     }
 
     /// Trims a slot to the given number of nodes, and until the missing zones fit. The node
@@ -166,18 +170,24 @@ impl<'a> SlotPlacement<'a> {
             .expect("there are enough nodes for a slot's replicas")
     }
 
-    /// Fills a node up to its quota with the nearest slots of nodes that are over quota.
-    fn fill_quota(&mut self, to: usize) {
+    /// Fills a node up to its quota with the nearest slots of nodes that are over quota. `offered`
+    /// includes all those slots, and only shrinks, because no node goes over quota here.
+    fn fill_quota(&mut self, to: usize, offered: &mut Vec<Slot>) {
         if !self.loads[to].has_room() {
             return;
         }
-        let mut nearest: Vec<_> = (0..self.assigned.len()).map(slot_at).collect();
-        nearest.sort_by_cached_key(|&slot| self.ring.distance(slot, to));
+        let is_over_quota = |&node: &usize| self.loads[node].is_over_quota();
+        offered.retain(|slot| self.assigned[slot.index()].iter().any(is_over_quota));
+        // A node needs few of the slots, so they are sorted only as far as they are visited.
+        let distances = offered.iter().map(|&slot| Reverse((self.ring.distance(slot, to), slot)));
+        let (mut unvisited, mut nearest) = (BinaryHeap::from_iter(distances), Vec::new());
         for scope in [BalanceScope::BothCores, BalanceScope::NextCore, BalanceScope::Nodes] {
-            for &slot in &nearest {
+            for rank in 0..offered.len() {
                 if !self.loads[to].has_room() {
                     return;
                 }
+                nearest.extend(unvisited.pop().map(|Reverse((_, slot))| slot));
+                let slot = nearest[rank];
                 if let Some(index) = self.find_movable(slot, to, scope) {
                     // The remaining nodes keep their rank or move up.
                     let from = self.assigned[slot.index()].remove(index);

@@ -4,7 +4,7 @@
 //! owner or first replica of nearly every slot. Every registration would wait for that node, and it
 //! alone would take over from a failed one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::slots::assigner::NodeZones;
 use crate::slots::{BatchLimits, NodeState, Slot, SlotTable, TableChange};
@@ -21,23 +21,34 @@ pub fn balance_first_replicas(
         return Vec::new();
     }
     let mut shares = FirstReplicaShares::of(table);
-    let mut learners: BTreeMap<NodeId, Vec<Slot>> = BTreeMap::new();
-    for (slot, row) in table.rows() {
-        let Some(first) = row.first_replica else {
-            continue;
-        };
-        let is_better = |&node: &NodeId| {
-            let has_room = learners.get(&node).map_or(0, Vec::len) < limits.transfers;
-            let keeps_zones =
-                zones.are_apart(row.owner, node) || !zones.are_apart(row.owner, first);
-            has_room && keeps_zones && shares.is_improved_by(row.owner, first, node)
-        };
-        if let Some(node) = row.followers.iter().map(|follower| follower.node).find(is_better) {
-            shares.replace(row.owner, first, node);
-            learners.entry(node).or_default().push(slot);
+    let mut learners: BTreeMap<NodeId, BTreeSet<Slot>> = BTreeMap::new();
+    let rows = table.rows().filter_map(|(slot, row)| Some((slot, row, row.first_replica?)));
+    let (mut choices, mut is_improved) = (Vec::from_iter(rows), true);
+    // One choice makes room for others, and each further batch would cost Raft commits.
+    while std::mem::take(&mut is_improved) {
+        for (slot, row, first) in &mut choices {
+            let is_better = |&node: &NodeId| {
+                let has_room = learners.get(&node).map_or(0, BTreeSet::len) < limits.transfers;
+                let keeps_zones =
+                    zones.are_apart(row.owner, node) || !zones.are_apart(row.owner, *first);
+                has_room && keeps_zones && shares.is_improved_by(row.owner, *first, node)
+            };
+            let Some(node) = row.holders().skip(1).filter(|it| *it != *first).find(is_better)
+            else {
+                continue;
+            };
+            shares.replace(row.owner, *first, node);
+            learners.entry(*first).or_default().remove(slot);
+            if row.first_replica != Some(node) {
+                learners.entry(node).or_default().insert(*slot);
+            }
+            (*first, is_improved) = (node, true);
         }
     }
-    learners.into_iter().map(|(node, slots)| TableChange::Learn { node, slots }).collect()
+    let learners = learners.into_iter().filter(|(_, slots)| !slots.is_empty());
+    learners
+        .map(|(node, slots)| TableChange::Learn { node, slots: Vec::from_iter(slots) })
+        .collect()
 }
 
 /// How the first replicas of each owner's slots are distributed.

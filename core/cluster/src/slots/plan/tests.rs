@@ -1,7 +1,5 @@
 //! Tests that run plans to completion, with owners that report immediately.
 
-use std::collections::BTreeSet;
-
 use super::super::assigner::TargetAssignment;
 use super::super::{InSyncReport, SlotCount, SlotTableNode, TableVersion, TakeoverReport};
 use super::*;
@@ -271,6 +269,28 @@ fn every_slot_gets_a_first_replica_after_the_loss_of_a_node_overtakes_a_plan() {
 
             let lacking = table.rows().find(|(_, row)| row.first_replica.is_none());
             assert_eq!(lacking, None, "n{dead} after {rounds} rounds, {refill:?}");
+        }
+    }
+}
+
+#[test]
+fn the_count_of_moving_slots_agrees_with_the_assigner() {
+    let zones = NodeZones::default();
+    let check = |table: &SlotTable| {
+        let rows = table.rows().zip(assigner::assign(table, &zones, REPLICAS));
+        let moving = rows.filter(|((_, row), target)| row.owner != target.owner);
+        assert_eq!(assigner::moving_slots(table, &zones, REPLICAS), moving.count());
+    };
+    for nodes in 1..=7 {
+        let mut table = cluster(nodes);
+        check(&table);
+        join(&mut table, node(9, 9));
+        check(&table);
+        table.mark_down(NodeId(2), Incarnation(2), table.version().next());
+        check(&table);
+        for node in [1, 9].map(NodeId) {
+            apply(&mut table, &TableChange::State { node, state: NodeState::Leaving });
+            check(&table);
         }
     }
 }

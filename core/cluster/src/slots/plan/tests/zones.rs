@@ -30,20 +30,19 @@ fn across(of_nodes: &[usize]) -> (SlotTable, NodeZones) {
 }
 
 fn zones_of(row: &SlotRow, zones: &NodeZones) -> usize {
-    zones.count(Vec::from_iter(row.holders()).into_iter())
+    zones.count(row.holders())
 }
 
 fn assert_spread(table: &SlotTable, zones: &NodeZones) {
     let nodes = table.nodes().iter().map(|node| node.id);
     let (copies, spread) = (nodes.len().min(REPLICAS), zones.count(nodes).min(REPLICAS));
-    let targets = assigner::assign(table, zones, REPLICAS);
-    for ((slot, row), target) in table.rows().zip(targets) {
+    for (slot, row) in table.rows() {
         let found = (row.holders().count(), zones_of(row, zones));
         assert_eq!(found, (copies, spread), "{slot:?}");
         let is_apart = |first| zones.are_apart(row.owner, first);
         assert_eq!(row.first_replica.is_some_and(is_apart), spread > 1);
-        assert!(!target.is_better_spread_than(row, zones));
     }
+    assert_eq!(assigner::moving_slots(table, zones, REPLICAS), 0);
 }
 
 fn copies_on(table: &SlotTable, id: u64) -> usize {
@@ -166,4 +165,14 @@ fn zone_names_ignore_case() {
     let zones = NodeZones::new([(NodeId(1), "east"), (NodeId(2), "EAST"), (NodeId(3), "west")]);
 
     assert!(!zones.are_apart(NodeId(1), NodeId(2)) && zones.are_apart(NodeId(2), NodeId(3)));
+}
+
+#[test]
+fn slots_in_too_few_zones_count_as_moving() {
+    let (table, zones) = (without_zones(6), zones(&[0, 0, 1, 1, 2, 2]));
+
+    let lacking = table.rows().filter(|(_, row)| zones_of(row, &zones) < 3).count();
+
+    assert!(lacking > 0);
+    assert_eq!(assigner::moving_slots(&table, &zones, REPLICAS), lacking);
 }
