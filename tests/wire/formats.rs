@@ -22,13 +22,15 @@ use rollcall_core::gateway::leases::{
     LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome,
 };
 use rollcall_core::gateway::{Protocol, RefusalKind};
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
+use rollcall_core::meta::cluster::{
+    ClusterCommand, ClusterId, ClusterState, NodeRecord, TableRound,
+};
 use rollcall_core::meta::config_store::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
     ConfigPart, ConfigRefusal, ConfigVersion, EntryRecord, GrayChange, GrayRule, HistoryCursor,
     VersionSummary,
 };
-use rollcall_core::meta::membership::{HealthReport, HealthSummary};
+use rollcall_core::meta::membership::{HealthReport, HealthSummary, RoundRequest};
 use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
@@ -157,7 +159,7 @@ fn config_commands() -> Json {
 
 /// The part of [`commands`] that protocol 8 has.
 fn upgraded_commands() -> Json {
-    let mut layouts = commands();
+    let mut layouts = record_commands();
     for (name, count) in
         [("MetaCommand", 14), ("ConfigCommand", 4), ("ConfigPart", 9), ("ConfigRefusal", 8)]
     {
@@ -166,6 +168,14 @@ fn upgraded_commands() -> Json {
     }
     let later = ["EncodedRule", "EntryRecord", "GrayChange"];
     layouts.as_object_mut().unwrap().retain(|name, _| !later.contains(&name.as_str()));
+    layouts
+}
+
+/// The part of [`commands`] that protocol 9 has.
+fn record_commands() -> Json {
+    let mut layouts = commands();
+    layouts["ClusterCommand"]["ENUM"].as_object_mut().unwrap().remove("7");
+    layouts.as_object_mut().unwrap().remove("TableRound");
     layouts
 }
 
@@ -258,8 +268,15 @@ fn added_in(protocol: u8) -> Json {
         9 => {
             let records = MetaCommand::UseRecords(HistoryCursor { history: 5, last_id: 6 });
             json!({
-                "links": links(), "load": Layouts::new().with::<LoadSigns>().listed(), "commands": commands(),
+                "links": links(), "load": Layouts::new().with::<LoadSigns>().listed(), "commands": record_commands(),
                 "snapshot": snapshot([ClusterCommand::Admin(records), config_write()]),
+            })
+        }
+        10 => {
+            let requests = Layouts::new().with::<NodeState>().with::<slots::TableChange>();
+            json!({
+                "links": requests.with::<RoundRequest>().listed(), "commands": commands(),
+                "snapshot": snapshot([ClusterCommand::Round(TableRound::default()), config_write()]),
             })
         }
         _ => panic!("list the types of protocol {protocol} here"),
@@ -290,7 +307,7 @@ fn a_command_that_release_0_5_0_cannot_read_is_held_back() {
         enums.filter_map(|(_, it)| it["ENUM"].as_object()).map(|it| it.len()).sum()
     };
     assert_eq!(
-        variants(&commands()),
+        variants(&record_commands()),
         variants(&recorded["commands"]) + held_back.len(),
         "the leader must hold back a command until all members can read it"
     );

@@ -6,6 +6,7 @@
 
 mod encoded;
 mod encoding;
+mod round;
 mod uploads;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +22,7 @@ use rollcall_protocol::model::names::{Incarnation, Name, NodeId};
 use uploads::Uploads;
 
 pub use encoded::EncodedState;
+pub use round::{ROUND_PROTOCOL, TableRound};
 pub use uploads::{CommandPiece, CommandPieces};
 
 /// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
@@ -58,6 +60,8 @@ pub enum ClusterCommand {
     /// A piece of a large `Admin` command. The last one applies that command and has its result. It needs
     /// upgraded settings.
     Piece(CommandPiece),
+    /// Adds nodes and changes slots in one step. The first one excludes nodes below link protocol 10.
+    Round(TableRound),
 }
 
 impl ClusterCommand {
@@ -66,7 +70,22 @@ impl ClusterCommand {
         match self {
             Self::Admin(command) => command.protocol(),
             Self::Piece(_) => super::UPGRADE_PROTOCOL,
+            Self::Round(_) => ROUND_PROTOCOL,
             _ => 1,
+        }
+    }
+
+    /// Returns whether the command can list many slots. It compresses well, and holds no secret.
+    pub fn lists_slots(&self) -> bool {
+        matches!(self, Self::Slots(_) | Self::Round(_))
+    }
+
+    /// The nodes that the command may add.
+    pub fn joins(&self) -> &[NodeRecord] {
+        match self {
+            Self::NodeJoined(node) => std::slice::from_ref(node),
+            Self::Round(round) => &round.joins,
+            _ => &[],
         }
     }
 
@@ -211,6 +230,7 @@ pub struct ClusterState {
     ended: VecDeque<u64>,
     settings: MetaState,
     uploads: Uploads,
+    uses_rounds: bool,
 }
 
 /// The parameters fixed when the cluster was bootstrapped.
@@ -229,9 +249,13 @@ impl ClusterState {
             ClusterCommand::Bootstrap { cluster, slots } => {
                 self.bootstrap(ClusterParameters { cluster, slots })
             }
-            ClusterCommand::NodeJoined(node) => self.join(node),
+            ClusterCommand::NodeJoined(node) => self.join(node).map(|it| self.changed_if(it)),
             ClusterCommand::NodeLeft { id, incarnation } => Ok(self.leave(id, incarnation)),
-            ClusterCommand::Slots(change) => Ok(self.change_slots(&change)),
+            ClusterCommand::Slots(change) => {
+                let is_changed = self.change_slots(&change);
+                Ok(self.changed_if(is_changed))
+            }
+            ClusterCommand::Round(round) => Ok(round.apply_to(self)),
             ClusterCommand::Admin(command) => {
                 let applied = self.settings.apply(command);
                 applied.map(ClusterApplied::Admin).map_err(ClusterRefusal::Admin)
@@ -309,6 +333,16 @@ impl ClusterState {
         &self.settings
     }
 
+    /// Returns whether a [`TableRound`] has been applied.
+    pub fn uses_rounds(&self) -> bool {
+        self.uses_rounds
+    }
+
+    /// The first link protocol whose nodes can read this state and its log.
+    pub fn protocol(&self) -> u8 {
+        if self.uses_rounds { ROUND_PROTOCOL } else { self.settings.protocol() }
+    }
+
     fn adopt(&mut self, state: MetaState) -> CommandResult {
         match self.settings {
             ref current if *current == state => Ok(ClusterApplied::Unchanged),
@@ -331,13 +365,14 @@ impl ClusterState {
         }
     }
 
-    fn join(&mut self, node: NodeRecord) -> CommandResult {
+    /// Returns whether anything has changed.
+    fn join(&mut self, node: NodeRecord) -> Result<bool, ClusterRefusal> {
         let incarnation = node.incarnation;
         if self.ended.contains(&incarnation) {
             return Err(ClusterRefusal::Ended { incarnation });
         }
         match self.nodes.get(&node.id) {
-            Some(current) if *current == node => return Ok(ClusterApplied::Unchanged),
+            Some(current) if *current == node => return Ok(false),
             Some(current) if current.incarnation != incarnation => self.end(current.incarnation),
             Some(_) => {}
             None if self.nodes.len() >= limits::NODES_MAX => {
@@ -348,7 +383,7 @@ impl ClusterState {
         }
         self.nodes.insert(node.id, node.clone());
         self.join_slot_table(&node);
-        Ok(self.changed())
+        Ok(true)
     }
 
     /// Adds a node to the slot table. The first data node creates the table and owns all slots.
@@ -368,14 +403,9 @@ impl ClusterState {
         self.slots = Some(table);
     }
 
-    fn change_slots(&mut self, change: &TableChange) -> ClusterApplied {
+    fn change_slots(&mut self, change: &TableChange) -> bool {
         let version = self.next_table_version();
-        let table = self.slots.as_mut();
-        if table.is_some_and(|table| table.apply(change, version)) {
-            self.changed()
-        } else {
-            ClusterApplied::Unchanged
-        }
+        self.slots.as_mut().is_some_and(|table| table.apply(change, version))
     }
 
     fn next_table_version(&self) -> TableVersion {
@@ -402,6 +432,10 @@ impl ClusterState {
         }
         self.ended.push_back(incarnation);
         self.uploads.remove_those_of(incarnation);
+    }
+
+    fn changed_if(&mut self, is_changed: bool) -> ClusterApplied {
+        if is_changed { self.changed() } else { ClusterApplied::Unchanged }
     }
 
     fn changed(&mut self) -> ClusterApplied {

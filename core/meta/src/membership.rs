@@ -22,6 +22,7 @@ mod reach;
 mod report;
 mod rollout;
 mod room;
+mod rounds;
 mod saved;
 mod slots;
 mod steady_clock;
@@ -49,6 +50,7 @@ pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};
 pub use rollout::lacks_copies;
 pub use room::NoRoom;
+pub use rounds::RoundRequest;
 
 use departures::Departures;
 use evacuation::Evacuation;
@@ -422,7 +424,11 @@ impl Membership {
             ClusterCommand::NodeLeft { id, .. } => state.node(*id).cloned(),
             _ => None,
         };
+        let mut joined = command.joins().to_vec();
+        joined.retain(|node| state.node(node.id) != Some(node));
         let outcome = self.log.apply(command.clone());
+        joined.retain(|node| self.state().node(node.id) == Some(node));
+        out.extend(joined.into_iter().map(|node| Action::Log(Notice::Joined(node))));
 
         let has_changed = matches!(outcome, Ok(ClusterApplied::Changed { .. }));
         match command {
@@ -432,9 +438,6 @@ impl Membership {
             }
             ClusterCommand::Adopt(_) if is_in_sync && outcome.is_ok() => {
                 out.push(Action::ReplaceSettings);
-            }
-            ClusterCommand::NodeJoined(node) if has_changed => {
-                out.push(Action::Log(Notice::Joined(node)));
             }
             ClusterCommand::NodeLeft { .. } if has_changed => {
                 out.extend(leaving.map(|node| Action::Log(Notice::Left(node))));
@@ -485,6 +488,9 @@ impl Machine for Membership {
                     self.reporter.on_summary(time, summary) || self.log.may_be_behind() || was_lost;
             }
             Event::Summary(..) => is_news = false,
+            Event::RoundRequest(node, request) => {
+                self.slots.rounds.add(time, self.log.state(), node, request)
+            }
             Event::PeerLinked(node) => {
                 self.leader.leases.trust(node);
                 self.lifecycle.on_linked(node);
@@ -573,7 +579,7 @@ impl Machine for Membership {
             && self.health.no_room.is_none()
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
-        self.lifecycle.advance(turn, &self.health, self.reporter.received_at(), may_join);
+        self.lifecycle.advance(turn, &self.health, &self.reporter, &self.departures, may_join);
         self.evacuation.advance(turn, &self.health, self.lifecycle.phase());
         let report = self.reporter.advance(turn, &self.health);
         let voters = &self.health.status().voters;

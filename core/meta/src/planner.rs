@@ -9,9 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
-use rollcall_cluster::slots::assigner::NodeZones;
+use rollcall_cluster::slots::assigner::{NodeZones, TargetAssignment, assign};
 use rollcall_cluster::slots::plan::{self, Refill};
-use rollcall_cluster::slots::{BatchLimits, SlotTable, StoredAmount, TableChange, TableVersion};
+use rollcall_cluster::slots::{
+    BatchLimits, NodeState, SlotTable, StoredAmount, TableChange, TableVersion,
+};
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::{Incarnation, NodeId};
 
@@ -42,6 +44,16 @@ pub struct Planner {
     /// Those that have done so since.
     live_owners: BTreeSet<NodeId>,
     last: Option<LastPlan>,
+    target: Option<KeptTarget>,
+}
+
+/// The target of the moves in progress. The assigner would shift it a little for each table, and every
+/// shift costs further rounds.
+#[derive(Debug)]
+struct KeptTarget {
+    replicas: usize,
+    leaving: Vec<NodeId>,
+    slots: Vec<TargetAssignment>,
 }
 
 /// The inputs and result of the last plan.
@@ -70,6 +82,7 @@ impl Planner {
         if self.nodes != nodes {
             self.nodes = nodes;
             self.same_since = now;
+            self.target = None;
         }
     }
 
@@ -127,7 +140,7 @@ impl Planner {
             return Vec::new();
         }
         let batch = BatchLimits::of(table, |node| Some(self.conditions.get(&node)?.stored));
-        let mut changes = plan::next_within(batch, table, &self.zones, replicas, refill);
+        let mut changes = self.next_moves(batch, table, replicas, refill);
         if changes.is_empty() && is_stable {
             changes.extend(plan::settled(table));
         }
@@ -135,7 +148,12 @@ impl Planner {
         if changes.is_empty() && is_stable && refill == Refill::All {
             changes = plan::balance_first_replicas(batch, table, &self.zones);
         }
-        changes.retain_mut(|change| self.keep_linked_handoffs(table, change));
+        // Nodes that join together take over together, rather than each in rounds of its own.
+        let may_wait =
+            refill == Refill::All && now.since(self.same_since) < limits::LINK_FAULT_TIMEOUT;
+        let planned = changes.len();
+        changes.retain_mut(|change| self.keep_linked_handoffs(table, change, may_wait));
+        let is_waiting = may_wait && changes.len() < planned;
         self.awaited_owners.clear();
         changes.retain_mut(|change| self.keep_safe_releases(table, change));
         self.live_owners.clear();
@@ -145,8 +163,48 @@ impl Planner {
             replicas,
             is_stable,
             at: now,
-            is_empty: changes.is_empty(),
+            is_empty: changes.is_empty() && !is_waiting,
         });
+        changes
+    }
+
+    /// Notes that the next plan has to wait. An earlier renewal then does not show that an owner is alive.
+    pub fn postpone(&mut self) {
+        self.live_owners.clear();
+    }
+
+    /// Forgets the target, because another leader has its own.
+    pub fn step_down(&mut self) {
+        self.target = None;
+    }
+
+    fn next_moves(
+        &mut self,
+        batch: BatchLimits,
+        table: &SlotTable,
+        replicas: usize,
+        refill: Refill,
+    ) -> Vec<TableChange> {
+        let leaving = table.nodes().iter().filter(|node| node.state == NodeState::Leaving);
+        let leaving: Vec<_> = leaving.map(|node| node.id).collect();
+        // While replicas are not rebuilt, slots cannot follow a fixed target.
+        let is_valid = |it: &KeptTarget| {
+            refill == Refill::All && it.replicas == replicas && it.leaving == leaving
+        };
+        if let Some(target) = self.target.take().filter(is_valid) {
+            let changes = plan::next_toward(&target.slots, batch, table, &self.zones, refill);
+            let is_moving =
+                table.rows().any(|(_, row)| !row.is_complete || row.learner().is_some());
+            if is_moving || !changes.is_empty() {
+                self.target = Some(target);
+                return changes;
+            }
+        }
+        let slots = assign(table, &self.zones, replicas);
+        let changes = plan::next_toward(&slots, batch, table, &self.zones, refill);
+        if refill == Refill::All && !changes.is_empty() {
+            self.target = Some(KeptTarget { replicas, leaving, slots });
+        }
         changes
     }
 
@@ -156,14 +214,21 @@ impl Planner {
     }
 
     /// A node gets no slot before its links work: some sessions would not reach the slot, and would
-    /// send their publishers again later. Returns whether anything is left of the change.
-    fn keep_linked_handoffs(&self, table: &SlotTable, change: &mut TableChange) -> bool {
+    /// send their publishers again later. The other handoffs wait with it if they `may_wait`.
+    /// Returns whether anything is left of the change.
+    fn keep_linked_handoffs(
+        &self,
+        table: &SlotTable,
+        change: &mut TableChange,
+        may_wait: bool,
+    ) -> bool {
         let TableChange::Move(slots) = change else {
             return true;
         };
         let is_linked = |node| self.conditions.get(&node).is_none_or(|it| it.is_linked);
+        let planned = slots.len();
         slots.retain(|&slot| table.row(slot).first_replica.is_some_and(is_linked));
-        !slots.is_empty()
+        if may_wait { slots.len() == planned } else { !slots.is_empty() }
     }
 
     /// A slot gives up its last replicas only right after its owner has renewed its lease. The owner may
@@ -355,6 +420,11 @@ mod tests {
 
         assert!(before.is_empty() && of_another.is_empty());
         assert!(matches!(of_owner[..], [TableChange::Release { .. }]), "{of_owner:?}");
+
+        assert_eq!(planner.next(START + limits::PLAN_RETRY, &table, 2, false), []);
+        assert!(planner.on_lease_renewed(NodeId(1)));
+        planner.postpone();
+        assert_eq!(planner.next(START + limits::PLAN_RETRY, &table, 2, false), []);
     }
 
     #[test]

@@ -3,8 +3,10 @@
 //!
 //! An owner reports only once, and a proposal can be lost with its leader. The reports about one
 //! batch of slots wait for each other, so that a slow host needs no more Raft writes than a fast one.
+//! The leader of a large cluster collects the reports of all nodes in the same way.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::limits;
 use rollcall_cluster::slots::OwnerReport;
@@ -42,10 +44,28 @@ impl PendingReports {
         }
     }
 
+    /// Adds the reports that another node has sent.
+    pub fn add_all(&mut self, reports: &TableChange) {
+        match reports {
+            TableChange::Complete(all) => all.iter().for_each(|&it| self.complete.add(it.slot, it)),
+            TableChange::InSync(all) => all.iter().for_each(|&it| self.in_sync.add(it.slot, it)),
+            _ => {}
+        }
+    }
+
     /// Discards the reports that this table reflects or makes obsolete. Call it before the owners get
     /// the table.
     pub fn on_table(&mut self, table: &SlotTable, me: NodeId) {
-        let owned = || table.rows().filter(|(_, row)| row.owner == me);
+        self.set_expected(table, Some(me));
+    }
+
+    /// Like [`Self::on_table`], for the leader's collection.
+    pub fn on_table_of_all_owners(&mut self, table: &SlotTable) {
+        self.set_expected(table, None);
+    }
+
+    fn set_expected(&mut self, table: &SlotTable, owner: Option<NodeId>) {
+        let owned = || table.rows().filter(|(_, row)| owner.is_none_or(|it| it == row.owner));
         let complete = owned().filter(|(_, row)| !row.is_complete).map(|(slot, row)| {
             let epoch = row.epoch;
             (slot, TakeoverReport { slot, epoch })
@@ -65,9 +85,24 @@ impl PendingReports {
         self.in_sync.set_expected(in_sync.collect());
     }
 
+    /// The number of reports that the latest table is waiting for.
+    pub fn expected(&self) -> usize {
+        self.complete.expected.len() + self.in_sync.expected.len()
+    }
+
+    /// Whether all of them have been made.
+    pub fn has_all(&self) -> bool {
+        self.complete.received.len() + self.in_sync.received.len() == self.expected()
+    }
+
     /// Returns the changes to propose, if any are due.
     pub fn due(&mut self, now: Instant) -> Vec<TableChange> {
-        let (complete, in_sync) = (self.complete.due(now), self.in_sync.due(now));
+        self.due_with_retry(now, limits::REPORT_RETRY)
+    }
+
+    /// Like [`Self::due`], with the time after which the same reports are due again.
+    pub fn due_with_retry(&mut self, now: Instant, retry: Duration) -> Vec<TableChange> {
+        let (complete, in_sync) = (self.complete.due(now, retry), self.in_sync.due(now, retry));
         let complete = complete.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let in_sync = in_sync.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let complete = complete.map(|some| TableChange::Complete(some.into()));
@@ -90,8 +125,7 @@ impl<R> Default for ReportBatch<R> {
 impl<R: Copy + PartialEq> ReportBatch<R> {
     fn add(&mut self, slot: Slot, report: R) {
         if self.expected.get(&slot) == Some(&report) {
-            self.received.insert(slot, report);
-            self.has_news = true;
+            self.has_news |= self.received.insert(slot, report).is_none();
         }
     }
 
@@ -100,7 +134,7 @@ impl<R: Copy + PartialEq> ReportBatch<R> {
         self.expected = expected;
     }
 
-    fn due(&mut self, now: Instant) -> Vec<R> {
+    fn due(&mut self, now: Instant, retry: Duration) -> Vec<R> {
         if std::mem::take(&mut self.has_news) {
             self.arrivals.get_or_insert((now, now)).1 = now;
         }
@@ -110,7 +144,7 @@ impl<R: Copy + PartialEq> ReportBatch<R> {
                     || now.since(last) >= limits::REPORT_BATCH_GAP_MAX
                     || now.since(first) >= limits::REPORT_BATCH_DELAY_MAX
             }
-            None => now.since(self.proposed_at) >= limits::REPORT_RETRY,
+            None => now.since(self.proposed_at) >= retry,
         };
         if !is_due {
             return Vec::new();
@@ -122,8 +156,6 @@ impl<R: Copy + PartialEq> ReportBatch<R> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use rollcall_cluster::link::Roles;
     use rollcall_cluster::slots::{NodeState, SlotFollower, SlotRow, SlotTableNode, TableVersion};

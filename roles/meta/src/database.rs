@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
 use rollcall_io::file::check_regular_file;
 use rollcall_meta_core::UPGRADE_PROTOCOL;
+use rollcall_meta_core::cluster::ROUND_PROTOCOL;
 use rollcall_meta_core::config_store::{CONFIG_PROTOCOL, RECORD_PROTOCOL};
 use serde::de::DeserializeOwned;
 
@@ -40,6 +41,8 @@ pub(crate) struct DatabaseSpec {
     pub(crate) upgraded_format: u32,
     /// The version once configuration entries are stored as records.
     pub(crate) record_format: u32,
+    /// The version once the cluster commits rounds.
+    pub(crate) round_format: u32,
     /// The oldest format version that this build reads.
     pub(crate) oldest_format: u32,
     /// The size of the page cache.
@@ -115,7 +118,8 @@ impl DatabaseSpec {
             ..CONFIG_PROTOCOL => self.format,
             CONFIG_PROTOCOL..UPGRADE_PROTOCOL => self.format_with_configs,
             UPGRADE_PROTOCOL..RECORD_PROTOCOL => self.upgraded_format,
-            RECORD_PROTOCOL.. => self.record_format,
+            RECORD_PROTOCOL..ROUND_PROTOCOL => self.record_format,
+            ROUND_PROTOCOL.. => self.round_format,
         }
     }
 
@@ -186,11 +190,11 @@ impl DatabaseSpec {
             .map_err(|error| self.classify_error(path, error))?;
         let format = format.and_then(|bytes| bytes.try_into().ok());
         match format.map(u32::from_le_bytes) {
-            Some(format) if (self.oldest_format..=self.record_format).contains(&format) => {
+            Some(format) if (self.oldest_format..=self.round_format).contains(&format) => {
                 Ok(format)
             }
             Some(found) => {
-                Err(OpenError::Format { path: path.to_owned(), found, known: self.record_format })
+                Err(OpenError::Format { path: path.to_owned(), found, known: self.round_format })
             }
             None => Err(self.damaged(path, "the format number is missing")),
         }

@@ -34,6 +34,8 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     format_with_configs: 3,
     upgraded_format: 4,
     record_format: 5,
+    // Rounds do not concern the settings.
+    round_format: 5,
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,

@@ -223,6 +223,9 @@ impl SimWorld {
             Action::SendReport(leader, report) => {
                 self.send_to_member(node, leader, Event::Report(id, report))
             }
+            Action::SendRoundRequest(leader, request) => {
+                self.send_to_member(node, leader, Event::RoundRequest(id, request))
+            }
             Action::SendSummary(receivers, summary) => {
                 for to in receivers {
                     self.send_to_member(node, to, Event::Summary(id, summary.clone()));

@@ -180,7 +180,7 @@ impl io::Write for Window {
 mod tests {
     use super::*;
     use crate::MetaCommand;
-    use crate::cluster::{ClusterCommand, CommandPiece};
+    use crate::cluster::{ClusterCommand, CommandPiece, TableRound};
     use crate::config_store::tests::{UPGRADE, put};
 
     #[test]
@@ -199,6 +199,9 @@ mod tests {
             state.apply(command).unwrap();
             let (plain, sent) = (bincode::serialize(&state).unwrap(), EncodedState::of(&state));
             assert_eq!(sent.protocol(), state.settings.protocol());
+            let mut with_rounds = state.clone();
+            with_rounds.apply(ClusterCommand::Round(TableRound::default())).unwrap();
+            assert_eq!(EncodedState::of(&with_rounds).decode(), Some(with_rounds));
             for size in [1, 9, 100, 1 << 20] {
                 let mut received = EncodedState::default();
                 assert!(sent.pieces(size).eq(plain.chunks(size)));

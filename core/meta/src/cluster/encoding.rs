@@ -4,14 +4,15 @@
 //! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
 //! that store, which makes an earlier release fail at once. An upgraded state begins with the byte 3,
 //! the store, the end of its history and the incomplete commands. With the byte 4 instead, its entries
-//! can be records.
+//! can be records. A state that uses rounds begins with the byte 5, the store, whether its entries can be
+//! records, the optional end of its history, and the incomplete commands.
 
 use std::fmt;
 
 use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ClusterState, Uploads};
+use super::{ClusterState, ROUND_PROTOCOL, Uploads};
 use crate::config_store::{CONFIG_PROTOCOL, ConfigStore, EntryLayout, RECORD_PROTOCOL};
 use crate::{MetaState, UPGRADE_PROTOCOL};
 
@@ -20,6 +21,7 @@ const SOME: u8 = 1;
 const WITH_CONFIGS: u8 = 2;
 const UPGRADED: u8 = 3;
 const WITH_RECORDS: u8 = 4;
+const WITH_ROUNDS: u8 = 5;
 /// The marker, the store, what an upgrade adds, the two parts of the option, and the other fields.
 const PARTS_MAX: usize = 6;
 
@@ -33,6 +35,7 @@ impl ClusterState {
 /// The first link protocol that can decode a state with this beginning.
 pub(super) fn protocol_of(encoded: &[u8]) -> u8 {
     match encoded.first() {
+        Some(&WITH_ROUNDS) => ROUND_PROTOCOL,
         Some(&WITH_RECORDS) => RECORD_PROTOCOL,
         Some(&UPGRADED) => UPGRADE_PROTOCOL,
         Some(&WITH_CONFIGS) => CONFIG_PROTOCOL,
@@ -52,11 +55,23 @@ impl Serialize for ClusterState {
 impl Serialize for WithStore<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(
-            ClusterState { parameters, version, nodes, slots, ended, settings, uploads },
+            ClusterState {
+                parameters,
+                version,
+                nodes,
+                slots,
+                ended,
+                settings,
+                uploads,
+                uses_rounds,
+            },
             store,
         ) = self;
         let fields = (parameters, version, nodes, slots, ended, settings);
-        if let Some(cursor) = store.cursor() {
+        if *uses_rounds {
+            let upgrades = (settings.uses_records(), store.cursor(), uploads);
+            (WITH_ROUNDS, store, upgrades, fields).serialize(serializer)
+        } else if let Some(cursor) = store.cursor() {
             let marker = if settings.uses_records() { WITH_RECORDS } else { UPGRADED };
             (marker, store, (cursor, uploads), fields).serialize(serializer)
         } else if settings.configs().is_used() {
@@ -85,15 +100,20 @@ impl<'de> Visitor<'de> for StateVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClusterState, A::Error> {
         let (mut tag, mut configs): (u8, _) = (next(&mut parts)?, ConfigStore::default());
         let mut uploads = Uploads::default();
-        if matches!(tag, WITH_CONFIGS | UPGRADED | WITH_RECORDS) {
+        let uses_rounds = tag == WITH_ROUNDS;
+        if matches!(tag, WITH_CONFIGS..=WITH_ROUNDS) {
             configs = next(&mut parts)?;
-            if tag == WITH_RECORDS {
+            let (mut uses_records, mut cursor) = (tag == WITH_RECORDS, None);
+            if uses_rounds {
+                (uses_records, cursor, uploads) = next(&mut parts)?;
+            } else if tag != WITH_CONFIGS {
+                let (end, incomplete) = next(&mut parts)?;
+                (cursor, uploads) = (Some(end), incomplete);
+            }
+            if uses_records {
                 configs = configs.with_layout(EntryLayout::Record);
             }
-            if tag != WITH_CONFIGS {
-                let (cursor, incomplete) = next(&mut parts)?;
-                (configs, uploads) = (configs.with_cursor(Some(cursor)), incomplete);
-            }
+            configs = configs.with_cursor(cursor);
             tag = next(&mut parts)?;
         }
         let parameters = match tag {
@@ -113,6 +133,7 @@ impl<'de> Visitor<'de> for StateVisitor {
             ended,
             settings: settings.with_configs(configs),
             uploads,
+            uses_rounds,
         })
     }
 }

@@ -93,9 +93,20 @@ pub const FOUNDER_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
 pub const SLOW_IMPORT_AFTER: Duration = Duration::from_secs(10);
 /// How long the first slot moves of a new cluster wait for the nodes that are still joining.
 pub const FOUNDING_JOINS_TIMEOUT: Duration = Duration::from_secs(4);
+/// They also wait this long after each node that joins beyond the meta nodes.
+pub const FOUNDING_JOIN_GAP_MAX: Duration = Duration::from_millis(500);
 /// The longest that a node stays unready while a new cluster copies data. The clients of restored
 /// publishers must get through a load balancer well within their grace period.
 pub const FOUNDING_COPY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A cluster starts to commit joins and slot changes in rounds when it has this many nodes.
+pub const ROUND_NODES_MIN: usize = 6;
+/// The longest that a round waits for the reports about a plan while a node is starved of CPU. It is
+/// below [`HANDOFF_STALL_TIMEOUT`].
+pub const LOAD_ROUND_DELAY_MAX: Duration = Duration::from_secs(8);
+/// Reports that wait for a round are sent to the same leader again after this long.
+pub const ROUND_REPORT_RETRY: Duration = Duration::from_secs(2);
+/// A new node that no round has added for this long proposes its join itself, and so learns of a refusal.
+pub const ROUND_JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a leader waits for the meta nodes' reports before it records the cluster-wide settings.
 pub const SETTING_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long all nodes must agree on a new value before a cluster-wide setting changes.

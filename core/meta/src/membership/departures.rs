@@ -56,13 +56,12 @@ impl Departures {
         is_in_sync: bool,
     ) {
         match command {
-            ClusterCommand::NodeJoined(joined) => self.on_joined(joined, state),
             ClusterCommand::NodeLeft { id, incarnation } => {
                 if let Some(node) = state.node(*id).filter(|it| it.incarnation == *incarnation) {
                     self.on_left(time, node, state, is_in_sync);
                 }
             }
-            _ => {}
+            _ => command.joins().iter().for_each(|joined| self.on_joined(joined, state)),
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::health::Problem;
 use super::report::{HealthReport, HealthSummary};
+use super::rounds::RoundRequest;
 use crate::MetaCommand;
 use crate::cluster::{ClusterCommand, ClusterParameters, ClusterRefusal, NodeRecord};
 use crate::config_store::ConfigVersion;
@@ -41,6 +42,8 @@ pub enum Event {
     Report(NodeId, HealthReport),
     /// A leader sent the health of the cluster.
     Summary(NodeId, HealthSummary),
+    /// A node sent its part of the next round.
+    RoundRequest(NodeId, RoundRequest),
     /// A link to a node came up.
     PeerLinked(NodeId),
     /// All nodes to which the control executor has a link. It may be repeated.
@@ -138,6 +141,8 @@ pub enum Action {
     SendReport(NodeId, HealthReport),
     /// Send the health of the cluster to these nodes.
     SendSummary(Vec<NodeId>, HealthSummary),
+    /// Send a part of the next round to the leader.
+    SendRoundRequest(NodeId, RoundRequest),
     /// Ask a core for the state of its links, behind all earlier messages to it.
     ProbeCore(CoreId),
     /// Check whether a listed node's ports refuse connections.

@@ -6,7 +6,7 @@
 use super::Turn;
 use super::report::Reporter;
 use super::rollout::RolloutGate;
-use super::steady_clock::Streak;
+use super::steady_clock::{SteadyTime, Streak};
 use crate::limits;
 use rollcall_cluster::slots::{Epoch, SlotRow, SlotTable, StoredAmount};
 
@@ -20,6 +20,10 @@ pub(super) struct Founding {
     has_first_replicas: bool,
     with_new_table: Streak,
     awaits_nodes: bool,
+    /// The most members that there have been, or the number of meta nodes if that is higher.
+    members_max: usize,
+    /// When that number last rose, or a further node waited to join.
+    grown_at: Option<SteadyTime>,
     /// How long this node has been a member that waits for the first replicas.
     waiting: Streak,
     is_waiting: bool,
@@ -34,6 +38,8 @@ impl Founding {
             has_first_replicas: false,
             with_new_table: Streak::default(),
             awaits_nodes: false,
+            members_max: meta_nodes,
+            grown_at: None,
             waiting: Streak::default(),
             is_waiting: false,
             is_over: false,
@@ -69,6 +75,7 @@ impl Founding {
         let is_late = self.with_new_table.has_lasted(turn.time, limits::FOUNDING_JOINS_TIMEOUT);
         self.awaits_nodes = is_new && !is_late && self.lacks_nodes(turn, reporter);
         self.is_waiting |= is_new && turn.is_member();
+        self.awaits_nodes |= self.is_waiting && self.is_growing(turn, reporter);
         if !self.awaits_nodes && (turn.is_tick || self.is_waiting) {
             rollout.update(turn);
         }
@@ -80,10 +87,19 @@ impl Founding {
     }
 
     fn lacks_nodes(&self, turn: &Turn<'_>, reporter: &Reporter) -> bool {
-        let state = turn.state();
-        let mut unready = reporter.unhealthy_nodes().iter();
-        state.nodes().filter(|node| node.roles.meta).count() < self.meta_nodes
-            || unready.any(|node| node.reasons.is_empty() && state.node(node.id).is_none())
+        turn.state().nodes().filter(|node| node.roles.meta).count() < self.meta_nodes
+            || reporter.joining_nodes(turn.state()) > 0
+    }
+
+    /// No setting lists the nodes without the meta role. If one has just arrived, others may follow.
+    fn is_growing(&mut self, turn: &Turn<'_>, reporter: &Reporter) -> bool {
+        let members = turn.state().nodes().count();
+        if members + reporter.joining_nodes(turn.state()) > self.members_max {
+            self.members_max = self.members_max.max(members);
+            self.grown_at = Some(turn.time);
+        }
+        self.grown_at.is_some_and(|at| turn.time.since(at) < limits::FOUNDING_JOIN_GAP_MAX)
+            && !self.waiting.has_lasted(turn.time, limits::FOUNDING_COPY_TIMEOUT)
     }
 
     /// While rebalancing is paused, a slot gets only one replica. Copying data can take minutes, and a
@@ -97,6 +113,7 @@ impl Founding {
     }
 }
 
-fn is_new(row: &SlotRow) -> bool {
+/// Whether a slot has never had a replica in sync.
+pub(super) fn is_new(row: &SlotRow) -> bool {
     row.epoch == Epoch::FIRST && row.first_replica.is_none() && row.previous_replicas.is_empty()
 }

@@ -12,12 +12,14 @@ use super::event::{Action, Notice};
 use super::health::Health;
 use super::proposals::Purpose;
 use super::report::{HealthSummary, UnhealthyNode};
+use super::rounds;
 use super::slots::has_only_copy;
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::{ClusterCommand, ClusterState, NodeRecord};
 use crate::cluster_settings::ClusterSetting;
 use crate::leases::NodeLeases;
 use crate::limits;
+use rollcall_cluster::link::ProtocolRange;
 use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
@@ -93,6 +95,7 @@ impl Leader {
             self.record_settings(turn, departures);
         }
         if self.board.take_news() || is_due {
+            rounds::start_if_supported(turn, &self.board, departures, &health.status().voters);
             self.summary = self.summarize(turn, health, departures);
             let nodes = self.board.recent(turn.time).map(|(node, _)| node);
             let others = nodes.filter(|node| *node != turn.me.id).collect();
@@ -224,6 +227,7 @@ impl Leader {
             loads: loads.filter(|(_, load)| load.is_any()).collect(),
             index: turn.log.last_command(),
             unhealthy: unhealthy.into_values().collect(),
+            protocol: ProtocolRange::SUPPORTED.highest,
             founder: self.founder(turn),
         }
     }

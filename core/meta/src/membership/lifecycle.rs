@@ -4,10 +4,13 @@
 use std::time::Duration;
 
 use super::Turn;
+use super::departures::Departures;
 use super::event::{Action, Notice};
 use super::health::Health;
 use super::proposals::Purpose;
-use super::steady_clock::SteadyTime;
+use super::report::Reporter;
+use super::rounds::RoundRequest;
+use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::{ClusterCommand, ClusterRefusal, NodeRecord};
 use crate::limits;
 use rollcall_protocol::model::names::{NodeId, mix};
@@ -38,6 +41,9 @@ pub(super) struct Lifecycle {
     renewed_with: Option<NodeId>,
     /// No join is proposed before this time.
     join_at: SteadyTime,
+    /// How long this node has waited for a round to add it.
+    awaiting_round: Streak,
+    has_requested_round: bool,
     /// The last wait after a removal because of broken links.
     backoff: Duration,
     /// How often the node was removed since it was last ready, and when last.
@@ -111,14 +117,18 @@ impl Lifecycle {
         &mut self,
         turn: &mut Turn<'_>,
         health: &Health,
-        summary_at: SteadyTime,
+        reporter: &Reporter,
+        departures: &Departures,
         may_join: bool,
     ) {
         match self.phase {
             Phase::Joining | Phase::Active | Phase::Stopping => {
                 self.back_off_if_removed(turn, health);
                 if !health.should_leave(turn) {
-                    self.stay(turn, may_join && !self.awaits_summary(turn, summary_at));
+                    let may_join = may_join
+                        && !self.awaits_summary(turn, reporter.received_at())
+                        && !self.join_in_round(turn, reporter, departures);
+                    self.stay(turn, may_join);
                 }
             }
             Phase::Leaving => self.depart(turn),
@@ -153,6 +163,34 @@ impl Lifecycle {
             && summary_at < self.removed_at
             && turn.time.since(self.removed_at) < limits::REJOIN_BACKOFF_MAX
             && turn.is_replaceable(turn.me)
+    }
+
+    /// Asks the leader of a large cluster to add this node together with others, unless the cluster
+    /// waits for it. Returns whether the node should not propose its own join yet.
+    fn join_in_round(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reporter: &Reporter,
+        departures: &Departures,
+    ) -> bool {
+        let (state, me) = (turn.state(), turn.me);
+        let is_new = self.phase == Phase::Joining
+            && !me.roles.meta
+            && (!me.roles.data || turn.has_data_node())
+            && state.nodes().chain(departures.nodes(turn.wall_ms)).all(|it| it.id != me.id);
+        self.awaiting_round.update(turn.time, is_new);
+        if !is_new || self.awaiting_round.has_lasted(turn.time, limits::ROUND_JOIN_TIMEOUT) {
+            return false;
+        }
+        if !reporter.are_joins_collected(state) {
+            return !reporter.has_summary();
+        }
+        if let Some(leader) = turn.log.followed_leader()
+            && (!std::mem::replace(&mut self.has_requested_round, true) || turn.is_tick)
+        {
+            turn.out.push(Action::SendRoundRequest(leader, RoundRequest::Join(me.clone())));
+        }
+        true
     }
 
     fn stay(&mut self, turn: &mut Turn<'_>, may_join: bool) {

@@ -24,6 +24,7 @@ pub(super) enum Purpose {
     Report,
     Remove,
     Plan,
+    Round,
     RecordSettings,
     RecordAbsent,
 }

@@ -11,12 +11,12 @@ use super::Turn;
 use super::event::Action;
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
-use crate::cluster::NodeRecord;
+use crate::cluster::{ClusterState, NodeRecord, ROUND_PROTOCOL};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::LogIndex;
 use crate::limits;
 use crate::planner::NodeCondition;
-use rollcall_cluster::link::Roles;
+use rollcall_cluster::link::{ProtocolRange, Roles};
 use rollcall_cluster::load::LoadSigns;
 use rollcall_cluster::slots::StoredAmount;
 use rollcall_protocol::model::names::{CoreId, Name, NodeId};
@@ -48,6 +48,9 @@ pub struct HealthReport {
     /// Its signs of overload. Link protocol 9 sends them after the condition.
     #[serde(skip)]
     pub load: LoadSigns,
+    /// The sender's highest link protocol, which the recipient knows from the handshake.
+    #[serde(skip)]
+    pub protocol: u8,
 }
 
 impl HealthReport {
@@ -84,6 +87,9 @@ pub struct HealthSummary {
     /// The members with signs of overload. Link protocol 9 sends them after the summary.
     #[serde(skip)]
     pub loads: Vec<(NodeId, LoadSigns)>,
+    /// The sender's highest link protocol, which the recipient knows from the handshake.
+    #[serde(skip)]
+    pub protocol: u8,
 }
 
 /// A node that is unready, degraded or lost.
@@ -177,13 +183,34 @@ impl Reporter {
         selected.fold(LoadSigns::default(), |all, (_, load)| all.union(*load))
     }
 
-    /// Returns whether the summary has another founder or other loads.
+    /// Returns whether the summary has another founder, other loads or another protocol.
     pub(super) fn on_summary(&mut self, time: SteadyTime, summary: HealthSummary) -> bool {
         self.received_at = time;
         // A leader that sends summaries names a founder in the end.
         self.without_founder = Streak::default();
         let previous = std::mem::replace(&mut self.summary, summary);
-        previous.founder != self.summary.founder || previous.loads != self.summary.loads
+        previous.founder != self.summary.founder
+            || previous.loads != self.summary.loads
+            || previous.protocol != self.summary.protocol
+    }
+
+    /// Whether a leader has sent a summary lately, which shows that it receives this node's messages.
+    pub(super) fn has_summary(&self) -> bool {
+        self.summary.protocol > 0
+    }
+
+    /// The number of nodes that wait to join, and have no fault.
+    pub(super) fn joining_nodes(&self, state: &ClusterState) -> usize {
+        let unready = self.summary.unhealthy.iter();
+        unready.filter(|it| it.reasons.is_empty() && state.node(it.id).is_none()).count()
+    }
+
+    /// Whether the leader collects joins: the cluster is large, counting the nodes that want to join.
+    pub(super) fn are_joins_collected(&self, state: &ClusterState) -> bool {
+        let joining =
+            self.summary.unhealthy.iter().filter(|it| !it.is_down && state.node(it.id).is_none());
+        self.summary.protocol >= ROUND_PROTOCOL
+            && state.nodes().count() + joining.count() >= limits::ROUND_NODES_MIN
     }
 
     /// Whether this node may propose to join. The first data node to join owns all slots, and the
@@ -236,6 +263,7 @@ impl Reporter {
             } else {
                 Vec::new()
             },
+            protocol: ProtocolRange::SUPPORTED.highest,
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
             load: turn.load.own().union(LoadSigns {

@@ -2,6 +2,7 @@
 //! reports and, on the leader, plans the next changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Turn;
 use super::board::HealthBoard;
@@ -11,8 +12,9 @@ use super::lifecycle::{Lifecycle, Phase};
 use super::proposals::Purpose;
 use super::report::Reporter;
 use super::rollout::RolloutGate;
+use super::rounds::{self, RoundCollector, RoundRequest};
 use super::steady_clock::SteadyTime;
-use crate::cluster::{ClusterCommand, ClusterState};
+use crate::cluster::{ClusterCommand, ClusterState, TableRound};
 use crate::limits;
 use crate::planner::Planner;
 use crate::reports::PendingReports;
@@ -25,6 +27,9 @@ use rollcall_protocol::nacos::PersistentInstance;
 pub(super) struct SlotDriver {
     planner: Planner,
     reports: PendingReports,
+    /// The leader that got the last reports for a round.
+    reported_to: Option<NodeId>,
+    pub(super) rounds: RoundCollector,
     /// The version of the last table that was processed.
     seen: TableVersion,
     seen_at: SteadyTime,
@@ -43,6 +48,8 @@ impl SlotDriver {
         Self {
             planner: Planner::default(),
             reports: PendingReports::default(),
+            reported_to: None,
+            rounds: RoundCollector::default(),
             seen: TableVersion::default(),
             seen_at: SteadyTime::default(),
             is_table_old: false,
@@ -108,6 +115,11 @@ impl SlotDriver {
         reporter: &Reporter,
     ) {
         let (phase, is_in_sync) = (lifecycle.phase(), lifecycle.is_in_sync());
+        // Without a leader, this node may have won an election that others already know of.
+        if turn.log.followed_leader().is_some() {
+            self.rounds = RoundCollector::default();
+            self.planner.step_down();
+        }
         let Some(table) = turn.state().slots() else {
             return;
         };
@@ -134,12 +146,31 @@ impl SlotDriver {
             // has the slot's data.
             turn.proposals.cancel(Purpose::Report);
         } else if turn.proposals.is_idle(Purpose::Report) {
-            propose(turn, Purpose::Report, self.reports.due(turn.now));
+            self.send_reports(turn, reporter);
         }
         if must_announce_stop(turn.state(), turn.me.id, phase) {
             // The mark is not saved in the admin settings, so it ends with this incarnation.
             let change = TableChange::State { node: turn.me.id, state: NodeState::Leaving };
             propose(turn, Purpose::AnnounceStop, vec![change]);
+        }
+    }
+
+    /// Sends the due reports to the leader for its next round, or else proposes them.
+    fn send_reports(&mut self, turn: &mut Turn<'_>, reporter: &Reporter) {
+        let leader = turn.log.leader_in(turn.log.leadership());
+        let Some(leader) = leader.filter(|_| turn.state().uses_rounds() && reporter.has_summary())
+        else {
+            return propose(turn, Purpose::Report, self.reports.due(turn.now));
+        };
+        let is_same = self.reported_to.replace(leader) == Some(leader);
+        let retry = if is_same { limits::ROUND_REPORT_RETRY } else { Duration::ZERO };
+        for change in self.reports.due_with_retry(turn.now, retry) {
+            let request = RoundRequest::Reports(self.seen, change);
+            if leader == turn.me.id {
+                self.rounds.add(turn.time, turn.state(), leader, request);
+            } else {
+                turn.out.push(Action::SendRoundRequest(leader, request));
+            }
         }
     }
 
@@ -168,13 +199,16 @@ impl SlotDriver {
 
     /// Proposes the next changes. Only the leader does.
     pub(super) fn plan(&mut self, turn: &mut Turn<'_>, board: &HealthBoard) {
+        self.rounds.advance(turn);
         let (state, is_idle) = (turn.state(), turn.proposals.is_idle(Purpose::Plan));
         let Some(table) = state.slots().filter(|_| is_idle && !self.founding.awaits_nodes()) else {
             return;
         };
         let settings = state.settings();
         let mut planned = drained::redrain_changes(settings, table);
-        if planned.is_empty() {
+        if self.rounds.awaits_reports(turn) {
+            self.planner.postpone();
+        } else if planned.is_empty() {
             let copies = turn.settings.effective_copies(settings);
             let is_paused = settings.is_rebalancing_paused();
             let has_data = |node| table.node(node).is_some_and(|it| it.roles.data);
@@ -185,7 +219,11 @@ impl SlotDriver {
             self.planner.set_conditions(conditions.collect());
             planned = self.planner.next(turn.now, table, copies, is_paused);
         }
-        propose(turn, Purpose::Plan, planned);
+        if !planned.is_empty() {
+            self.rounds.on_planned(turn.time);
+        }
+        let round = TableRound { joins: Vec::new(), changes: planned };
+        turn.proposals.start(Purpose::Plan, rounds::commands(state, round));
     }
 }
 

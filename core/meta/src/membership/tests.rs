@@ -9,6 +9,7 @@ mod overload;
 mod partitions;
 mod rollout;
 mod room;
+mod rounds;
 mod saved;
 
 use super::*;

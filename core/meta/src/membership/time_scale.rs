@@ -5,8 +5,9 @@
 
 use super::Turn;
 use super::proposals::Purpose;
+use super::steady_clock::Streak;
 use crate::cluster::ClusterCommand;
-use crate::{MetaState, time_scale};
+use crate::{MetaState, limits, time_scale};
 use rollcall_protocol::nacos::ref_time::TimeScale;
 
 #[derive(Debug)]
@@ -17,11 +18,17 @@ pub(super) struct ScaleHandover {
     is_up_to_date: bool,
     /// How often the cluster has refused the value, for example because its store is full.
     refusals: u8,
+    unsettled: Streak,
 }
 
 impl ScaleHandover {
     pub(super) fn new(standalone: &MetaState) -> Self {
-        Self { own: time_scale::stored(standalone), is_up_to_date: false, refusals: 0 }
+        Self {
+            own: time_scale::stored(standalone),
+            is_up_to_date: false,
+            refusals: 0,
+            unsettled: Streak::default(),
+        }
     }
 
     /// `is_accepted` is `None` if the proposal may not have been committed.
@@ -49,6 +56,14 @@ impl ScaleHandover {
         if is_settled || self.refusals >= 2 {
             self.own = None;
             return true;
+        }
+        // All nodes of a new cluster have the same value, so the leader's proposal is usually enough.
+        self.unsettled.update(turn.time, true);
+        if own == TimeScale::Milliseconds
+            && turn.log.followed_leader().is_some()
+            && !self.unsettled.has_lasted(turn.time, limits::SETTING_REPORTS_TIMEOUT)
+        {
+            return false;
         }
         let command = if self.is_up_to_date {
             ClusterCommand::Admin(time_scale::command(state.settings(), own))

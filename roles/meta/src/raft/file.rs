@@ -32,6 +32,7 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     format_with_configs: 2,
     upgraded_format: 3,
     record_format: 4,
+    round_format: 5,
     oldest_format: 1,
     cache_bytes: 4 << 20,
     remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \

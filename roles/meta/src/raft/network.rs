@@ -110,14 +110,12 @@ pub(crate) enum RaftRequest {
 impl RaftRequest {
     /// Whether the request carries commands, and all of them change the slot table.
     fn has_only_slot_changes(&self) -> bool {
-        let is_slot_change = |entry: &Entry<TypeConfig>| {
-            matches!(entry.payload, EntryPayload::Normal(ClusterCommand::Slots(_)))
-        };
+        let is_slot_change = |entry: &Entry<TypeConfig>| matches!(&entry.payload, EntryPayload::Normal(command) if command.lists_slots());
         match self {
             Self::Append(append) => {
                 !append.entries.is_empty() && append.entries.iter().all(is_slot_change)
             }
-            _ => matches!(self, Self::Propose(ClusterCommand::Slots(_))),
+            _ => matches!(self, Self::Propose(command) if command.lists_slots()),
         }
     }
 }

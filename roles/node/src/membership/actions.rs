@@ -14,7 +14,7 @@ use rollcall_io::links::refuses_connections;
 use rollcall_meta::database::encode;
 
 use super::member::ClusterMember;
-use super::messages::{LeaseRenewal, RENEW};
+use super::messages::{LeaseRenewal, RENEW, ROUND_REQUEST};
 use super::notices;
 
 /// A `HealthSummary` from the leader, without a response. Only release 0.6.0 chooses this topic and the
@@ -68,6 +68,9 @@ impl ClusterMember {
             Action::RenewLease(leader) => self.renew_lease(leader),
             Action::SendReport(leader, report) => self.send_report(leader, &report),
             Action::SendSummary(nodes, summary) => self.send_summary(&nodes, &summary),
+            Action::SendRoundRequest(leader, request) => {
+                self.notify(&[leader], ROUND_REQUEST, &encode(&request))
+            }
             Action::ProbeCore(core) => self.node.send(core, ToCore::Probe),
             Action::ProbePorts(node) => rt::spawn(Rc::clone(self).probe_ports(node)),
             Action::SetUnreachable(nodes) => {
@@ -145,15 +148,15 @@ impl ClusterMember {
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
         let body = encode(&(report, report.condition, report.load));
-        self.send_health(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
+        self.notify(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
     }
 
     fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
         let with_loads = encode(&(summary, &summary.loads));
-        self.send_health(nodes, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
+        self.notify(nodes, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
     }
 
-    fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {
+    fn notify(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {
         for &node in nodes {
             // A lost message is covered by the next one.
             let _ = self.links.notify(node, topic, body);

@@ -27,6 +27,6 @@ impl ClusterMember {
 
     /// Refuses the nodes that cannot read this node's state.
     pub(super) fn exclude_earlier_releases(&self) {
-        self.local.require_protocol(self.state().settings().protocol());
+        self.local.require_protocol(self.state().protocol());
     }
 }

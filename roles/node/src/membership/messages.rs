@@ -21,6 +21,8 @@ pub(super) const RENEW: LinkTopic = LinkTopic(4);
 pub(super) const TRANSFER: LinkTopic = LinkTopic(7);
 /// An `Option<ClockSkew>` from the leader, answered by the Unix time in milliseconds. A node may leave it unserved.
 pub(super) const READ_CLOCK: LinkTopic = LinkTopic(11);
+/// A `RoundRequest` to the leader, without a response. Since link protocol 10.
+pub(super) const ROUND_REQUEST: LinkTopic = LinkTopic(12);
 
 /// A node's heartbeat to the leader.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -98,7 +100,7 @@ impl TransferResponse {
     pub(super) fn encode(&self) -> Vec<u8> {
         let encoded = encode(self);
         if let Self::Commands { commands, .. } = self
-            && commands.iter().all(|(_, command)| matches!(command, ClusterCommand::Slots(_)))
+            && commands.iter().all(|(_, command)| command.lists_slots())
             && let Some(compressed) = compression::compress(&encoded)
         {
             return encode(&Self::Compressed(compressed.into()));

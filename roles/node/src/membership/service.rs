@@ -13,7 +13,7 @@ use super::actions::{
     HEALTH_SUMMARY_WITH_LOADS,
 };
 use super::member::ClusterMember;
-use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, TRANSFER};
+use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, ROUND_REQUEST, TRANSFER};
 
 /// Serves peer requests once the member exists.
 pub(super) struct MembershipService {
@@ -46,6 +46,7 @@ impl LinkService for MembershipService {
         let (Some(member), node) = (self.member.get(), from.hello.identity.node) else {
             return;
         };
+        let protocol = from.hello.identity.protocols.highest;
         let event = match topic {
             RENEW => {
                 if let Some(renewal) = decode(&body) {
@@ -54,14 +55,17 @@ impl LinkService for MembershipService {
                 None
             }
             HEALTH_REPORT_WITH_CONDITION => decode(&body).map(|(report, condition)| {
-                Event::Report(node, HealthReport { condition, ..report })
+                Event::Report(node, HealthReport { condition, protocol, ..report })
             }),
             HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
-                Event::Report(node, HealthReport { condition, load, ..report })
+                Event::Report(node, HealthReport { condition, load, protocol, ..report })
             }),
-            HEALTH_SUMMARY_WITH_LOADS => decode(&body)
-                .map(|(summary, loads)| Event::Summary(node, HealthSummary { loads, ..summary })),
-            HEALTH_SUMMARY => decode(&body).map(|summary| Event::Summary(node, summary)),
+            HEALTH_SUMMARY_WITH_LOADS => decode(&body).map(|(summary, loads)| {
+                Event::Summary(node, HealthSummary { loads, protocol, ..summary })
+            }),
+            HEALTH_SUMMARY => decode(&body)
+                .map(|summary| Event::Summary(node, HealthSummary { protocol, ..summary })),
+            ROUND_REQUEST => decode(&body).map(|request| Event::RoundRequest(node, request)),
             _ => None,
         };
         if let Some(event) = event {

@@ -8,9 +8,11 @@ use crate::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
 use crate::cluster_settings::ConfiguredSettings;
 use crate::consensus::{ConsensusEvent, Leadership, LogIndex, NotCommitted};
 use crate::membership::{Action, Event, Membership, MembershipOptions, Source};
-use rollcall_cluster::link::{Advertised, PeerSilence, Roles};
+use rollcall_cluster::link::{Advertised, PeerSilence, ProtocolRange, Roles};
 use rollcall_cluster::load::LoadSigns;
-use rollcall_cluster::slots::{InSyncReport, SlotCount, TableChange, TakeoverReport};
+use rollcall_cluster::slots::{
+    InSyncReport, OwnerReport, SlotCount, SlotTable, TableChange, TakeoverReport,
+};
 use rollcall_protocol::machine::{Instant, Machine, Now};
 use rollcall_protocol::model::names::NodeId;
 
@@ -22,12 +24,15 @@ pub(super) struct TestCluster {
     pub(super) leader: Option<usize>,
     /// The pairs of nodes whose data links are down.
     pub(super) broken: BTreeSet<(usize, usize)>,
+    /// Each node reports its takeovers and learners as soon as it has a table.
+    pub(super) has_owners: bool,
     log: Vec<ClusterCommand>,
     ms: u64,
 }
 
 pub(super) struct TestNode {
     pub(super) machine: Membership,
+    pub(super) protocol: u8,
     pub(super) faults: BTreeSet<Fault>,
     /// When it asked its clients to move, in milliseconds.
     pub(super) moves: Vec<u64>,
@@ -86,6 +91,7 @@ impl TestNode {
     pub(super) fn new(options: MembershipOptions) -> Self {
         Self {
             machine: Membership::new(options),
+            protocol: ProtocolRange::SUPPORTED.highest,
             faults: BTreeSet::new(),
             moves: Vec::new(),
             unreachable: Vec::new(),
@@ -125,11 +131,17 @@ impl TestCluster {
 
     /// A cluster that has a leader, and no members yet.
     pub(super) fn unstarted(nodes: impl IntoIterator<Item = MembershipOptions>) -> Self {
+        Self::with_slots(nodes, SlotCount::new(8))
+    }
+
+    pub(super) fn with_slots(
+        nodes: impl IntoIterator<Item = MembershipOptions>,
+        slots: SlotCount,
+    ) -> Self {
         let nodes: Vec<_> = nodes.into_iter().collect();
         let meta_nodes = nodes.iter().filter(|node| node.me.roles.meta).count();
         let start = |node| TestNode::new(MembershipOptions { meta_nodes, ..node });
-        let founding =
-            ClusterCommand::Bootstrap { cluster: ClusterId(1), slots: SlotCount::new(8) };
+        let founding = ClusterCommand::Bootstrap { cluster: ClusterId(1), slots };
         let mut state = ClusterState::default();
         state.apply(founding.clone()).expect("the state is empty");
         Self {
@@ -137,9 +149,14 @@ impl TestCluster {
             state,
             leader: Some(0),
             broken: BTreeSet::new(),
+            has_owners: false,
             log: vec![founding],
             ms: 0,
         }
+    }
+
+    pub(super) fn commits(&self) -> usize {
+        self.log.len()
     }
 
     pub(super) fn ms(&self) -> u64 {
@@ -162,18 +179,7 @@ impl TestCluster {
             let Some(table) = self.state.slots() else {
                 continue;
             };
-            let (mut complete, mut in_sync) = (Vec::new(), Vec::new());
-            for (slot, row) in table.rows() {
-                let epoch = row.epoch;
-                complete.extend((!row.is_complete).then_some(TakeoverReport { slot, epoch }));
-                in_sync.extend(row.learner().map(|learner| InSyncReport {
-                    slot,
-                    epoch,
-                    learner: learner.node,
-                    incarnation: table.node(learner.node).expect("it is up").incarnation,
-                    since: learner.since,
-                }));
-            }
+            let (complete, in_sync) = reports(table, None);
             if !complete.is_empty() || !in_sync.is_empty() {
                 self.commit(ClusterCommand::Slots(TableChange::Complete(complete)));
                 self.commit(ClusterCommand::Slots(TableChange::InSync(in_sync)));
@@ -323,7 +329,18 @@ impl TestCluster {
                 let incarnation = this.machine.me().incarnation;
                 self.send(node, leader, Event::LeaseRenewed { node: me, incarnation });
             }
-            Action::SendReport(leader, report) => {
+            Action::InstallTable(table) if self.has_owners => {
+                let (complete, in_sync) = reports(&table, Some(me));
+                let complete = complete.into_iter().map(OwnerReport::Complete);
+                for report in complete.chain(in_sync.into_iter().map(OwnerReport::InSync)) {
+                    self.handle(node, Event::Owner(report));
+                }
+            }
+            Action::SendRoundRequest(leader, request) => {
+                self.send(node, leader, Event::RoundRequest(me, request))
+            }
+            Action::SendReport(leader, mut report) => {
+                report.protocol = this.protocol;
                 self.send(node, leader, Event::Report(me, report))
             }
             Action::SendSummary(nodes, summary) => {
@@ -354,4 +371,21 @@ impl TestCluster {
     pub(super) fn is_polling(&self, node: usize) -> bool {
         self.nodes[node].links.is_some()
     }
+}
+
+/// The reports that a table awaits from one owner, or from all.
+fn reports(table: &SlotTable, owner: Option<NodeId>) -> (Vec<TakeoverReport>, Vec<InSyncReport>) {
+    let (mut complete, mut in_sync) = (Vec::new(), Vec::new());
+    for (slot, row) in table.rows().filter(|(_, row)| owner.is_none_or(|it| it == row.owner)) {
+        let epoch = row.epoch;
+        complete.extend((!row.is_complete).then_some(TakeoverReport { slot, epoch }));
+        in_sync.extend(row.learner().map(|learner| InSyncReport {
+            slot,
+            epoch,
+            learner: learner.node,
+            incarnation: table.node(learner.node).expect("it is up").incarnation,
+            since: learner.since,
+        }));
+    }
+    (complete, in_sync)
 }

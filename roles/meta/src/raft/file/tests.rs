@@ -7,7 +7,7 @@ use redb::StorageBackend;
 use rollcall_cluster::slots::SlotCount;
 use rollcall_meta_core::MetaCommand;
 use rollcall_meta_core::cluster::ClusterState;
-use rollcall_meta_core::cluster::{ClusterCommand, ClusterId};
+use rollcall_meta_core::cluster::{ClusterCommand, ClusterId, TableRound};
 use rollcall_meta_core::config_store::ConfigBatch;
 use tempfile::TempDir;
 
@@ -367,4 +367,14 @@ fn the_format_rises_with_the_first_config_command_in_the_log_or_in_a_snapshot() 
     for file in [by_log, by_snapshot] {
         assert_eq!(format(&file), Some(vec![2, 0, 0, 0]));
     }
+}
+
+#[test]
+fn the_first_round_keeps_release_0_6_0_from_opening_the_file() {
+    let file = filled(&directory());
+    let payload = EntryPayload::Normal(ClusterCommand::Round(TableRound::default()));
+
+    file.append(&[LogEntry { log_id: log_id(10), payload }], None).expect("room");
+
+    assert_eq!(read_metadata(&file.database, FORMAT_KEY).expect("sound"), Some(vec![5, 0, 0, 0]));
 }
