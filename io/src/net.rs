@@ -37,8 +37,8 @@ use rollcall_cluster::stats::Stats;
 use rollcall_protocol::machine::{Instant, Now};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::model::traffic::ClientTraffic;
-use rollcall_protocol::support::tables::Seed;
 
+pub(crate) use handshakes::{exchange_keys, new_handshake_queue};
 pub(crate) use outgoing::InFlightSend;
 pub use outgoing::Outgoing;
 pub use rollcall_cluster::admission::HandshakeQueue;
@@ -155,11 +155,6 @@ pub struct ConnectionSnapshot {
     pub bytes_out: u64,
     /// Bytes queued behind the send in flight.
     pub unsent_bytes: usize,
-}
-
-/// Creates the queue for the new connections of a port on the calling thread.
-pub(crate) fn new_handshake_queue() -> HandshakeQueue {
-    HandshakeQueue::new(Seed(crate::host::random()), crate::clock::Clock::thread_cpu_time)
 }
 
 /// Creates a transport with the receive buffers of `settings`, whose I/O wakes the core.

@@ -263,8 +263,8 @@ impl<T> AdmissionControl<T> {
         if self.checks_at <= self.now {
             self.checks_at = self.now + limits::ADMISSION_CHECK_INTERVAL;
             self.late_clients.expire(self.now);
-            let are_connections_late = !self.waiting[WorkClass::Handshake.index()].is_empty()
-                && self.now >= self.waiting_since + limits::ADMISSION_WAIT_MAX;
+            let are_connections_late = self.waiting[WorkClass::Handshake.index()]
+                .has_waited_since(self.now - limits::ADMISSION_WAIT_MAX);
             self.counts.late_registrations += u64::from(are_connections_late);
             for class in WorkClass::ALL {
                 let cutoff = match class {

@@ -182,7 +182,8 @@ impl HttpCapacity {
         let connections = self.connections();
         let of_address = connections.by_address.get(&address).map_or(0, |it| it.open);
         let in_port = self.limits.connections.saturating_sub(connections.open);
-        in_port.min(self.limits.connections_per_address.saturating_sub(of_address))
+        let free_files = self.files.as_ref().map_or(usize::MAX, |it| it.free_files());
+        in_port.min(free_files).min(self.limits.connections_per_address.saturating_sub(of_address))
     }
 
     pub(super) fn leave(&self, address: AddressKey) {

@@ -29,6 +29,7 @@ use super::transport::{
 };
 use super::{Http2Connection, HttpLimits, HttpRefusal, HttpResponse, HttpService};
 use super::{proxied, streaming};
+use crate::net::exchange_keys;
 use crate::runtime::{TcpStream, Timer};
 use crate::stream::{duplicate_socket, shut_down};
 use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
@@ -206,7 +207,8 @@ async fn negotiate_tls(
         permit.permits().pacer.on_abandoned();
         return Err(None);
     }
-    let accepted = tls.acceptor().accept(stream).await;
+    let mut handshake = pin!(tls.acceptor().accept(stream));
+    let accepted = poll_fn(|context| exchange_keys(|| handshake.as_mut().poll(context))).await;
     let accepted = accepted.map_err(|it| denied(format!("the TLS handshake failed: {it}")))?;
     Ok(HttpStream::Tls(Box::new(accepted)))
 }

@@ -80,7 +80,10 @@ impl HttpHandshakes {
     }
 
     fn take(&self, key: u64) -> AcceptedConnection {
-        self.waiting.borrow_mut().remove(key as usize).0
+        let (connection, _) = self.waiting.borrow_mut().remove(key as usize);
+        // The wait was not the client's fault.
+        connection.permit.progress.restart_timer();
+        connection
     }
 
     /// Counts the turns, and serves the connections of each, until none waits.
@@ -101,7 +104,9 @@ impl HttpHandshakes {
                 }
             }
             if now >= swept_at + limits::ADMISSION_WAIT_MAX {
-                self.close_if(&|it, arrived_at| arrived_at <= swept_at && is_abandoned(&it.stream));
+                self.close_if(&|it, arrived_at| {
+                    it.permit.is_evicted() || arrived_at <= swept_at && is_abandoned(&it.stream)
+                });
                 swept_at = now;
             }
         }

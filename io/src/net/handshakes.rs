@@ -4,14 +4,38 @@
 //! session, and the service does not know it. Its socket is still read, so that a close takes it out of
 //! the queue. The later messages of a handshake never wait.
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use rollcall_cluster::admission::{AdmissionDecision, HandshakeQueue};
-use rollcall_cluster::limits;
 use rollcall_protocol::machine::Instant;
+use rollcall_protocol::support::tables::Seed;
 
 use super::tls_mode::ConnectionTls;
 use super::transport::Chunk;
 use super::{CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey};
+use crate::clock::Clock;
+use crate::host;
 use crate::tls::PortTls;
+
+thread_local! {
+    static KEY_EXCHANGE_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Creates the queue for the new connections of a port on the calling thread.
+pub(crate) fn new_handshake_queue() -> HandshakeQueue {
+    let other_work = || Clock::thread_cpu_time().saturating_sub(KEY_EXCHANGE_TIME.get());
+    HandshakeQueue::new(Seed(host::random()), other_work)
+}
+
+/// Runs a step of a TLS handshake, and leaves its CPU time out of the pace of this thread's queues.
+pub(crate) fn exchange_keys<T>(step: impl FnOnce() -> T) -> T {
+    let before = Clock::thread_cpu_time();
+    let result = step();
+    let used = Clock::thread_cpu_time().saturating_sub(before);
+    KEY_EXCHANGE_TIME.set(KEY_EXCHANGE_TIME.get() + used);
+    result
+}
 
 /// What a client has sent before its admission.
 #[derive(Debug)]
@@ -72,7 +96,7 @@ impl<F: Framing> Net<F> {
         if let Some(connection) = self.slots.find(key)
             && let ConnectionTls::Waiting(hello) = &connection.tls_mode
             && !hello.is_tls
-            && self.now < hello.arrived_at + limits::ADMISSION_HANDSHAKE_STALE_AFTER
+            && !self.handshakes.is_behind(self.now)
         {
             self.handshakes.withdraw(connection.peer.ip(), hello.arrived_at, key.to_number());
             self.open(key, service);
@@ -120,7 +144,7 @@ impl<F: Framing> Net<F> {
         connection.restart_timers(self.now);
         self.announce(key, service);
         if has_tls_input {
-            self.process_input(key, None, service);
+            exchange_keys(|| self.process_input(key, None, service));
         }
         self.offer_again(key, service);
     }

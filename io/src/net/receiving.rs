@@ -157,6 +157,8 @@ impl<F: Framing> Net<F> {
         }
         if self.awaits_admission(key) {
             self.on_hello(key, chunk)
+        } else if may_be_tls {
+            super::exchange_keys(|| self.process_input(key, Some(chunk), service))
         } else {
             self.process_input(key, Some(chunk), service)
         }

@@ -141,6 +141,14 @@ impl Admission {
         Some(self.limits.sockets).filter(|&it| it > 0)
     }
 
+    /// How many more of those clients may take.
+    pub fn free_files(&self) -> usize {
+        match self.sockets_max.load(Ordering::Relaxed) {
+            0 => usize::MAX,
+            limit => limit.saturating_sub(self.sockets.load(Ordering::Relaxed)),
+        }
+    }
+
     /// Keeps this many of those from further clients. Open connections stay.
     pub fn reserve_files(&self, count: usize) {
         // 0 would lift the limit.

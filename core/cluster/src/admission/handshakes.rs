@@ -21,10 +21,14 @@ use rollcall_protocol::support::tables::Seed;
 pub struct HandshakeQueue {
     control: AdmissionControl<u64>,
     pace: HandshakePace,
-    /// Reads the CPU time of the core.
+    /// Reads the CPU time of the core without its key exchanges, which must not raise their own pace.
     cpu_time: fn() -> Duration,
     /// The last turn that had a handshake. The others do not touch the control.
     turn: Option<u64>,
+    turn_length: Duration,
+    last_arrival_at: Instant,
+    /// The last turn in which connections could start.
+    last_open_at: Instant,
     unserved_newcomers: u64,
 }
 
@@ -67,6 +71,9 @@ impl HandshakeQueue {
             pace: HandshakePace::default(),
             cpu_time,
             turn: None,
+            turn_length: Duration::ZERO,
+            last_arrival_at: Instant::default(),
+            last_open_at: Instant::default(),
             unserved_newcomers: 0,
         }
     }
@@ -86,6 +93,7 @@ impl HandshakeQueue {
             is_refusable: true,
             bytes: 0,
         };
+        self.last_arrival_at = now;
         let control = self.control_in_turn(now, turn);
         control.try_start(traits.class) || control.hold(now, traits, connection).is_err()
     }
@@ -118,14 +126,39 @@ impl HandshakeQueue {
         self.control.has_waiting()
     }
 
+    /// Whether the queue has not been empty for longer than a brief burst takes.
+    pub fn is_behind(&self, now: Instant) -> bool {
+        self.has_waiting()
+            && now >= self.control.waiting_since + limits::ADMISSION_HANDSHAKE_STALE_AFTER
+    }
+
+    /// Whether even the newest client would give up during the three turns of its setup. One that has
+    /// outwaited the usual timeout has a longer one, and so may some of the others.
+    fn is_futile(&self, now: Instant) -> bool {
+        let (waited, timeout) = (now.since(self.last_arrival_at), limits::HANDSHAKE_CLIENT_TIMEOUT);
+        waited < timeout
+            && waited + 3 * self.turn_length >= timeout
+            && now < self.last_open_at + timeout
+    }
+
     fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<u64> {
         if self.turn.replace(turn) != Some(turn) {
+            if !self.has_waiting() {
+                self.turn_length = Duration::ZERO;
+            } else if now > self.control.turn_began_at() {
+                self.turn_length = now.since(self.control.turn_began_at());
+            }
             // The pace limits the starts, so the length of the last turn must not.
             let conditions = TurnConditions { has_slept: true, ..TurnConditions::default() };
             self.control.begin_turn(now, &conditions);
             let earned = self.pace.per_turn(now, turn, self.cpu_time);
             let free = earned.saturating_sub(self.unserved_newcomers);
-            self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
+            if self.is_futile(now) {
+                self.control.limit_handshakes(0);
+            } else {
+                self.last_open_at = now;
+                self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
+            }
         }
         &mut self.control
     }
@@ -178,12 +211,22 @@ mod tests {
     }
 
     #[test]
+    fn no_client_starts_just_before_it_gives_up() {
+        let mut queue = storm();
+
+        let started =
+            [1, 2, 3, 4, 5, 6, 7].map(|turn| queue.release(at(500 * turn), 1 + turn).len());
+
+        assert_eq!(started, [2, 2, 0, 0, 0, 2, 2]);
+    }
+
+    #[test]
     fn a_long_wait_delays_registrations_although_no_client_gives_up() {
         let mut queue = storm();
 
         queue.release(at(1_000), 2);
         assert_eq!(queue.counts().late_registrations, 0);
-        queue.release(at(2_000), 3);
+        queue.release(at(2_100), 3);
         assert_eq!(queue.counts().late_registrations, 1);
     }
 }

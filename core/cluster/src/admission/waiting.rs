@@ -122,6 +122,14 @@ impl<T> WaitingRequests<T> {
         self.sources.get(&source).map_or(0, |it| it.requests.len())
     }
 
+    /// Whether a request arrived before this time.
+    pub(super) fn has_waited_since(&self, time: Instant) -> bool {
+        let sources = self.lines.entries.iter().flatten();
+        let mut oldest =
+            sources.filter_map(|(source, _)| self.sources.get(source)?.requests.front());
+        oldest.any(|it| it.arrived_at < time)
+    }
+
     /// Marks a source as paused if this many of its requests wait. Returns whether it did.
     pub(super) fn pause_at(&mut self, now: Instant, source: RequestSource, len: usize) -> bool {
         let Some(queue) = self.sources.get_mut(&source).filter(|it| it.requests.len() >= len)

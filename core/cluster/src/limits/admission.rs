@@ -100,3 +100,5 @@ pub const HANDSHAKES_PER_TURN_MAX: u64 = 32;
 pub const HANDSHAKE_PACE_INTERVAL: Duration = Duration::from_millis(50);
 /// A connection that waits for admission is not read once it has sent this much.
 pub const HANDSHAKE_WAITING_BYTES_MAX: usize = 16 << 10;
+/// The time after which most SDKs give up a connection attempt.
+pub const HANDSHAKE_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -67,7 +67,12 @@ impl Gateway {
             bytes: 0,
         };
         let mut requests = self.requests.borrow_mut();
-        let unread = request.head.extensions.get::<UnreadFor>().map(|it| it.0);
+        let unread = request
+            .head
+            .extensions
+            .get::<UnreadFor>()
+            .map(|it| it.0)
+            .filter(|_| class != WorkClass::Read);
         if unread.is_some_and(|it| requests.refuse_if_late(traits, it)) {
             let (_, refused) = oneshot::channel();
             return Some(refused);
