@@ -180,7 +180,8 @@ fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
         connections: usual
             .connections
             .min(config.session.connections_max as usize)
-            .min(config.session.sockets_max as usize),
+            // Idle HTTP connections give way only to each other, and must not lock out other clients.
+            .min((config.session.sockets_max as usize * 3).div_ceil(4)),
         partial_bytes: (buffers.partial.peak_bytes / cores)
             .max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
         unsent_bytes: buffers.unsent.peak_bytes,
