@@ -264,14 +264,17 @@ impl<R> WorkerMachine<R> {
     ///
     /// Links are written only at the end of a turn, so the replies to peers would otherwise wait for the
     /// new work of the next one, at each hop of a registration. A takeover advances by one slice
-    /// in each turn, so these turns get as much time as the long one took.
+    /// in each turn, so these turns get as much time as the long one took, unless the health checks of
+    /// clients would then wait for too long.
     pub fn peer_turns_until(&self, host: &impl WorkerHost) -> Option<Instant> {
         if !self.is_cluster_node {
             return None;
         }
         let now = host.read_monotonic();
         let length = now.since(turn_time(host));
-        (length >= limits::PEER_TURN_AFTER).then(|| now + length)
+        (limits::PEER_TURN_AFTER..limits::ADMISSION_TURN_MAX)
+            .contains(&length)
+            .then(|| now + length.min(limits::ADMISSION_TURN_MAX - length))
     }
 
     /// Whether another [`TurnKind::PeersOnly`] turn would have work.

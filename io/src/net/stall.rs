@@ -9,6 +9,7 @@
 //! extended by its lag, and those that leave get the same grace period.
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::{Instant, Now};
@@ -109,6 +110,11 @@ impl DeferredCloses {
 }
 
 impl<F: Framing> Net<F> {
+    /// The time since the last poll, or zero if the core has slept since.
+    pub fn busy_since_poll(&self, now: Instant) -> Duration {
+        self.progress.read_until.map_or(Duration::ZERO, |_| now.since(self.now))
+    }
+
     /// Reports that this core was stalled until `now`.
     pub fn on_stall(&mut self, now: Now) {
         self.now = now.monotonic;

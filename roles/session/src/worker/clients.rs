@@ -7,6 +7,7 @@ use rollcall_base::messages::MeshMessage;
 use rollcall_core::admission::AdmissionDecision;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::Principal;
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, DEFAULT_ZONE};
 use rollcall_core::protocol::bolt::{self, Decoded};
@@ -19,13 +20,41 @@ use rollcall_io::mesh::MeshAddress;
 use super::{CoreIo, Frontends};
 use crate::gateway::HeldRequest;
 
-impl ClientIo for CoreIo {
-    fn read_sockets(&mut self) -> bool {
+/// How often a turn reads the sockets again, if the previous turn was longer than admission control intends.
+const EXTRA_READS_MAX: usize = 2;
+
+impl CoreIo {
+    fn poll_sockets(&mut self) -> bool {
         let now = self.now();
         let unserved = self.frontends.apis.gateway.requests.borrow().unserved_newcomers();
         self.frontends.bolt.handshakes_mut().set_unserved_newcomers(unserved);
         let has_bolt_input = self.frontends.bolt.poll(now, &mut self.handler);
         has_bolt_input | self.frontends.apis.nacos.poll_grpc(now, unserved)
+    }
+
+    /// Answers the health checks before the rest of the turn, which a takeover can make as long as the
+    /// last one. More clients may have written during that one than one read has buffers for.
+    #[cold]
+    fn catch_up_with_sockets(&mut self, unread_for: Duration) {
+        self.flush_sockets();
+        for _ in 0..EXTRA_READS_MAX {
+            if unread_for < limits::ADMISSION_TURN_MAX || self.backlog().input_lag.is_zero() {
+                return;
+            }
+            self.poll_sockets();
+            self.flush_sockets();
+        }
+    }
+}
+
+impl ClientIo for CoreIo {
+    fn read_sockets(&mut self) -> bool {
+        let unread_for = self.frontends.bolt.busy_since_poll(self.now().monotonic);
+        let has_input = self.poll_sockets();
+        if unread_for >= limits::ADMISSION_TURN_WHEN_BEHIND {
+            self.catch_up_with_sockets(unread_for);
+        }
+        has_input
     }
 
     fn serve_dns(&mut self) -> bool {
