@@ -421,7 +421,10 @@ impl Membership {
         }
         self.departures.before(time, &command, state, is_in_sync);
         let leaving = match &command {
-            ClusterCommand::NodeLeft { id, .. } => state.node(*id).cloned(),
+            ClusterCommand::NodeLeft { id, incarnation } => {
+                self.slots.rounds.withdraw_join(*id, *incarnation);
+                state.node(*id).cloned()
+            }
             _ => None,
         };
         let mut joined = command.joins().to_vec();

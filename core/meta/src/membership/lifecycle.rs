@@ -177,6 +177,7 @@ impl Lifecycle {
         let is_new = self.phase == Phase::Joining
             && !me.roles.meta
             && (!me.roles.data || turn.has_data_node())
+            && departures.absent().iter().all(|it| it.node.id != me.id)
             && state.nodes().chain(departures.nodes(turn.wall_ms)).all(|it| it.id != me.id);
         self.awaiting_round.update(turn.time, is_new);
         if !is_new || self.awaiting_round.has_lasted(turn.time, limits::ROUND_JOIN_TIMEOUT) {

@@ -2,7 +2,7 @@
 //! rounds. The number of Raft commits then does not grow with the number of nodes.
 //!
 //! The first round excludes release 0.6.0 for good. A small cluster gains little, and never starts.
-//! A failover does not wait for a round: removals and the joins of returning nodes are proposed directly.
+//! A failover does not wait for a round: removals and the joins of awaited nodes are proposed directly.
 
 use std::collections::BTreeMap;
 
@@ -69,6 +69,11 @@ impl RoundCollector {
             }
             RoundRequest::Reports(..) => {}
         }
+    }
+
+    /// Drops the join of a process that has stopped before its round.
+    pub(super) fn withdraw_join(&mut self, node: NodeId, incarnation: u64) {
+        self.joins.retain(|&id, join| (id, join.incarnation) != (node, incarnation));
     }
 
     pub(super) fn on_planned(&mut self, time: SteadyTime) {
