@@ -28,6 +28,8 @@ pub(super) struct StagePacer {
     waiting: Range<usize>,
     active: Vec<usize>,
     active_min: usize,
+    /// When clients last began the stage.
+    begun_at: Option<Instant>,
     // Bounded by the number of clients.
     finished_at: VecDeque<Instant>,
 }
@@ -39,6 +41,7 @@ impl StagePacer {
             waiting: clients,
             active: Vec::new(),
             active_min: ACTIVE_CLIENTS_MIN.div_ceil(threads),
+            begun_at: None,
             finished_at: VecDeque::new(),
         }
     }
@@ -53,7 +56,14 @@ impl StagePacer {
         let expired = self.finished_at.partition_point(|&at| now - at >= TARGET_TIME);
         self.finished_at.drain(..expired);
         let (busy, limit) = (self.active.len(), self.finished_at.len().max(self.active_min));
-        self.active.extend(self.waiting.by_ref().take(limit.saturating_sub(busy)));
+        // Clients that cannot clean up must not keep the others from it.
+        let is_stuck = self.stage == Stage::Deregister
+            && self.begun_at.is_some_and(|at| now - at >= 2 * TARGET_TIME);
+        let room = if is_stuck { busy.max(limit) } else { limit.saturating_sub(busy) };
+        if room > 0 {
+            self.begun_at = Some(now);
+        }
+        self.active.extend(self.waiting.by_ref().take(room));
         &self.active[busy..]
     }
 
