@@ -352,7 +352,11 @@ impl<F: Framing> Net<F> {
 
     /// When to poll if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let others = [self.accepting.retry_at(), self.deferred_closes.caught_up_at()];
+        let others = [
+            self.accepting.retry_at(),
+            self.deferred_closes.caught_up_at(),
+            self.handshakes.next_timeout(),
+        ];
         let own = self.slots.next_timeout();
         others.into_iter().chain([own]).flatten().min()
     }
@@ -365,12 +369,7 @@ impl<F: Framing> Net<F> {
         let waits =
             !self.resumed.is_empty() || !self.over_budget.is_empty() || !self.dirty.is_empty();
         let ends = self.deferred_closes.is_due() || !self.ended.is_empty();
-        if waits
-            || ends
-            || self.handshakes.has_waiting()
-            || !self.writable.is_empty()
-            || !self.long_sends.is_empty()
-        {
+        if waits || ends || !self.writable.is_empty() || !self.long_sends.is_empty() {
             return false;
         }
         let deadline = [deadline, self.next_timeout()].into_iter().flatten().min();

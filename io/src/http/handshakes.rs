@@ -109,6 +109,10 @@ impl HttpHandshakes {
                 });
                 swept_at = now;
             }
+            let paused_until = self.queue().next_timeout().filter(|&at| at > now);
+            if let Some(at) = paused_until {
+                rt::sleep(at.since(now)).await;
+            }
         }
         self.waiting.take();
         self.is_dispatching.set(false);

@@ -103,11 +103,13 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Opens or refuses the waiting connections whose turn it is.
+    /// Opens or refuses the waiting connections whose turn it is. Returns false if there were none.
     #[cold]
-    pub(super) fn release_handshakes<S: FrameService<F>>(&mut self, service: &mut S) {
+    pub(super) fn release_handshakes<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         self.deferred_closes.note_accepted(self.now);
-        for decision in self.handshakes.release(self.now, self.turn) {
+        let decisions = self.handshakes.release(self.now, self.turn);
+        let has_decided = !decisions.is_empty();
+        for decision in decisions {
             match decision {
                 AdmissionDecision::Start(it) => self.open(SocketKey::from_number(it), service),
                 AdmissionDecision::Refuse(it) => {
@@ -115,6 +117,7 @@ impl<F: Framing> Net<F> {
                 }
             }
         }
+        has_decided
     }
 
     /// Reports a waiting connection to the service, and handles what it has sent so far.

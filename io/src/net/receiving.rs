@@ -50,8 +50,7 @@ impl<F: Framing> Net<F> {
         self.progress.on_polled(self.now, self.transport.read_until());
         // After the events, which bring the newest clients and remove those that have left.
         if self.handshakes.has_waiting() {
-            worked = true;
-            self.release_handshakes(service);
+            worked |= self.release_handshakes(service);
         }
         worked |= self.handle_deadlines(service);
         worked | self.report_closes(service)

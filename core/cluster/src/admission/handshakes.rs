@@ -4,6 +4,7 @@
 //! once, reading and refusing their retries would delay the health checks of the connected clients, which
 //! would then reconnect too. A client that waits here costs one connection attempt in each of its timeouts.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -16,17 +17,22 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::support::address_key::AddressKey;
 use rollcall_protocol::support::tables::Seed;
 
+/// When a connection arrived, and its number.
+type Arrival = (Instant, u64);
+
 /// The new connections that wait at one port of a core. The port identifies each by a number.
 #[derive(Debug)]
 pub struct HandshakeQueue {
-    control: AdmissionControl<u64>,
+    control: AdmissionControl<Arrival>,
     pace: HandshakePace,
     /// Reads the CPU time of the core without its key exchanges, which must not raise their own pace.
     cpu_time: fn() -> Duration,
     /// The last turn that had a handshake. The others do not touch the control.
     turn: Option<u64>,
-    turn_length: Duration,
-    last_arrival_at: Instant,
+    /// The waiting connections by age.
+    arrivals: BTreeSet<Arrival>,
+    /// The longest recent turn in which connections waited, and when it ended.
+    longest_turn: (Duration, Instant),
     /// The last turn in which connections could start.
     last_open_at: Instant,
     unserved_newcomers: u64,
@@ -71,8 +77,8 @@ impl HandshakeQueue {
             pace: HandshakePace::default(),
             cpu_time,
             turn: None,
-            turn_length: Duration::ZERO,
-            last_arrival_at: Instant::default(),
+            arrivals: BTreeSet::new(),
+            longest_turn: Default::default(),
             last_open_at: Instant::default(),
             unserved_newcomers: 0,
         }
@@ -93,21 +99,47 @@ impl HandshakeQueue {
             is_refusable: true,
             bytes: 0,
         };
-        self.last_arrival_at = now;
-        let control = self.control_in_turn(now, turn);
-        control.try_start(traits.class) || control.hold(now, traits, connection).is_err()
+        let (control, arrival) = (self.control_in_turn(now, turn), (now, connection));
+        let starts = control.try_start(traits.class) || control.hold(now, traits, arrival).is_err();
+        if !starts {
+            self.arrivals.insert(arrival);
+        }
+        starts
     }
 
     /// The waiting connections that start in this turn, and those that must be closed.
     pub fn release(&mut self, now: Instant, turn: u64) -> Vec<AdmissionDecision<u64>> {
         let mut decisions = Vec::new();
-        self.control_in_turn(now, turn).release(&mut decisions);
-        decisions
+        self.control_in_turn(now, turn);
+        if self.is_futile(now) {
+            self.control.limit_handshakes(0);
+        } else {
+            self.last_open_at = now;
+        }
+        self.control.release(&mut decisions);
+        let mut take = |arrival: Arrival| {
+            self.arrivals.remove(&arrival);
+            arrival.1
+        };
+        Vec::from_iter(decisions.into_iter().map(|decision| match decision {
+            AdmissionDecision::Start(it) => AdmissionDecision::Start(take(it)),
+            AdmissionDecision::Refuse(it) => AdmissionDecision::Refuse(take(it)),
+        }))
+    }
+
+    /// When [`Self::release`] is due, unless a further connection arrives first.
+    #[inline]
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.has_waiting().then(|| {
+            let now = self.control.turn_began_at();
+            if self.is_futile(now) { now + limits::ADMISSION_TURN_MIN } else { now }
+        })
     }
 
     /// Drops a connection that has closed while it waited.
     pub fn withdraw(&mut self, peer: IpAddr, arrived_at: Instant, connection: u64) {
-        self.control.withdraw_handshake(source_of(peer), arrived_at, &connection);
+        self.arrivals.remove(&(arrived_at, connection));
+        self.control.withdraw_handshake(source_of(peer), arrived_at, &(arrived_at, connection));
     }
 
     /// The counts since the start. A client that gave up after a long wait counts as refused.
@@ -135,30 +167,24 @@ impl HandshakeQueue {
     /// Whether even the newest client would give up during the three turns of its setup. One that has
     /// outwaited the usual timeout has a longer one, and so may some of the others.
     fn is_futile(&self, now: Instant) -> bool {
-        let (waited, timeout) = (now.since(self.last_arrival_at), limits::HANDSHAKE_CLIENT_TIMEOUT);
-        waited < timeout
-            && waited + 3 * self.turn_length >= timeout
-            && now < self.last_open_at + timeout
+        let waited = self.arrivals.last().map_or(Duration::ZERO, |&(at, _)| now.since(at));
+        let ((turn, _), timeout) = (self.longest_turn, limits::HANDSHAKE_CLIENT_TIMEOUT);
+        waited + 3 * turn >= timeout && waited < timeout + turn && now < self.last_open_at + timeout
     }
 
-    fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<u64> {
+    fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<Arrival> {
         if self.turn.replace(turn) != Some(turn) {
-            if !self.has_waiting() {
-                self.turn_length = Duration::ZERO;
-            } else if now > self.control.turn_began_at() {
-                self.turn_length = now.since(self.control.turn_began_at());
+            let length = now.since(self.control.turn_began_at()) * u32::from(self.has_waiting());
+            let (longest, ended_at) = self.longest_turn;
+            if length >= longest || now >= ended_at + limits::HANDSHAKE_CLIENT_TIMEOUT {
+                self.longest_turn = (length, now);
             }
             // The pace limits the starts, so the length of the last turn must not.
             let conditions = TurnConditions { has_slept: true, ..TurnConditions::default() };
             self.control.begin_turn(now, &conditions);
             let earned = self.pace.per_turn(now, turn, self.cpu_time);
             let free = earned.saturating_sub(self.unserved_newcomers);
-            if self.is_futile(now) {
-                self.control.limit_handshakes(0);
-            } else {
-                self.last_open_at = now;
-                self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
-            }
+            self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
         }
         &mut self.control
     }
@@ -217,7 +243,7 @@ mod tests {
         let started =
             [1, 2, 3, 4, 5, 6, 7].map(|turn| queue.release(at(500 * turn), 1 + turn).len());
 
-        assert_eq!(started, [2, 2, 0, 0, 0, 2, 2]);
+        assert_eq!(started, [2, 2, 0, 0, 0, 0, 2]);
     }
 
     #[test]
