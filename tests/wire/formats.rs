@@ -35,6 +35,7 @@ use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
+use rollcall_core::query::totals::{RegistryTotals, TotalsQuery};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use serde_reflection::{Samples, Tracer, TracerConfig};
@@ -275,7 +276,8 @@ fn added_in(protocol: u8) -> Json {
         10 => {
             let requests = Layouts::new().with::<NodeState>().with::<slots::TableChange>();
             json!({
-                "links": requests.with::<RoundRequest>().listed(), "commands": commands(),
+                "links": requests.with::<RoundRequest>().with::<TotalsQuery>().with::<RegistryTotals>().listed(),
+                "commands": commands(),
                 "snapshot": snapshot([ClusterCommand::Round(TableRound::default()), config_write()]),
             })
         }
