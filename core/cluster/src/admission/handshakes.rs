@@ -33,7 +33,7 @@ pub struct HandshakeQueue {
     arrivals: BTreeSet<Arrival>,
     /// The longest recent turn in which connections waited, and when it ended.
     longest_turn: (Duration, Instant),
-    /// The last turn in which connections could start.
+    /// The last turn in which connections could start at the full pace.
     last_open_at: Instant,
     unserved_newcomers: u64,
 }
@@ -113,6 +113,8 @@ impl HandshakeQueue {
         self.control_in_turn(now, turn);
         if self.is_futile(now) {
             self.control.limit_handshakes(0);
+        } else if self.may_time_out(now) {
+            self.control.limit_handshakes(limits::HANDSHAKES_PER_TURN);
         } else {
             self.last_open_at = now;
         }
@@ -164,10 +166,19 @@ impl HandshakeQueue {
             && now >= self.control.waiting_since + limits::ADMISSION_HANDSHAKE_STALE_AFTER
     }
 
-    /// Whether even the newest client would give up during the three turns of its setup. One that has
-    /// outwaited the usual timeout has a longer one, and so may some of the others.
+    /// Whether no client should start. One long turn among short ones must not lock out the fresh clients.
     fn is_futile(&self, now: Instant) -> bool {
-        let waited = self.arrivals.last().map_or(Duration::ZERO, |&(at, _)| now.since(at));
+        self.shortest_wait(now) >= limits::HANDSHAKE_CLIENT_TIMEOUT / 3 && self.may_time_out(now)
+    }
+
+    fn shortest_wait(&self, now: Instant) -> Duration {
+        self.arrivals.last().map_or(Duration::ZERO, |&(at, _)| now.since(at))
+    }
+
+    /// Whether even the newest client could give up during the three turns of its setup. One that has
+    /// outwaited the usual timeout has a longer one, and so may some of the others.
+    fn may_time_out(&self, now: Instant) -> bool {
+        let waited = self.shortest_wait(now);
         let ((turn, _), timeout) = (self.longest_turn, limits::HANDSHAKE_CLIENT_TIMEOUT);
         waited + 3 * turn >= timeout && waited < timeout + turn && now < self.last_open_at + timeout
     }
@@ -244,6 +255,16 @@ mod tests {
             [1, 2, 3, 4, 5, 6, 7].map(|turn| queue.release(at(500 * turn), 1 + turn).len());
 
         assert_eq!(started, [2, 2, 0, 0, 0, 0, 2]);
+    }
+
+    #[test]
+    fn a_long_turn_locks_out_no_fresh_client() {
+        let mut queue = storm();
+        queue.release(at(1_200), 2);
+
+        assert!(!queue.admit(at(1_300), 3, Ipv4Addr::LOCALHOST.into(), 100));
+
+        assert!(queue.release(at(1_300), 3).contains(&AdmissionDecision::Start(100)));
     }
 
     #[test]
