@@ -94,7 +94,7 @@ mod tests {
         let bare = NameQuery::new("public", None);
         let query = NameQuery { slots: Some(SlotSet::all(SlotCount::new(4))), ..bare.clone() };
         let sent = |protocol| {
-            encode(&CatalogPeerQuery::names(query.clone()).for_protocol(protocol).unwrap())
+            encode(&CatalogPeerQuery::names(query.clone()).for_protocol(protocol).expect("a query"))
         };
 
         assert_eq!(sent(9), encode(&(4_u32, &query)));
