@@ -19,6 +19,10 @@ use crate::net::new_handshake_queue;
 use crate::runtime::{self, TcpStream};
 use crate::tls::PortTls;
 
+/// The rounds of the executor's tasks that count as a turn. A connection's task needs several rounds for
+/// each round trip, so new starts in every round would make all clients too late.
+const ROUNDS_PER_TURN: usize = 4;
+
 /// An accepted connection that has no task yet.
 pub(super) struct AcceptedConnection {
     pub(super) stream: TcpStream,
@@ -27,7 +31,7 @@ pub(super) struct AcceptedConnection {
     pub(super) origin: ConnectionOrigin,
 }
 
-/// The connections of one server that wait for their handshake. A turn is a round of the executor's tasks.
+/// The connections of one server that wait for their handshake.
 pub(super) struct HttpHandshakes {
     queue: RefCell<HandshakeQueue>,
     /// With the times of their arrival. Each holds a permit, which bounds their number.
@@ -90,7 +94,9 @@ impl HttpHandshakes {
     async fn dispatch(self: Rc<Self>) {
         let mut swept_at = Clock::monotonic();
         loop {
-            runtime::yield_to_io().await;
+            for _ in 0..ROUNDS_PER_TURN {
+                runtime::yield_to_io().await;
+            }
             self.turn.update(|turn| turn + 1);
             if self.waiting.borrow().is_empty() {
                 break;
