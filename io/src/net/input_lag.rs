@@ -21,7 +21,7 @@ pub(super) struct ReadRounds {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BufferWait {
     since: Instant,
-    /// The last round in which it found no buffer.
+    /// The round in which its receive was last repeated.
     round: u64,
 }
 
@@ -45,11 +45,15 @@ impl ReadRounds {
         self.began_at = None;
     }
 
-    /// Records that a receive found no buffer. It is repeated in the next round, so a wait that has
-    /// skipped a round is over: the socket had no input.
-    pub(super) fn on_no_buffer(&mut self, earlier: Option<BufferWait>) -> BufferWait {
+    /// When the wait of a receive that has found no buffer began. A repeated receive fails by the next round,
+    /// so a wait that has skipped a round is over: the socket had no input.
+    pub(super) fn wait_began_at(&self, earlier: Option<BufferWait>) -> Instant {
         let unbroken = earlier.filter(|it| it.round + 1 >= self.number);
-        let since = unbroken.map_or(self.now, |it| it.since);
+        unbroken.map_or(self.now, |it| it.since)
+    }
+
+    /// Records that a receive that has waited for a buffer since this time is the next to be repeated.
+    pub(super) fn on_retry(&mut self, since: Instant) -> BufferWait {
         self.record_wait(since);
         BufferWait { since, round: self.number }
     }
@@ -104,13 +108,13 @@ mod tests {
         let (mut rounds, mut wait) = (ReadRounds::default(), None);
         for turns in 0..10 {
             run_round(&mut rounds, 1);
-            wait = Some(rounds.on_no_buffer(wait));
+            wait = Some(rounds.on_retry(rounds.wait_began_at(wait)));
             assert_eq!(lag(&rounds), TURN * turns);
         }
 
         run_round(&mut rounds, 1);
         run_round(&mut rounds, 1);
-        rounds.on_no_buffer(wait);
+        rounds.on_retry(rounds.wait_began_at(wait));
 
         assert_eq!(lag(&rounds), Duration::ZERO);
     }

@@ -9,7 +9,8 @@ mod operation;
 mod queues;
 mod sending;
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 use std::net::{Shutdown, TcpListener};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -41,8 +42,10 @@ pub(crate) struct NetRing {
     listeners: Vec<RingListener>,
     accepts: bool,
     sockets: Vec<RingSocket>,
-    /// Receives to start with the next submit, after buffers were returned.
+    /// Receives to start with the next submit.
     to_arm: Vec<SocketKey>,
+    /// The sockets whose receives have found no buffer, by the start of their wait.
+    awaiting_buffers: BinaryHeap<Reverse<(Instant, SocketKey)>>,
     released: VecDeque<SocketKey>,
     #[expect(
         clippy::vec_box,
@@ -65,6 +68,7 @@ struct RingSocket {
     fd: Option<OwnedFd>,
     wants_bytes: bool,
     receive: ReceiveState,
+    /// It is in `to_arm` or in `awaiting_buffers`.
     is_to_arm: bool,
     buffer_wait: Option<BufferWait>,
     sending: Option<Box<SendMessage>>,
@@ -109,6 +113,7 @@ impl NetRing {
             accepts: false,
             sockets: Vec::new(),
             to_arm: Vec::new(),
+            awaiting_buffers: BinaryHeap::new(),
             released: VecDeque::new(),
             idle_messages: Vec::new(),
             timer: RingTimer { duration: Box::default(), fires_at: None },
@@ -134,18 +139,41 @@ impl NetRing {
             return;
         }
         for key in std::mem::take(&mut self.to_arm) {
-            let Some(socket) = self.socket(key) else {
-                continue;
-            };
-            socket.is_to_arm = false;
-            if socket.receive != ReceiveState::Idle || !socket.wants_bytes || socket.is_releasing {
-                continue;
+            self.arm_receive(key);
+        }
+    }
+
+    /// Returns false if the socket needs no receive any more.
+    fn arm_receive(&mut self, key: SocketKey) -> bool {
+        let Some(socket) = self.socket(key) else {
+            return false;
+        };
+        socket.is_to_arm = false;
+        if socket.receive != ReceiveState::Idle || !socket.wants_bytes || socket.is_releasing {
+            return false;
+        }
+        socket.receive = ReceiveState::Armed;
+        let fd = fd_of(socket);
+        let entry = opcode::RecvMulti::new(types::Fd(fd), self.queues.lane.buffer_group()).build();
+        self.queues.push(entry.user_data(user_data(RingOperation::Receive, key)));
+        true
+    }
+
+    /// Offers each free buffer to one of the sockets that have waited longest. If all of them tried, their
+    /// failures would fill the turns, and chance would decide which are read.
+    #[cold]
+    fn offer_buffers(&mut self) {
+        let mut free = self.buffers.count().saturating_sub(self.queues.buffers_held());
+        while let Some(&Reverse((since, key))) = self.awaiting_buffers.peek() {
+            let wait = self.queues.rounds.on_retry(since);
+            if free == 0 {
+                return;
             }
-            socket.receive = ReceiveState::Armed;
-            let fd = fd_of(socket);
-            let entry =
-                opcode::RecvMulti::new(types::Fd(fd), self.queues.lane.buffer_group()).build();
-            self.queues.push(entry.user_data(user_data(RingOperation::Receive, key)));
+            self.awaiting_buffers.pop();
+            if self.arm_receive(key) {
+                self.sockets[key.slot as usize].buffer_wait = Some(wait);
+                free -= 1;
+            }
         }
     }
 
@@ -214,8 +242,10 @@ impl NetRing {
         let wants_bytes = socket.wants_bytes && !socket.is_releasing;
         let earlier_wait = socket.buffer_wait.take();
         if completion.result == -libc::ENOBUFS && wants_bytes {
-            self.sockets[key.slot as usize].buffer_wait =
-                Some(self.queues.rounds.on_no_buffer(earlier_wait));
+            socket.is_to_arm = true;
+            let since = self.queues.rounds.wait_began_at(earlier_wait);
+            // Bounded by the sockets: none has another receive before it leaves this queue.
+            self.awaiting_buffers.push(Reverse((since, key)));
         }
         let event = match (completion.result, buffer) {
             (1.., Some(buffer)) => {
@@ -319,7 +349,12 @@ impl SocketTransport for NetRing {
                 self.rearm_after_loss();
                 return Some(SocketEvent::Lost);
             }
-            let completion = self.queues.next()?;
+            let Some(completion) = self.queues.next() else {
+                if !self.awaiting_buffers.is_empty() {
+                    self.offer_buffers();
+                }
+                return None;
+            };
             let key = key_of(completion.user_data);
             let event = match RingOperation::of(completion.user_data) {
                 Some(RingOperation::Accept) => self.on_accept(key, &completion),
@@ -473,7 +508,7 @@ impl SocketTransport for NetRing {
         self.arm_timer(now, deadline);
         self.arm_receives();
         self.arm_accepts();
-        self.released.is_empty() && self.queues.prepare_sleep()
+        self.released.is_empty() && self.awaiting_buffers.is_empty() && self.queues.prepare_sleep()
     }
 
     fn errors(&self) -> TransportErrors {

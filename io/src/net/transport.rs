@@ -13,7 +13,7 @@ use rollcall_protocol::machine::Instant;
 use super::outgoing::InFlightSend;
 
 /// Identifies a connection in its core's table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SocketKey {
     /// The index in the table.
     pub(crate) slot: u32,

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
+use rollcall_cluster::stats::Stats;
 use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -15,6 +16,7 @@ over_both_transports!(
     frames_split_at_every_byte_come_back_whole,
     a_large_frame_passes_small_buffers_while_others_are_served,
     more_senders_than_buffers_are_all_served,
+    senders_queue_for_buffers_instead_of_trying_in_every_turn,
     what_was_not_taken_is_offered_again_in_order,
     a_send_that_stops_midway_goes_on_through_shared_parts,
     #[ignore = "process tier: needs more than 1,024 open files"]
@@ -80,6 +82,32 @@ fn more_senders_than_buffers_are_all_served(kind: TransportKind) {
     for client in &mut clients {
         assert_eq!(receive(client, payload.len()), payload);
     }
+}
+
+fn senders_queue_for_buffers_instead_of_trying_in_every_turn(kind: TransportKind) {
+    const SENDERS: u64 = 100;
+    let settings = NetOptions { receive_buffers: 4, ..NetOptions::default() };
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
+    let mut clients: Vec<_> = (0..SENDERS).map(|_| server.connect()).collect();
+    server.wait_until(0, |net| net.connections() as u64 == SENDERS);
+
+    // They write on the core's thread, so that one turn finds all their input.
+    let clients = server.query(0, move |_, _| {
+        for client in &mut clients {
+            client.write_all(&frame(b"ping")).expect("room");
+        }
+        clients
+    });
+
+    for mut client in clients {
+        assert_eq!(receive(&mut client, frame(b"ping").len()), frame(b"ping"));
+    }
+    let failed_receives = server.query(0, |net, _| {
+        let mut stats = Stats::default();
+        net.report_traffic(&mut stats);
+        stats.ring_buffers_exhausted
+    });
+    assert!(failed_receives <= 2 * SENDERS, "{failed_receives} receives found no buffer");
 }
 
 fn what_was_not_taken_is_offered_again_in_order(kind: TransportKind) {

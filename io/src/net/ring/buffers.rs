@@ -50,6 +50,10 @@ impl SharedBuffers {
         Ok(buffers)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.count.into()
+    }
+
     /// The bytes of a chunk.
     pub(super) fn bytes(&self, chunk: &Chunk) -> &[u8] {
         let start = usize::from(chunk.buffer) * self.buffer_bytes as usize;

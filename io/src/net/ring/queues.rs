@@ -119,6 +119,11 @@ impl RingQueues {
         Some(completion)
     }
 
+    /// The number of receive buffers in the completions that are left for later turns.
+    pub(super) fn buffers_held(&self) -> usize {
+        self.completions.iter().filter_map(|it| cqueue::buffer_select(it.flags)).count()
+    }
+
     /// The next posted completion, if it is that of a send and no earlier turn has left any.
     pub(super) fn next_sent(&mut self) -> Option<Completion> {
         if self.left_in_round > 0 {
