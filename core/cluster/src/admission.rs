@@ -106,8 +106,8 @@ pub struct AdmissionControl<T> {
     sends_deferred_since: Option<Instant>,
     waiting: [WaitingRequests<T>; WorkClass::ALL.len()],
     late_clients: LateClients,
-    /// The clients that have connected last.
-    newcomers: VecDeque<RequestSource>,
+    /// The clients that have connected last, and when.
+    newcomers: VecDeque<(Instant, RequestSource)>,
     /// When a request last found the queue empty.
     waiting_since: Instant,
     bytes_max: usize,
@@ -342,19 +342,28 @@ impl<T> AdmissionControl<T> {
 
     /// Records that a client has connected.
     pub fn on_opened(&mut self, source: RequestSource) {
-        self.newcomers.truncate(limits::HANDSHAKES_PER_TURN_MAX as usize - 1);
+        self.newcomers.truncate(limits::NEWCOMERS_MAX - 1);
         // Bounded by the truncation.
-        self.newcomers.push_front(source);
+        self.newcomers.push_front((self.now, source));
     }
 
-    /// How many of the clients that have connected last have waiting requests.
+    /// How many of the clients that have just connected have waiting requests, or are about to repeat a refused
+    /// registration. The count stops at [`limits::UNSERVED_NEWCOMERS_MAX`].
     #[inline]
     pub fn unserved_newcomers(&self) -> u64 {
-        if !self.has_waiting() {
-            return 0;
-        }
-        let is_unserved = |source| self.waiting.iter().any(|it| it.len_of(source) > 0);
-        self.newcomers.iter().filter(|&&it| is_unserved(it)).count() as u64
+        if self.has_waiting() || self.is_shedding() { self.count_unserved_newcomers() } else { 0 }
+    }
+
+    fn count_unserved_newcomers(&self) -> u64 {
+        let retried_until = self.now - limits::HANDSHAKE_CLIENT_TIMEOUT;
+        let is_unserved = |source| {
+            self.waiting.iter().any(|it| it.len_of(source) > 0)
+                || self.late_clients.was_late_since(retried_until, source)
+        };
+        let recent =
+            self.newcomers.iter().take_while(|&&(at, _)| self.now < at + limits::NEWCOMER_TIME);
+        let unserved = recent.filter(|&&(_, source)| is_unserved(source));
+        unserved.take(limits::UNSERVED_NEWCOMERS_MAX as usize).count() as u64
     }
 
     /// Drops the waiting requests of a client that has disconnected. Returns its deregistrations, which

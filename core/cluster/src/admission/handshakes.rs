@@ -36,6 +36,9 @@ pub struct HandshakeQueue {
     /// The last turn in which connections could start at the full pace.
     last_open_at: Instant,
     unserved_newcomers: u64,
+    /// How many connections may start in the current turn.
+    places: u64,
+    last_start_at: Instant,
 }
 
 /// Sets the handshakes per turn by the CPU time of a turn.
@@ -81,6 +84,8 @@ impl HandshakeQueue {
             longest_turn: Default::default(),
             last_open_at: Instant::default(),
             unserved_newcomers: 0,
+            places: 0,
+            last_start_at: Instant::default(),
         }
     }
 
@@ -101,7 +106,9 @@ impl HandshakeQueue {
         };
         let (control, arrival) = (self.control_in_turn(now, turn), (now, connection));
         let starts = control.try_start(traits.class) || control.hold(now, traits, arrival).is_err();
-        if !starts {
+        if starts {
+            self.last_start_at = now;
+        } else {
             self.arrivals.insert(arrival);
         }
         starts
@@ -114,11 +121,14 @@ impl HandshakeQueue {
         if self.is_futile(now) {
             self.control.limit_handshakes(0);
         } else if self.may_time_out(now) {
-            self.control.limit_handshakes(limits::HANDSHAKES_PER_TURN);
+            self.control.limit_handshakes(self.places.min(limits::HANDSHAKES_PER_TURN));
         } else {
             self.last_open_at = now;
         }
         self.control.release(&mut decisions);
+        if decisions.iter().any(|it| matches!(it, AdmissionDecision::Start(_))) {
+            self.last_start_at = now;
+        }
         let mut take = |arrival: Arrival| {
             self.arrivals.remove(&arrival);
             arrival.1
@@ -134,7 +144,11 @@ impl HandshakeQueue {
     pub fn next_timeout(&self) -> Option<Instant> {
         self.has_waiting().then(|| {
             let now = self.control.turn_began_at();
-            if self.is_futile(now) { now + limits::ADMISSION_TURN_MIN } else { now }
+            if self.places == 0 || self.is_futile(now) {
+                now + limits::ADMISSION_TURN_MIN
+            } else {
+                now
+            }
         })
     }
 
@@ -193,11 +207,21 @@ impl HandshakeQueue {
             // The pace limits the starts, so the length of the last turn must not.
             let conditions = TurnConditions { has_slept: true, ..TurnConditions::default() };
             self.control.begin_turn(now, &conditions);
-            let earned = self.pace.per_turn(now, turn, self.cpu_time);
-            let free = earned.saturating_sub(self.unserved_newcomers);
-            self.control.limit_handshakes(free.max(limits::HANDSHAKES_PER_TURN));
+            self.places = self.places_in_turn(now, turn);
+            self.control.limit_handshakes(self.places);
         }
         &mut self.control
+    }
+
+    fn places_in_turn(&mut self, now: Instant, turn: u64) -> u64 {
+        let earned = self.pace.per_turn(now, turn, self.cpu_time);
+        // A core whose requests wait for other nodes takes hundreds of turns a second.
+        if self.unserved_newcomers >= limits::UNSERVED_NEWCOMERS_MAX
+            && now < self.last_start_at + limits::ADMISSION_TURN
+        {
+            return 0;
+        }
+        earned.saturating_sub(self.unserved_newcomers).max(limits::HANDSHAKES_PER_TURN)
     }
 }
 
@@ -245,6 +269,18 @@ mod tests {
     fn unserved_newcomers_slow_the_next_ones_but_lock_none_out() {
         assert_eq!(started_after_turn(400, 1), 31);
         assert_eq!(started_after_turn(400, 32), 2);
+    }
+
+    #[test]
+    fn short_turns_admit_no_more_than_long_ones_while_newcomers_are_unserved() {
+        let started = [1, 10, 250].map(|turn_ms| {
+            let mut queue = storm();
+            queue.set_unserved_newcomers(32);
+            let turns = 1..=1_000 / turn_ms;
+            turns.map(|turn| queue.release(at(turn * turn_ms), 1 + turn).len()).sum::<usize>()
+        });
+
+        assert_eq!(started, [8, 8, 8]);
     }
 
     #[test]

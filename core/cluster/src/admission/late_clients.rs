@@ -37,6 +37,14 @@ impl LateClients {
         true
     }
 
+    /// Whether a client that may be returning has had a late registration after this time.
+    pub(super) fn was_late_since(&self, time: Instant, source: RequestSource) -> bool {
+        let client = self.0.get(&source);
+        client.is_some_and(|it| {
+            it.late_at > time && it.started < limits::ADMISSION_FLOOD_REGISTRATIONS
+        })
+    }
+
     pub(super) fn on_started(&mut self, source: RequestSource, count: u64) {
         if let Some(client) = self.0.get_mut(&source) {
             client.started += count;

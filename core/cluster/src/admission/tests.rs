@@ -394,16 +394,31 @@ fn a_handshake_waits_until_its_client_leaves_or_a_long_deadline_passes() {
 }
 
 #[test]
-fn only_the_latest_clients_count_as_unserved_newcomers() {
+fn a_newcomer_is_unserved_between_a_refusal_and_its_retry() {
     let mut control = control();
-    (0..100).for_each(|client| control.on_opened(registration(client).source));
+    control.on_opened(registration(0).source);
+    assert_eq!(control.hold(at(0), registration(0), 0), Ok(()));
 
-    for client in [0, 1, 98, 99, 99] {
-        assert_eq!(control.hold(at(0), registration(client), client), Ok(()));
+    assert_eq!(release(&mut control, at(5_000), unconfirmed(0)), [Refuse(0)]);
+    assert_eq!(control.unserved_newcomers(), 1);
+
+    release(&mut control, at(20_000), unconfirmed(0));
+    assert_eq!(control.unserved_newcomers(), 0);
+}
+
+#[test]
+fn newcomers_count_as_unserved_although_later_ones_have_sent_nothing_yet() {
+    let mut control = control();
+    control.on_opened(registration(0).source);
+    release(&mut control, at(60_000), unconfirmed(0));
+    (1..500).for_each(|client| control.on_opened(registration(client).source));
+
+    for client in [0, 1, 2, 2] {
+        assert_eq!(control.hold(at(60_000), registration(client), client), Ok(()));
     }
     assert_eq!(control.unserved_newcomers(), 2);
 
-    release(&mut control, at(10), unconfirmed(0));
+    release(&mut control, at(60_010), unconfirmed(0));
     assert_eq!(control.unserved_newcomers(), 0);
 }
 

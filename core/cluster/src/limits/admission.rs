@@ -96,9 +96,26 @@ pub const HANDSHAKES_PER_TURN: u64 = 2;
 pub const CPU_TIME_PER_HANDSHAKE: Duration = Duration::from_millis(2);
 /// Maximum number of new connections that a port admits in such a turn.
 pub const HANDSHAKES_PER_TURN_MAX: u64 = 32;
+/// A client is a newcomer for this long. SDKs register again on timers of up to 30 s.
+pub const NEWCOMER_TIME: Duration = Duration::from_secs(40);
+/// Maximum number of newcomers that a core remembers.
+pub const NEWCOMERS_MAX: usize = 1024;
+/// While this many newcomers are unserved, short turns admit no more connections than long ones.
+pub const UNSERVED_NEWCOMERS_MAX: u64 = HANDSHAKES_PER_TURN_MAX;
 /// Interval at which a core with new connections measures the CPU time of its turns.
 pub const HANDSHAKE_PACE_INTERVAL: Duration = Duration::from_millis(50);
 /// A connection that waits for admission is not read once it has sent this much.
 pub const HANDSHAKE_WAITING_BYTES_MAX: usize = 16 << 10;
 /// The time after which most SDKs give up a connection attempt.
 pub const HANDSHAKE_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
+
+// Released names.
+#[doc(hidden)]
+pub const TLS_HANDSHAKES_PER_TURN: usize = HANDSHAKES_PER_TURN as usize;
+#[doc(hidden)]
+pub use {
+    CPU_TIME_PER_HANDSHAKE as TLS_OTHER_WORK_PER_HANDSHAKE,
+    HANDSHAKE_PACE_INTERVAL as TLS_HANDSHAKE_PACE_INTERVAL,
+    HANDSHAKE_WAITING_BYTES_MAX as TLS_WAITING_BYTES_MAX,
+    HANDSHAKES_PER_TURN_MAX as TLS_HANDSHAKES_PER_BUSY_TURN_MAX,
+};
