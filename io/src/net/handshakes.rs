@@ -107,6 +107,9 @@ impl<F: Framing> Net<F> {
     #[cold]
     pub(super) fn release_handshakes<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         self.deferred_closes.note_accepted(self.now);
+        if self.handshakes.is_behind(self.now) {
+            self.progress.on_slow_admission(self.now);
+        }
         let decisions = self.handshakes.release(self.now, self.turn);
         let has_decided = !decisions.is_empty();
         for decision in decisions {

@@ -44,6 +44,14 @@ impl ReadProgress {
         }
     }
 
+    /// Records that new connections wait for long. An SDK that has given up its connection closes it only when
+    /// it has another.
+    pub(super) fn on_slow_admission(&mut self, now: Instant) {
+        if now < self.excuses_closes_until {
+            self.excuses_closes_until = now + limits::CATCH_UP_MAX;
+        }
+    }
+
     #[inline]
     pub(super) fn on_sleep(&mut self) {
         self.read_until = None;

@@ -432,6 +432,29 @@ fn a_client_that_leaves_a_lagging_core_gets_a_grace_period() {
     assert_eq!(close_after(5, 0), SocketEndedBy::Peer);
 }
 
+#[test]
+fn a_client_that_gave_up_on_a_lagging_core_is_excused_while_new_connections_wait() {
+    for (lag_s, expected) in [(0, SocketEndedBy::Peer), (3, SocketEndedBy::PeerDuringStall)] {
+        let mut table = TestTable::new();
+        table.connects();
+        let key = table.net.key(table.service.opened[0]).expect("one of this core");
+        for _ in 0..20 {
+            table.turn(Duration::from_millis(500));
+        }
+        table.net.handshakes_mut().set_unserved_newcomers(limits::UNSERVED_NEWCOMERS_MAX);
+        table.kernel.borrow_mut().input_lag = Duration::from_secs(lag_s);
+        (0..50).for_each(|_| table.connects());
+        table.kernel.borrow_mut().input_lag = Duration::ZERO;
+
+        for _ in 0..20 {
+            table.turn(Duration::from_millis(500));
+        }
+        table.happens(SocketEvent::ReceiveEnded(key, None));
+
+        assert_eq!(table.service.closed[0].1, expected);
+    }
+}
+
 /// The settings of a port with a self-signed certificate.
 pub(crate) fn port_tls(is_required: bool) -> PortTls {
     let folder = tempfile::tempdir().expect("a folder");
