@@ -71,8 +71,10 @@ impl Visibility {
 
     /// The zone of a Nacos instance, if its cluster determines one.
     pub fn zone_of(self, register_id: &RegisterId) -> Option<&str> {
-        let cluster = cluster_of(register_id).filter(|_| self.clusters_are_zones)?;
-        (cluster != instance::DEFAULT_CLUSTER).then_some(cluster)
+        if !self.clusters_are_zones {
+            return None;
+        }
+        cluster_of(register_id).filter(|&cluster| cluster != instance::DEFAULT_CLUSTER)
     }
 
     /// The cluster under which Nacos clients see a publisher of another protocol, if its zone
@@ -100,6 +102,11 @@ pub fn repeated_register_id(instance: &Instance, repeat: usize) -> RegisterId {
         0 => register_id(instance),
         _ => RegisterId::new(&format!("{ip}#{port}+{repeat}#{cluster}")),
     }
+}
+
+/// Splits `group@@name`. Most names have no `@`, and a search for one character is much cheaper.
+fn split_group(name: &str) -> Option<(&str, &str)> {
+    if name.contains('@') { name.split_once(GROUP_SEPARATOR) } else { None }
 }
 
 /// The `repeat` in a registration id.

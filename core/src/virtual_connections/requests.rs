@@ -4,7 +4,7 @@ use crate::auth::Permission;
 use crate::gateway::leases::{LeaseEffect, LeaseReply};
 use crate::gateway::{Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name};
 use crate::history::{Cause, CauseHint};
-use crate::limits::ClientTimes;
+use crate::limits::{self, ClientTimes};
 use crate::model::lifetime::Lifetime;
 use crate::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult};
@@ -314,6 +314,9 @@ fn check_names(app: &str, id: &RegisterId, held: &HeldRegistration) -> Result<()
 
 /// The id of a Nacos instance is `host#port#cluster`.
 fn check_id(id: &RegisterId) -> Result<(), Refusal> {
+    if id.text_bytes() <= limits::NAME_BYTES_MAX {
+        return Ok(());
+    }
     id.with_text(|id| {
         let mut parts = id.splitn(3, '#');
         parts.try_for_each(|part| check_name("host, cluster or registration id", part))

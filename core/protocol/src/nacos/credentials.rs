@@ -34,8 +34,7 @@ impl PresentedCredentials {
         let bearer = of_scheme("bearer").filter(|it| ![OPEN_TOKEN, NACOS_OPEN_TOKEN].contains(it));
         let token = field("accessToken").or(bearer.filter(|it| is_issued_token(it)));
         let password = field("username")
-            .zip(field("password"))
-            .map(|(name, secret)| (name.to_owned(), secret.to_owned()));
+            .and_then(|name| Some((name.to_owned(), field("password")?.to_owned())));
         Self {
             token: token.map(str::to_owned),
             password: password.or_else(|| decode_basic(of_scheme("basic")?)),

@@ -127,7 +127,8 @@ impl<'a> InstanceText<'a> {
 
 /// Whether `text` can be parsed back as the host of a published value.
 pub(crate) fn is_host(text: &str) -> bool {
-    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || "/?#@[],;\"".contains(c))
+    let is_delimiter = |c| matches!(c, '/' | '?' | '#' | '@' | '[' | ']' | ',' | ';' | '"');
+    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || is_delimiter(c))
 }
 
 /// An IPv6 address without its brackets, or any other host as it is.

@@ -16,7 +16,7 @@ use super::config_store::ConfigRequest;
 use super::credentials::PresentedCredentials;
 use super::failure::CallType;
 use super::payload::{Metadata, Payload};
-use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
+use super::{Instance, NacosService, PersistentInstance, split_group};
 
 /// The default number of services on a page.
 const PAGE_SIZE: usize = 20;
@@ -334,7 +334,7 @@ impl RequestFields {
     /// Some clients send the name as `group@@name`.
     pub(crate) fn service(mut self) -> Result<NacosService, NacosRequestError> {
         let mut name = checked_name("serviceName", self.service_name.take())?;
-        if let Some((group, rest)) = name.split_once(GROUP_SEPARATOR) {
+        if let Some((group, rest)) = split_group(&name) {
             if group.is_empty() {
                 return Err(NacosRequestError::InvalidField("the group in serviceName"));
             }

@@ -2,7 +2,7 @@
 //! and remove whatever exists.
 
 use super::timers::HeartbeatTimer;
-use super::{GROUP_SEPARATOR, Instance, NacosService};
+use super::{Instance, NacosService, split_group};
 
 const NAMESPACE_CHARS_MAX: usize = 64;
 const GROUP_CHARS_MAX: usize = 128;
@@ -16,7 +16,7 @@ pub fn check_names(service: &NacosService, instances: &[Instance]) -> Result<(),
     let name = &service.name;
     // Nacos takes any first character but this one.
     let mut rest = name.chars().skip(1);
-    if name.starts_with('@') || name.contains(GROUP_SEPARATOR) || rest.any(is_forbidden) {
+    if name.starts_with('@') || split_group(name).is_some() || rest.any(is_forbidden) {
         return Err(
             "serviceName must not start with @, or contain @@, spaces or Chinese characters"
                 .to_owned(),
@@ -37,9 +37,11 @@ pub fn check_names(service: &NacosService, instances: &[Instance]) -> Result<(),
 pub fn check_single(instance: &Instance) -> Result<(), String> {
     check_word("clusterName", &instance.cluster, "-", CLUSTER_CHARS_MAX)?;
     // A client that sets no interval may send heartbeats at a pace of its own.
-    let interval = HeartbeatTimer::Interval.set_by(instance);
+    let Some(interval) = HeartbeatTimer::Interval.set_by(instance) else {
+        return Ok(());
+    };
     for timer in [HeartbeatTimer::Unhealthy, HeartbeatTimer::Removed] {
-        if Some(timer.of(instance)) < interval {
+        if timer.of(instance) < interval {
             let (interval, timeout) = (HeartbeatTimer::Interval.key(), timer.key());
             return Err(format!("{interval} must not exceed {timeout}"));
         }
@@ -48,8 +50,8 @@ pub fn check_single(instance: &Instance) -> Result<(), String> {
 }
 
 fn check_word(field: &str, text: &str, marks: &str, chars_max: usize) -> Result<(), String> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || marks.contains(it);
-    if text.len() <= chars_max && text.chars().all(is_allowed) {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || marks.as_bytes().contains(&it);
+    if text.len() <= chars_max && text.bytes().all(is_allowed) {
         return Ok(());
     }
     Err(format!(
