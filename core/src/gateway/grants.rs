@@ -4,6 +4,7 @@
 //! It has a limit of its own for blocked clients, whose publishers are accepted but not stored.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use crate::auth::Permission;
@@ -111,18 +112,7 @@ impl GrantTable {
         let key = key_of(&held.grant, id);
         self.lost.remove(&(key.0.clone(), key.1));
         self.pending.insert(number, key.clone());
-        let is_same = |it: &GrantEntry| {
-            it.held.session_id == held.session_id && it.held.format == held.format
-        };
-        if let Some(entry) = self.entries.get_mut(&key).filter(|it| is_same(it)) {
-            if entry.unanswered == 0 {
-                entry.first_number = number;
-            }
-            entry.unanswered += 1;
-            (entry.held, entry.number) = (held, number);
-            return None;
-        }
-        let entry = GrantEntry {
+        let new = GrantEntry {
             held,
             number,
             is_stored: false,
@@ -130,9 +120,23 @@ impl GrantTable {
             first_number: number,
             text: String::new(),
         };
-        let replaced = self.remove(&key);
-        self.entries.insert(key, entry);
-        replaced
+        let entry = match self.entries.entry(key) {
+            Entry::Occupied(occupied) => occupied.into_mut(),
+            Entry::Vacant(vacant) => {
+                vacant.insert(new);
+                return None;
+            }
+        };
+        if entry.held.session_id != new.held.session_id || entry.held.format != new.held.format {
+            self.text_bytes -= entry.text.capacity();
+            return Some(std::mem::replace(entry, new).held);
+        }
+        if entry.unanswered == 0 {
+            entry.first_number = number;
+        }
+        entry.unanswered += 1;
+        (entry.held, entry.number) = (new.held, number);
+        None
     }
 
     /// Records the session's answer to request `number`. A registration that the session has never

@@ -12,6 +12,8 @@ use crate::encoding::hessian::{Text, Writer};
 
 /// The header of an object of class definition 1, which precedes each string.
 pub const OBJECT: [u8; 2] = [b'o', 0x91];
+/// The initial size of the temporary buffer for encoding. The value of a Dubbo provider fits.
+const SCRATCH_BYTES: usize = 768;
 
 /// The strings of one publisher, in their published order, including duplicates and nulls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -141,7 +143,7 @@ impl Boxes {
         texts: impl IntoIterator<Item = T>,
         write: impl Fn(&mut Writer<'_>, T),
     ) -> Self {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(SCRATCH_BYTES);
         let mut count = 0;
         for text in texts {
             bytes.extend(OBJECT);

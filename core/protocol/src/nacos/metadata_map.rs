@@ -89,10 +89,13 @@ impl MetadataBuilder {
     fn sort(&mut self) {
         let MetadataMap { text, spans } = &mut self.0;
         // Most keys differ in their first byte, which spares the call of `memcmp`.
-        let key = |it: &Span| (it.key(text).first(), it.key(text));
-        spans.sort_by(|one, other| key(one).cmp(&key(other)));
+        let bytes = text.as_bytes();
+        let first = |it: &Span| if it.start == it.value { 0 } else { bytes[it.start] };
+        spans.sort_by(|one, other| {
+            first(one).cmp(&first(other)).then_with(|| one.key(text).cmp(other.key(text)))
+        });
         spans.dedup_by(|later, earlier| {
-            let is_same = key(later) == key(earlier);
+            let is_same = first(later) == first(earlier) && later.key(text) == earlier.key(text);
             if is_same {
                 *earlier = *later;
             }

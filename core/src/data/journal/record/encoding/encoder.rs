@@ -230,7 +230,14 @@ fn write_delta(difference: i64, out: &mut Vec<u8>) {
 fn write_number(number: u64, out: &mut Vec<u8>) {
     if number <= BYTE_MAX.into() {
         out.push(number as u8);
-    } else if let Ok(number) = u16::try_from(number) {
+    } else {
+        write_wide_number(number, out);
+    }
+}
+
+#[inline(never)]
+fn write_wide_number(number: u64, out: &mut Vec<u8>) {
+    if let Ok(number) = u16::try_from(number) {
         out.push(BYTE_MAX + 1);
         out.extend(number.to_le_bytes());
     } else if let Ok(number) = u32::try_from(number) {
