@@ -14,6 +14,8 @@ use crate::limits;
 pub const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// How many characters of a client's text an error repeats.
 const QUOTED_CHARS_MAX: usize = 64;
+/// Most requests have no more parameters than this.
+const USUAL_PARAMETERS: usize = 8;
 
 /// Decoded names and values, in request order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,7 +54,7 @@ impl From<ParameterError> for String {
 impl Parameters {
     /// Parses a query or a form. A name without `=` has an empty value.
     pub fn parse(text: &[u8]) -> Result<Self, ParameterError> {
-        let mut pairs = Vec::new();
+        let mut pairs = Vec::with_capacity(if text.is_empty() { 0 } else { USUAL_PARAMETERS });
         for (name, value) in split(text) {
             if pairs.len() == limits::HTTP_PARAMETERS_MAX {
                 let message = format!("too many parameters: limit is {}", pairs.len());
@@ -153,6 +155,9 @@ fn split(text: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
 }
 
 fn decode(text: &[u8]) -> Result<String, &'static str> {
+    if !text.iter().any(|byte| matches!(byte, b'%' | b'+')) {
+        return into_text(text.to_vec());
+    }
     check_escapes(text)?;
     into_text(unescape(text))
 }

@@ -1,6 +1,5 @@
 //! The parameters of Nacos HTTP requests. They carry the fields that gRPC clients send as JSON.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::raw_instance::RawInstance;
@@ -8,18 +7,20 @@ use super::request::{NacosRequestError, RequestFields};
 use super::{Instance, NacosService, multipart};
 use crate::http::{ParameterError, Parameters, parameters};
 
-/// The decoded parameters of a request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Form(BTreeMap<String, String>);
+/// The decoded parameters of a request. A handler reads only a few, so a list is cheaper than a map.
+#[derive(Clone, Debug, Default, Eq)]
+pub struct Form(Vec<(String, String)>);
+
+impl PartialEq for Form {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.iter().chain(&other.0).all(|(name, _)| self.raw(name) == other.raw(name))
+    }
+}
 
 impl Form {
     /// Collects parameters. If a name repeats, the first value wins.
     pub fn new<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut form = BTreeMap::new();
-        for (name, value) in pairs {
-            form.entry(name.to_owned()).or_insert_with(|| value.to_owned());
-        }
-        Self(form)
+        Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
     /// Parses the query and then the body, because clients use both with any method. A body that is
@@ -34,14 +35,11 @@ impl Form {
             let fields = multipart::fields(boundary, body)?;
             return Ok(Self::new(query.pairs().chain(fields)));
         }
-        if !parameters::is_form_type(content_type) {
-            return Ok(Self::new(query.pairs()));
+        let mut pairs: Vec<_> = query.into_pairs().collect();
+        if parameters::is_form_type(content_type) {
+            pairs.extend(Parameters::parse(body)?.into_pairs());
         }
-        let mut form = BTreeMap::new();
-        for (name, value) in query.into_pairs().chain(Parameters::parse(body)?.into_pairs()) {
-            form.entry(name).or_insert(value);
-        }
-        Ok(Self(form))
+        Ok(Self(pairs))
     }
 
     /// The file that a multipart form has under a name.
@@ -52,20 +50,21 @@ impl Form {
     /// Sets a parameter, replacing any previous value.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
-        self.0.insert(name.to_owned(), value.to_owned());
+        self.0.retain(|(key, _)| key != name);
+        self.0.push((name.to_owned(), value.to_owned()));
         self
     }
 
     /// The value of a parameter without surrounding spaces, unless it is missing or blank. Python
     /// clients send `None` for a missing value.
     pub fn value(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name)?.trim_ascii();
+        let value = self.raw(name)?.trim_ascii();
         (!value.is_empty() && value != "None").then_some(value)
     }
 
     /// The value of a parameter as it was sent, also if it is empty.
     pub fn raw(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// The value of an integer parameter, if there is one.
