@@ -87,10 +87,14 @@ impl Visibility {
 
 /// The registration id of an instance: `ip#port#cluster`.
 pub fn register_id(instance: &Instance) -> RegisterId {
-    let Instance { ip, port, cluster, .. } = instance;
+    register_id_at(&instance.ip, instance.port, &instance.cluster)
+}
+
+/// The [`register_id`] of the instance at an address.
+pub fn register_id_at(ip: &str, port: u16, cluster: &str) -> RegisterId {
     // `format!` would grow its string several times.
     let mut id = String::with_capacity(ip.len() + "#65535#".len() + cluster.len());
-    id.extend([ip.as_str(), "#", &port.to_string(), "#", cluster]);
+    id.extend([ip, "#", &port.to_string(), "#", cluster]);
     RegisterId::new(&id)
 }
 

@@ -22,8 +22,9 @@ impl ContextPath {
     pub fn resolve(&self, path: &str) -> Option<String> {
         let mut rest = segments(path);
         // Nacos 3 serves its console API, with the login, without a context path.
+        let mut start = rest.clone();
         let is_console =
-            ["console", "auth"].into_iter().any(|area| rest.clone().take(2).eq(["v3", area]));
+            start.next() == Some("v3") && matches!(start.next(), Some("console" | "auth"));
         if !is_console && !segments(&self.0).all(|expected| rest.next() == Some(expected)) {
             return None;
         }
@@ -34,7 +35,8 @@ impl ContextPath {
         {
             return None;
         }
-        Some(rest.fold(STANDARD.to_owned(), |path, segment| path + "/" + segment))
+        let route = String::with_capacity(STANDARD.len() + path.len()) + STANDARD;
+        Some(rest.fold(route, |path, segment| path + "/" + segment))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::gateway::Caller;
 use crate::gateway::homes::LeaseSubject;
 use crate::model::names::{DataInfoId, OwnerTag, RegisterId};
 use crate::protocol::json;
-use crate::protocol::nacos::placeholder;
+use crate::protocol::nacos::{placeholder, register_id_at};
 
 use super::request::{LeaseAction, LeaseRequest};
 
@@ -71,9 +71,7 @@ impl LeaseKey {
     /// so a lease that two nodes publish during a handover is listed once.
     pub fn register_id(&self) -> RegisterId {
         match &self.client.subject {
-            LeaseSubject::Instance { ip, port } => {
-                RegisterId::new(&format!("{ip}#{port}#{}", self.cluster))
-            }
+            LeaseSubject::Instance { ip, port } => register_id_at(ip, *port, &self.cluster),
             LeaseSubject::Provider { name, .. } => {
                 placeholder::register_id(name).unwrap_or_else(|| json::register_id(name))
             }

@@ -16,6 +16,7 @@ pub fn is_from_browser(headers: &HeaderMap) -> bool {
 
 /// Like [`is_from_browser`], but the user agent counts only for methods that a page can send without
 /// `Origin`. Some HTTP libraries claim to be a browser.
+#[inline]
 pub fn may_be_from_page(head: &RequestHead) -> bool {
     if head.method.is_safe() {
         is_from_browser(&head.headers)
@@ -24,6 +25,7 @@ pub fn may_be_from_page(head: &RequestHead) -> bool {
     }
 }
 
+#[inline]
 fn has_sign_of_page(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)
@@ -31,6 +33,7 @@ fn has_sign_of_page(headers: &HeaderMap) -> bool {
 }
 
 /// Node's `fetch` sends `Sec-Fetch-Mode` alone. A browser sends `Sec-Fetch-Site` with it.
+#[inline]
 fn is_fetch_metadata_of_browser((name, value): (&HeaderName, &HeaderValue)) -> bool {
     match name.as_str().strip_prefix("sec-fetch-") {
         Some("mode") => value == "navigate",
