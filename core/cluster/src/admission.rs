@@ -357,7 +357,8 @@ impl<T> AdmissionControl<T> {
     fn count_unserved_newcomers(&self) -> u64 {
         let retried_until = self.now - limits::HANDSHAKE_CLIENT_TIMEOUT;
         let is_unserved = |source| {
-            self.waiting.iter().any(|it| it.len_of(source) > 0)
+            self.waiting_of(source, WorkClass::Registration) > 0
+                || self.waiting_of(source, WorkClass::Read) > 0
                 || self.late_clients.was_late_since(retried_until, source)
         };
         let recent =

@@ -33,8 +33,6 @@ pub struct HandshakeQueue {
     arrivals: BTreeSet<Arrival>,
     /// The longest recent turn in which connections waited, and when it ended.
     longest_turn: (Duration, Instant),
-    /// The last turn in which connections could start at the full pace.
-    last_open_at: Instant,
     unserved_newcomers: u64,
     /// How many connections may start in the current turn.
     places: u64,
@@ -82,7 +80,6 @@ impl HandshakeQueue {
             turn: None,
             arrivals: BTreeSet::new(),
             longest_turn: Default::default(),
-            last_open_at: Instant::default(),
             unserved_newcomers: 0,
             places: 0,
             last_start_at: Instant::default(),
@@ -118,12 +115,8 @@ impl HandshakeQueue {
     pub fn release(&mut self, now: Instant, turn: u64) -> Vec<AdmissionDecision<u64>> {
         let mut decisions = Vec::new();
         self.control_in_turn(now, turn);
-        if self.is_futile(now) {
-            self.control.limit_handshakes(0);
-        } else if self.may_time_out(now) {
-            self.control.limit_handshakes(self.places.min(limits::HANDSHAKES_PER_TURN));
-        } else {
-            self.last_open_at = now;
+        if let Some(count) = self.useful_starts(now).filter(|&it| it < self.places) {
+            self.control.limit_handshakes(count);
         }
         self.control.release(&mut decisions);
         if decisions.iter().any(|it| matches!(it, AdmissionDecision::Start(_))) {
@@ -144,7 +137,7 @@ impl HandshakeQueue {
     pub fn next_timeout(&self) -> Option<Instant> {
         self.has_waiting().then(|| {
             let now = self.control.turn_began_at();
-            if self.places == 0 || self.is_futile(now) {
+            if self.places == 0 || self.useful_starts(now) == Some(0) {
                 now + limits::ADMISSION_TURN_MIN
             } else {
                 now
@@ -180,21 +173,25 @@ impl HandshakeQueue {
             && now >= self.control.waiting_since + limits::ADMISSION_HANDSHAKE_STALE_AFTER
     }
 
-    /// Whether no client should start. One long turn among short ones must not lock out the fresh clients.
-    fn is_futile(&self, now: Instant) -> bool {
-        self.shortest_wait(now) >= limits::HANDSHAKE_CLIENT_TIMEOUT / 3 && self.may_time_out(now)
-    }
-
-    fn shortest_wait(&self, now: Instant) -> Duration {
-        self.arrivals.last().map_or(Duration::ZERO, |&(at, _)| now.since(at))
-    }
-
-    /// Whether even the newest client could give up during the three turns of its setup. One that has
-    /// outwaited the usual timeout has a longer one, and so may some of the others.
-    fn may_time_out(&self, now: Instant) -> bool {
-        let waited = self.shortest_wait(now);
+    /// How many connections should start at most, because the others could give up during their setup.
+    fn useful_starts(&self, now: Instant) -> Option<u64> {
         let ((turn, _), timeout) = (self.longest_turn, limits::HANDSHAKE_CLIENT_TIMEOUT);
-        waited + 3 * turn >= timeout && waited < timeout + turn && now < self.last_open_at + timeout
+        let shortest_wait = now.since(self.arrivals.last()?.0);
+        // A client that has outwaited the usual timeout has a longer one.
+        if shortest_wait >= timeout + turn {
+            return None;
+        }
+        // A setup takes three turns. A connection from an earlier turn needs a fourth in reserve, because the
+        // clients that have started since will lengthen them.
+        let has_time = |at: Instant| now.since(at) + turn * (3 + u32::from(at < now)) < timeout;
+        let newest = self.arrivals.iter().rev().take(limits::HANDSHAKES_PER_TURN_MAX as usize);
+        let timely = newest.take_while(|&&(at, _)| has_time(at)).count() as u64;
+        // One long turn among short ones must not lock out the fresh clients.
+        Some(if shortest_wait < timeout / 3 {
+            timely.max(limits::HANDSHAKES_PER_TURN)
+        } else {
+            timely
+        })
     }
 
     fn control_in_turn(&mut self, now: Instant, turn: u64) -> &mut AdmissionControl<Arrival> {
@@ -290,7 +287,21 @@ mod tests {
         let started =
             [1, 2, 3, 4, 5, 6, 7].map(|turn| queue.release(at(500 * turn), 1 + turn).len());
 
-        assert_eq!(started, [2, 2, 0, 0, 0, 0, 2]);
+        assert_eq!(started, [2, 0, 0, 0, 0, 0, 2]);
+    }
+
+    #[test]
+    fn fresh_clients_do_not_take_along_those_that_are_about_to_give_up() {
+        let mut queue = storm();
+        for turn in 1..5 {
+            queue.release(at(500 * turn), 1 + turn);
+        }
+        CPU_TIME.set(CPU_TIME.get() + Duration::from_millis(400));
+        for connection in 100..103 {
+            assert!(!queue.admit(at(2_500), 6, Ipv4Addr::LOCALHOST.into(), connection));
+        }
+
+        assert_eq!(queue.release(at(2_500), 6), [102, 101, 100].map(AdmissionDecision::Start));
     }
 
     #[test]

@@ -52,6 +52,13 @@ impl LateClients {
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
+        // In a storm, the clients that have been served make room for the next ones.
+        if self.0.len() >= limits::ADMISSION_LATE_CLIENTS_MAX {
+            self.0.retain(|_, it| {
+                now < it.late_at + limits::HANDSHAKE_CLIENT_TIMEOUT
+                    || it.started >= limits::ADMISSION_FLOOD_REGISTRATIONS
+            });
+        }
         self.0.retain(|_, it| now < it.late_at + limits::ADMISSION_LATE_CLIENT_TTL);
     }
 }
