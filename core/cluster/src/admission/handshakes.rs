@@ -178,7 +178,7 @@ impl HandshakeQueue {
         let ((turn, _), timeout) = (self.longest_turn, limits::HANDSHAKE_CLIENT_TIMEOUT);
         let shortest_wait = now.since(self.arrivals.last()?.0);
         // A client that has outwaited the usual timeout has a longer one.
-        if shortest_wait >= timeout + turn {
+        if shortest_wait >= timeout + turn.min(timeout / 3) {
             return None;
         }
         // A setup takes three turns. A connection from an earlier turn needs a fourth in reserve, because the
