@@ -247,14 +247,15 @@ fn extreme_numbers_are_clamped_or_refused() {
 }
 
 #[test]
-fn the_nacos_port_redirects_to_the_console_with_or_without_a_host_header() {
+fn the_nacos_port_links_to_the_console_under_a_host_name_that_it_accepts() {
     let node = start();
     let at = node.nacos();
     let location = |path: &str, headers: &str| {
         let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
         let reply = http::exchange(at, &request);
-        assert_eq!(reply.status, 303, "{reply:?}");
-        reply.header("location").expect("a location").to_owned()
+        assert_eq!(reply.status, 200, "{reply:?}");
+        let link = reply.body.split_once("href=\"").and_then(|(_, it)| it.split('"').next());
+        link.expect("a link").to_owned()
     };
 
     let fallback = location("/", "");
@@ -263,8 +264,12 @@ fn the_nacos_port_redirects_to_the_console_with_or_without_a_host_header() {
     let console: SocketAddr = console.expect("a URL").parse().expect("an address");
     assert_eq!(console.ip(), at.ip());
     succeeds(&http::get(console, "/console"));
-    for (path, host) in [("/", "localhost"), ("/nacos", "[::1]"), ("/nacos/", "registry")] {
+    for (path, host) in [("/", "localhost"), ("/nacos", "[::1]"), ("/nacos/", "10.0.0.1")] {
         let expected = format!("http://{host}:{}/console", console.port());
         assert_eq!(location(path, &format!("Host: {host}:8848\r\n")), expected);
     }
+    for host in ["nacos:8848", "[::1]\"><b>"] {
+        assert_eq!(location("/nacos/index.html", &format!("Host: {host}\r\n")), fallback);
+    }
+    assert_eq!(http::exchange(console, "GET /console HTTP/1.0\r\nHost: nacos\r\n\r\n").status, 421);
 }

@@ -37,7 +37,7 @@ impl Image {
         run(Command::new(files).args([binary(), made.as_path()]));
         let file = format!("{PROJECT}/tuning/container/Dockerfile");
         image.podman(&format!(
-            "build --build-context build={} --file {file} --tag rollcall {PROJECT}",
+            "build --format docker --build-context build={} --file {file} --tag rollcall {PROJECT}",
             made.display()
         ));
         image

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_tests::container::{Container, Image};
-use rollcall_tests::{RawClient, Registration, http};
+use rollcall_tests::{RawClient, Registration, eventually, http};
 
 const fn at(port: u16) -> SocketAddr {
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), port)
@@ -36,6 +36,7 @@ fn serves_and_keeps_its_lists(run: fn(&Image) -> Container<'_>, runtime: &str) {
     let expected = format!("rollcall_runtime_info{{runtime=\"{runtime}\"}} 1");
     assert!(metrics.contains(&expected), "no {expected} in\n{metrics}");
 
+    eventually("the health check passes", || image.try_podman("healthcheck run rollcall").is_ok());
     assert!(container.is_read_only());
     let rights = ["Uid", "CapBnd", "NoNewPrivs", "Seccomp"].map(|name| container.status(name));
     let few = ["65532\t65532\t65532\t65532", "0000000000000000", "1", "2"];

@@ -16,7 +16,8 @@ COPY --from=build --chown=65532:65532 /data/ /var/lib/
 USER 65532:65532
 VOLUME /var/lib/rollcall
 # Clients reach the ports of a container from outside, so all addresses are listened on. Requests that change something need
-# ROLLCALL__ADMIN__TOKEN then, and ROLLCALL__ACCESS__OPEN says which clients need no key: without it a standalone node does not start.
+# ROLLCALL__ADMIN__TOKEN then. A standalone node starts only with ROLLCALL__ACCESS__FIRST_PASSWORD, which requires logins,
+# or with ROLLCALL__ACCESS__OPEN, which lists the ports that need none.
 # For a cluster, set ROLLCALL__CLUSTER__META and ROLLCALL__CLUSTER__SECRET or ROLLCALL__CLUSTER__SECRET_FILE, the same on every node.
 ENV ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall \
     ROLLCALL__SESSION__LISTEN=0.0.0.0:9600 \
@@ -26,5 +27,7 @@ ENV ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall \
     ROLLCALL__NACOS__HTTP=0.0.0.0:8848 \
     ROLLCALL__NACOS__GRPC=0.0.0.0:9848
 EXPOSE 9600 9603 9614 9615 9622 8848 9848
+# Podman keeps it only with `--format docker`.
+HEALTHCHECK --interval=5s --timeout=10s --start-period=60s CMD ["/usr/bin/rollcall", "ready"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/rollcall"]

@@ -1,16 +1,17 @@
 //! The HTTP port for clients, which the Nacos HTTP API and the `/v1` API share.
 //!
 //! Every core serves it. It checks the head of each request and routes it to one of the two. Requests
-//! for the admin API or the console are redirected to the admin port. The admin port in turn hands
+//! for the admin API are redirected to the admin port. The admin port in turn hands
 //! over its connections that request `/v1` paths.
+
+mod start_page;
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
-use hyper::http::uri::Authority;
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::config::redaction::redact_url;
@@ -65,7 +66,7 @@ pub(super) struct HttpPort {
 /// What the path of a request names.
 enum Target {
     V1,
-    Console,
+    StartPage,
     /// The path of a Nacos route. It is empty if the request is outside the context path.
     Nacos(String),
 }
@@ -74,14 +75,14 @@ impl Target {
     fn protocol(&self) -> Protocol {
         match self {
             Self::V1 => Protocol::V1,
-            Self::Console | Self::Nacos(_) => Protocol::NacosHttp,
+            Self::StartPage | Self::Nacos(_) => Protocol::NacosHttp,
         }
     }
 
     fn allowed_methods(&self, head: &RequestHead) -> Option<Cow<'static, str>> {
         match self {
             Self::V1 => http::allowed_methods(head.uri.path()).map(Cow::from),
-            Self::Console => Some("GET, HEAD".into()),
+            Self::StartPage => Some("GET, HEAD".into()),
             Self::Nacos(path) => nacos::allowed_methods(path).map(Cow::from),
         }
     }
@@ -92,7 +93,7 @@ pub(super) enum Destination {
     V1(V1Call),
     Nacos(NacosOperation),
     AdminPort(String),
-    Console,
+    StartPage,
 }
 
 impl Destination {
@@ -100,6 +101,7 @@ impl Destination {
         match self {
             Self::V1(call) if call.work(method).is_none() => Urgency::Vital,
             Self::Nacos(operation) if operation.is_vital() => Urgency::Vital,
+            Self::StartPage => Urgency::Vital,
             _ => Urgency::Ordinary,
         }
     }
@@ -121,9 +123,9 @@ impl HttpPort {
     fn target(&self, head: &RequestHead) -> Target {
         let path = head.uri.path();
         match self.context_path.resolve(path) {
-            Some(route) if route == context_path::STANDARD => Target::Console,
+            Some(route) if start_page::is_at(&route) => Target::StartPage,
             Some(route) => Target::Nacos(route),
-            None if path == "/" => Target::Console,
+            None if path == "/" => Target::StartPage,
             None if is_v1_path(path) => Target::V1,
             None => Target::Nacos(String::new()),
         }
@@ -143,8 +145,8 @@ impl HttpPort {
             Target::Nacos(path) if (self.is_admin_path)(&path) => {
                 return Ok(Destination::AdminPort(path));
             }
-            Target::Console if [Method::GET, Method::HEAD].contains(&head.method) => {
-                return Ok(Destination::Console);
+            Target::StartPage if [Method::GET, Method::HEAD].contains(&head.method) => {
+                return Ok(Destination::StartPage);
             }
             _ => {}
         }
@@ -160,7 +162,7 @@ impl HttpPort {
         }
         match target {
             Target::V1 => self.http.admit(head, peer).map(Destination::V1),
-            Target::Console => Ok(Destination::Console),
+            Target::StartPage => Ok(Destination::StartPage),
             Target::Nacos(path) => {
                 Ok(Destination::Nacos(NacosOperation::find(head.method.as_str(), path)))
             }
@@ -190,7 +192,7 @@ impl HttpPort {
         self.gateway.refuse_http(target.protocol(), peer, &error);
         match target {
             Target::V1 => http::error_response(error),
-            Target::Console => nacos::error_response(context_path::STANDARD, error),
+            Target::StartPage => nacos::error_response(context_path::STANDARD, error),
             Target::Nacos(path) => nacos::error_response(&path, error),
         }
     }
@@ -217,19 +219,7 @@ impl HttpPort {
         let at = SocketAddr::new(request.local.ip(), self.admin_port);
         let query = request.head.uri.query().map(|query| format!("?{query}"));
         let to = format!("http://{at}{path}{}", query.unwrap_or_default());
-        redirect(StatusCode::TEMPORARY_REDIRECT, redact_url(&to))
-    }
-
-    /// Redirects to the console, under the host name by which the browser reached this port.
-    fn redirect_to_console(&self, request: &HttpRequest) -> HttpResponse {
-        let port = self.admin_port;
-        let host = request.head.headers.get(HOST);
-        let at = match host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
-            Some(authority) => format!("{}:{port}", authority.host()),
-            None => SocketAddr::new(request.local.ip(), port).to_string(),
-        };
-        let scheme = if request.is_tls { "https" } else { "http" };
-        redirect(StatusCode::SEE_OTHER, format!("{scheme}://{at}/console"))
+        redirect(redact_url(&to))
     }
 }
 
@@ -283,7 +273,7 @@ impl HttpService for HttpPort {
         }
         match self.target(head) {
             Target::Nacos(path) => nacos::body_bytes_max(head.method.as_str(), &path),
-            Target::V1 | Target::Console => None,
+            Target::V1 | Target::StartPage => None,
         }
     }
 
@@ -303,7 +293,7 @@ impl HttpService for HttpPort {
         let work = match destination {
             Destination::V1(call) => call.work(&request.head.method)?,
             Destination::Nacos(operation) => operation.work(request)?,
-            Destination::AdminPort(_) | Destination::Console => return None,
+            Destination::AdminPort(_) | Destination::StartPage => return None,
         };
         let started = self.gateway.await_turn(request, work)?;
         Some(Box::pin(async move { started.await.map_err(|_| Box::new(self.shed(destination))) }))
@@ -319,7 +309,9 @@ impl HttpService for HttpPort {
             Destination::V1(call) => self.http.handle(call, &request).await,
             Destination::Nacos(operation) => self.call_nacos(operation, &request).await,
             Destination::AdminPort(path) => Ok(self.redirect_to_admin(path, &request)),
-            Destination::Console => Ok(self.redirect_to_console(&request)),
+            Destination::StartPage => {
+                Ok(start_page::respond(&self.gateway, &request, self.admin_port).await)
+            }
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
         if let Destination::V1(call) = &destination {
@@ -406,12 +398,12 @@ async fn parse_form(request: &HttpRequest) -> Result<Form, HttpError> {
     Ok(off_core(move || parse(&head, &body)).await??)
 }
 
-fn redirect(status: StatusCode, to: String) -> HttpResponse {
+fn redirect(to: String) -> HttpResponse {
     let mut response = reply::typed(reply::TEXT, format!("see {to}\n"));
     *response.status_mut() = match HeaderValue::try_from(to) {
         Ok(to) => {
             response.headers_mut().insert(LOCATION, to);
-            status
+            StatusCode::TEMPORARY_REDIRECT
         }
         Err(_) => StatusCode::BAD_REQUEST,
     };

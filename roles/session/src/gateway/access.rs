@@ -16,6 +16,11 @@ use super::Gateway;
 use super::http_error::HttpError;
 
 impl Gateway {
+    /// Whether the admin ports accept the host name of a request.
+    pub(crate) fn is_own_host(&self, head: &RequestHead) -> bool {
+        self.access.check_host(head).is_ok()
+    }
+
     /// The guard of this core, which its Bolt front end shares.
     pub fn guard(&self) -> &SharedGuard {
         &self.guard
