@@ -287,7 +287,7 @@ fn serve(flags: Flags) -> Result<(), Error> {
     };
     log::start(&config.log, Box::new(source)).map_err(Error::Log)?;
     host::prepare(&mut config)?;
-    for warning in config.warnings().iter().chain(&config.overridden_keys) {
+    for warning in config.warnings().iter().chain(config.ignored_inputs()) {
         tracing::warn!(target: "rollcall", "{warning}");
     }
     tracing::info!(target: "rollcall", version = rollcall::version(), "starting");

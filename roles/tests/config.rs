@@ -15,6 +15,8 @@ mod as_saved;
 mod bad_input;
 #[path = "config/compatibility.rs"]
 mod compatibility;
+#[path = "config/logins.rs"]
+mod logins;
 #[path = "config/overrides.rs"]
 mod overrides;
 #[path = "config/peer_list.rs"]

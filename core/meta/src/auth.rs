@@ -10,6 +10,7 @@
 //! permissions, and every node derives the secret. A chosen password is stored as a hash.
 
 mod admin_role;
+pub mod first_user;
 mod nacos_tokens;
 mod password;
 mod password_queue;
@@ -142,6 +143,12 @@ impl AccessKey {
             Permission::ReadConfig => &self.read_config,
             Permission::WriteConfig => &self.write_config,
         }
+    }
+
+    /// Returns whether the key may use any service or configuration entry.
+    pub fn has_permissions(&self) -> bool {
+        let all = [&self.publish, &self.subscribe, &self.read_config, &self.write_config];
+        all.iter().any(|patterns| !patterns.is_empty())
     }
 
     /// Returns the key's role on the admin ports.

@@ -20,12 +20,14 @@ mod data;
 mod data_dir;
 mod dns;
 mod error;
+mod first_user;
 mod listen;
 mod log;
 mod masked;
 mod meta;
 mod misspelled;
 mod nacos;
+mod nacos_image;
 mod network_list;
 mod node;
 mod overrides;
@@ -45,12 +47,14 @@ pub use cluster::{COPIES, ClusterConfig, LINK_PORT, MetaNode};
 pub use data::{DataConfig, JournalMode};
 pub use dns::DnsConfig;
 pub use error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
+pub use first_user::FirstUser;
 pub use listen::{Listen, ListenOrOff};
 pub use log::{LogConfig, LogFilter, LogFormat};
 pub use masked::MaskedString;
 pub use meta::MetaConfig;
 pub use misspelled::HTTP_VARIABLE;
 pub use nacos::NacosConfig;
+pub use nacos_image::{LOGIN_ADVICE, NacosImageVariables};
 pub use node::{Cores, NodeConfig, RuntimeSetting, TransportSetting};
 pub use session::{CLIENT_PORT, SessionConfig};
 pub use settings::{FlagValue, RawSettings};
@@ -93,6 +97,9 @@ pub struct Config {
     /// these are not among the [`Self::warnings`] that the console keeps showing.
     #[serde(skip)]
     pub overridden_keys: Vec<String>,
+    /// The variables of the Nacos image that are set.
+    #[serde(skip)]
+    pub nacos_image: NacosImageVariables,
 }
 
 impl Config {
@@ -166,6 +173,7 @@ impl Config {
             displaced: Vec::new(),
             input_warnings: Vec::new(),
             overridden_keys: settings.overrides.describe(),
+            nacos_image: std::mem::take(&mut settings.nacos_image),
         }
     }
 
@@ -192,6 +200,11 @@ impl Config {
         .chain(self.compatibility_warnings())
         .chain(self.input_warnings.iter().cloned())
         .collect()
+    }
+
+    /// The keys and variables that have no effect. Only the log and `check-config` show them.
+    pub fn ignored_inputs(&self) -> impl Iterator<Item = &String> {
+        self.overridden_keys.iter().chain(&self.nacos_image.notices)
     }
 
     fn open_admin_warning(&self) -> Option<String> {
@@ -253,6 +266,13 @@ impl Config {
         if let (Some(_), Some(setting)) = (&self.admin.token, self.open_admin_setting()) {
             settings.conflict(format!("[admin] token is set and {setting}: remove one of the two"));
         }
+        if self.access.first_user.is_some()
+            && self.cluster.is_enabled()
+            && !self.cluster.has_secret()
+        {
+            let problem = "the first user needs [cluster] secret or secret_file, from which access keys are derived";
+            settings.conflict(problem.to_owned());
+        }
         if let ListenOrOff::At(listen) = self.dns.listen
             && !listen.is_loopback()
             && !self.access.is_open(Port::Dns)
@@ -283,6 +303,8 @@ impl Config {
                 "{key} = {listen} is reachable from other hosts and needs an access policy: set [access] open = [\"bolt\", \"nacos\"] \
                  (--open bolt,nacos) to allow all clients, or open = [] to allow only clients with a key (`rollcall access add-key`)"
             ));
+            // Replacing only the image of a Nacos container ends here, before any warning is logged.
+            self.nacos_image.notices.iter().for_each(|it| settings.conflict(it.clone()));
         }
     }
 

@@ -19,6 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase, overrides};
+use rollcall_base::config::Config;
 use rollcall_base::log;
 use rollcall_base::messages::ToControl;
 use rollcall_base::process::systemd;
@@ -37,6 +38,7 @@ use rollcall_io::signal::{Signals, StopRequest};
 
 use crate::admin_settings::{AdminSettings, Commit, FINAL_SAVE_TIMEOUT};
 use crate::core_client::CoreClient;
+use crate::login_setup::LoginSetup;
 use crate::membership::{ClusterMember, LocalNode};
 use cluster_ports::PeerPorts;
 use core_health::CoreHealth;
@@ -65,6 +67,7 @@ pub(crate) struct Control {
     phase: Cell<NodePhase>,
     /// The time over which a stopping node closes its client connections.
     drain: Duration,
+    login_setup: LoginSetup,
     core_health: RefCell<CoreHealth>,
     pressure: RefCell<PressureWatch>,
     checked_at: Cell<Instant>,
@@ -88,7 +91,7 @@ impl Control {
         cores: Rc<CoreClient>,
         settings: AdminSettings,
         facts: NodeFacts,
-        drain: Duration,
+        config: &Config,
         tls: Rc<NodeTls>,
         listeners: Rc<[SocketAddr]>,
         pressure: PressureWatch,
@@ -101,7 +104,8 @@ impl Control {
             pressure: RefCell::new(pressure),
             checked_at: Cell::default(),
             facts,
-            drain,
+            drain: config.session.drain,
+            login_setup: LoginSetup::new(config),
             probed_at: Cell::default(),
             whole_answer: LargeResponsePermit::default(),
             late_peers: LatePeers::default(),
@@ -275,6 +279,7 @@ impl Control {
 
     /// Ends startup: tells the log and systemd that the node is ready.
     async fn announce_ready(self: Rc<Self>) {
+        self.login_setup.complete(&*self).await;
         if let Some(member) = self.member.get() {
             member.wait_founded().await;
             rt::timeout(STARTUP_LINKS_TIMEOUT, member.wait_ready()).await;

@@ -11,6 +11,7 @@ mod core_client;
 mod cores;
 mod engine_setup;
 mod history;
+mod login_setup;
 mod membership;
 mod ports;
 pub mod preflight;
@@ -296,6 +297,11 @@ fn open_settings(
         written.map_err(StartError::unavailable)?;
     }
     time_scale::initialize(config, directory, &mut store, &mut admin_state);
+    if !config.cluster.is_enabled() {
+        login_setup::create_standalone(config, &mut store, &mut admin_state).map_err(|why| {
+            StartError::Unavailable(format!("cannot create the first user: {why}"))
+        })?;
+    }
     Ok((store, Arc::new(admin_state)))
 }
 
@@ -555,8 +561,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
     let settings =
         AdminSettings::new(Rc::clone(&cores), config_feeds, store, admin_state, budget, &config);
-    let control =
-        Control::new(cores, settings, facts, config.session.drain, tls, addresses.into(), pressure);
+    let control = Control::new(cores, settings, facts, &config, tls, addresses.into(), pressure);
     let member =
         cluster.map(|cluster| cluster.start(control.local_node(), standalone.unwrap_or_default()));
     let member = member.transpose().map_err(StartError::unavailable)?;

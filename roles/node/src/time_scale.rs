@@ -1,7 +1,5 @@
 //! The scale of `lastRefTime` that a node starts with, and the notice about the legacy scale.
 
-use std::sync::Arc;
-
 use rollcall_base::config::Config;
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
@@ -40,11 +38,7 @@ pub(super) fn initialize(
     }
 }
 
-/// Adds the notice about the legacy scale to a node's warnings, if it applies.
-pub(super) fn with_notice(warnings: &Arc<[String]>, state: &MetaState) -> Arc<[String]> {
-    if time_scale::current(state) == TimeScale::Milliseconds {
-        return Arc::clone(warnings);
-    }
-    let notice = LEGACY_NOTICE.to_owned();
-    warnings.iter().cloned().chain([notice]).collect()
+/// The notice about the legacy scale, if it applies.
+pub(super) fn notice(state: &MetaState) -> Option<String> {
+    (time_scale::current(state) != TimeScale::Milliseconds).then(|| LEGACY_NOTICE.to_owned())
 }

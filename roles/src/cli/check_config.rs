@@ -19,7 +19,7 @@ pub fn run(flags: Flags, as_json: bool, is_strict: bool) -> Result<Output, Error
     let environment = unit.environment(connect::environment());
     let config = Config::load(file.as_deref(), environment, flags.values())?;
     config.warnings().iter().for_each(|warning| warn(warning));
-    config.overridden_keys.iter().for_each(|line| warn(line));
+    config.ignored_inputs().for_each(|line| warn(line));
     if unit.unreadable.is_empty() {
         check_start(&config, is_strict)?;
     } else if is_strict {

@@ -50,6 +50,7 @@ fn every_key_refuses_an_odd_value_or_prints_it_so_that_it_loads_again() {
                 Err(errors) => assert_eq!(errors.to_string().lines().count(), errors.0.len()),
                 // Secrets are printed masked.
                 Ok(config) if config.admin.token.is_some() || config.cluster.secret.is_some() => (),
+                Ok(config) if config.access.first_user.is_some() => (),
                 Ok(mut config) => {
                     config.input_warnings.clear();
                     let again = parse("printed", &config.to_string());

@@ -14,7 +14,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use super::{ANONYMOUS, AccessKeys, ENCODED_NAME, PasswordClaim, PasswordHash};
+use super::{ANONYMOUS, AccessKey, AccessKeys, ENCODED_NAME, PasswordClaim, PasswordHash};
 use crate::limits;
 use rollcall_cluster::link::Secret;
 
@@ -59,10 +59,7 @@ impl AccessKeys {
     /// Whether a user without a key may log in: clients without credentials have some permission, and
     /// SDKs fail all their calls after a refused login.
     pub fn is_provisional(&self, name: &str) -> bool {
-        let is_public = self.find(ANONYMOUS).is_some_and(|key| {
-            let all = [&key.publish, &key.subscribe, &key.read_config, &key.write_config];
-            all.iter().any(|patterns| !patterns.is_empty())
-        });
+        let is_public = self.find(ANONYMOUS).is_some_and(AccessKey::has_permissions);
         self.is_disabled() || is_public && self.find(name).is_none()
     }
 

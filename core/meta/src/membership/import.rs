@@ -10,6 +10,7 @@
 use super::Turn;
 use super::event::{Action, Notice};
 use super::proposals::{Proposals, Purpose};
+use crate::auth::first_user;
 use crate::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
 use crate::cluster_settings::{importer_id, is_record};
 use crate::config_store::ConfigRefusal;
@@ -153,12 +154,15 @@ fn is_temporary(refusal: &ClusterRefusal) -> bool {
 fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
     let mut commands = from.commands_to_import(into);
     commands.retain(|command| !command.value_id().is_some_and(is_record));
+    commands.extend(first_user::changes_to_import(from, into));
     commands
 }
 
-/// Whether `whole` has all the settings of `part`, with the same values.
+/// Whether `whole` has all the settings of `part`, with the same values. An unchanged first user does
+/// not count, because a new cluster creates it by itself.
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
-    let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
+    let values = part.all_provided();
+    let mut values = values.filter(|(id, _)| !is_record(id) && !first_user::is_unchanged(part, id));
     let mut entries = part.configs().iter_with_gray();
     values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
         && entries.all(|entry| {
@@ -167,5 +171,30 @@ fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
         })
         && lacking(part, whole)
             .iter()
+            .filter(|it| !it.value_id().is_some_and(|id| first_user::is_unchanged(part, id)))
             .all(|it| matches!(it, MetaCommand::Upgrade(_) | MetaCommand::UseRecords(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::AccessKey;
+    use crate::auth::first_user::tests::{after, create, put, remove};
+
+    #[test]
+    fn the_first_user_of_a_new_cluster_gives_way_to_the_settings_of_a_single_node() {
+        for change in [put("nacos"), remove("nacos")] {
+            let standalone = after(vec![create(b'a'), put("orders"), change]);
+            let cluster = after(vec![create(b'b')]);
+
+            assert!(is_part_of(&cluster, &standalone));
+            let imported = after([vec![create(b'b')], lacking(&standalone, &cluster)].concat());
+
+            assert_eq!(AccessKey::all(&imported), AccessKey::all(&standalone));
+            assert!(lacking(&standalone, &imported).is_empty());
+        }
+        let standalone = after(vec![put("orders")]);
+        assert!(is_part_of(&after(vec![create(b'b')]), &standalone));
+        assert!(!is_part_of(&after(vec![create(b'b'), put("nacos")]), &standalone));
+    }
 }

@@ -19,7 +19,7 @@ pub(crate) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
                 label { span { "Secret" }
                     input type="password" name="secret" required autofocus autocomplete="current-password" aria-describedby="which";
                 }
-                p.soft #which { "Enter the " code { "[admin] token" } ", or an access key as " code { "NAME:SECRET" } "." }
+                p.soft #which { "Enter the " code { "[admin] token" } ", an access key as " code { "NAME:SECRET" } ", or a user as " code { "NAME:PASSWORD" } "." }
                 button { "Sign in" }
             }
         } @else { (super::parts::read_only_notice(context)) }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
+use super::first_user::FirstUser;
 use super::items;
 use super::network_list::NetworkList;
 use super::settings::RawSettings;
@@ -20,6 +21,9 @@ pub struct AccessConfig {
     pub is_implied: bool,
     /// The proxies that may name the address of their clients.
     pub trusted_proxies: NetworkList,
+    /// The user to create. It also requires a key from every client.
+    #[serde(flatten)]
+    pub first_user: Option<FirstUser>,
 }
 
 /// A kind of listener that `[access] open` can name.
@@ -46,8 +50,11 @@ impl AccessConfig {
         let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty list";
         let networks =
             "must be a list of IP addresses and networks, such as [\"10.0.0.7\", \"10.1.0.0/24\"]";
+        let open = settings.parsed_if_set("access", "open", must);
+        let first_user = FirstUser::read(settings);
         Self {
-            open: settings.parsed_if_set("access", "open", must),
+            open: open.or_else(|| first_user.is_some().then(OpenPorts::default)),
+            first_user,
             is_implied: false,
             trusted_proxies: settings.parsed(
                 "access",
@@ -74,7 +81,7 @@ impl AccessConfig {
     /// Whether clients need an access key even while none exists.
     pub fn requires_keys(&self) -> bool {
         let is_open = [Port::Bolt, Port::Nacos].map(|port| self.is_open(port));
-        self.open.is_some() && is_open == [false; 2]
+        self.first_user.is_some() || self.open.is_some() && is_open == [false; 2]
     }
 }
 

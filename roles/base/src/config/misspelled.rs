@@ -24,7 +24,7 @@ pub(super) fn suspect(variable: &str, value: &str) -> Option<String> {
 }
 
 /// Whether Kubernetes or a Docker link defines such a variable.
-fn is_service_link(variable: &str, value: &str) -> bool {
+pub(super) fn is_service_link(variable: &str, value: &str) -> bool {
     let is_numbered = |(_, rest): (_, &str)| rest.starts_with(|it: char| it.is_ascii_digit());
     variable.contains("_service_host")
         || variable.contains("_service_port")

@@ -21,7 +21,7 @@ const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN: &str = "16 or more visible ASCII characters";
 
 /// Where a secret comes from.
-enum Source {
+pub(super) enum Source {
     Value(SettingOrigin, String),
     File(SettingOrigin, PathBuf),
 }
@@ -37,7 +37,7 @@ pub(super) struct ConfiguredSecret {
 }
 
 /// Chooses between a key and the key for its file. The later source wins, as it does for one key.
-fn source(
+pub(super) fn source(
     settings: &mut RawSettings,
     section: &'static str,
     [key, file_key]: [&'static str; 2],

@@ -16,6 +16,7 @@ use std::time::Duration;
 use rollcall_core::encoding::saved_text;
 
 use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
+use super::nacos_image::NacosImageVariables;
 use super::overrides::Overrides;
 use super::{aliases, data_dir, misspelled, units};
 
@@ -43,6 +44,7 @@ pub struct FlagValue {
 pub struct RawSettings {
     values: BTreeMap<(String, String), RawSetting>,
     pub(super) overrides: Overrides,
+    pub(super) nacos_image: NacosImageVariables,
     /// The value of [`data_dir::DEFAULT_VARIABLE`].
     pub(super) default_data_dir: Option<PathBuf>,
     sections: BTreeMap<String, SettingOrigin>,
@@ -118,6 +120,8 @@ impl RawSettings {
 
     /// Adds the variables that begin with `ROLLCALL__`.
     pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
+        let variables = Vec::from_iter(variables);
+        self.nacos_image = NacosImageVariables::find(&variables);
         for (variable, value) in variables {
             if variable == data_dir::DEFAULT_VARIABLE {
                 self.default_data_dir = (!value.is_empty()).then(|| value.into());

@@ -1,12 +1,23 @@
-//! Finds what a shell or an editor has probably added to a password in a file.
+//! Checks a chosen password, and finds what a shell or an editor has probably added to it.
 //!
-//! A password may have any of it on purpose, so the result is a warning and the text stays as it is.
+//! A password may have such additions on purpose, so they cause a warning and the text stays as it is.
+
+use rollcall_core::limits;
 
 /// The quotes of shells, and those that word processors and input methods put in their place.
 const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
 /// A soft hyphen, zero-width characters, direction marks and the byte order mark.
 const INVISIBLE: [char; 8] =
     ['\u{ad}', '\u{200b}', '\u{200c}', '\u{200d}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}'];
+
+/// Checks that a key can have this password. The error is the rule.
+pub fn check_password(password: &str) -> Result<(), String> {
+    let limit = limits::PASSWORD_BYTES_MAX;
+    if password.trim().is_empty() || password.len() > limit || password.contains(char::is_control) {
+        return Err(format!("must be one line of 1 to {limit} bytes"));
+    }
+    Ok(())
+}
 
 /// The likely mistakes, each as the rest of a sentence that starts with "the password".
 pub fn likely_mistakes(password: &str) -> Vec<&'static str> {

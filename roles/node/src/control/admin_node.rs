@@ -51,14 +51,19 @@ impl admin::AdminNode for Control {
             Some(member) => member.client_priority(member.me().id),
             None => DiscoveryPreference::default(),
         };
+        let warnings = self.login_setup.warning(&self.meta()).into_iter();
+        let warnings = warnings.chain(self.facts.warnings.iter().cloned());
         NodeFacts {
             phase: self.phase.get(),
             // Operators can change the roles at runtime.
             roles: member.map_or(self.facts.roles, |it| it.me().roles),
             degraded_reasons: problems,
-            unready_reason: problem.as_ref().map(Problem::to_string),
+            unready_reason: problem
+                .as_ref()
+                .map(Problem::to_string)
+                .or_else(|| self.login_setup.unready_reason(&self.meta())),
             is_isolated: member.is_some_and(|member| member.machine().is_isolated()),
-            warnings: crate::time_scale::with_notice(&self.facts.warnings, &self.meta()),
+            warnings: warnings.chain(crate::time_scale::notice(&self.meta())).collect(),
             preference,
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),

@@ -32,6 +32,9 @@ use responses::Wrapper;
 
 pub(super) use routes::{ROUTES, ToolOperation};
 
+const NO_ADMIN_BY_REQUEST: &str = "unsupported request: a node creates the first user from [access] first_password or first_password_file; \
+    set ROLLCALL__ACCESS__FIRST_PASSWORD or ROLLCALL__ACCESS__FIRST_PASSWORD_FILE on the node";
+
 /// Serves the requests of tools and operators on one core.
 pub(super) struct ToolHandler {
     gateway: Rc<Gateway>,
@@ -90,6 +93,9 @@ impl ToolHandler {
             Status => return respond(self.on_status_request().await?),
             Liveness => return respond(Self::alive(api)),
             Readiness => return respond(self.on_readiness_request(api).await?),
+            CreateAdmin => {
+                return Err(Refusal::new(RefusalKind::Denied, NO_ADMIN_BY_REQUEST).into());
+            }
             CreateNamespace | EditNamespace | RemoveNamespace => {
                 return self.change_namespace(operation, request).await;
             }

@@ -3,6 +3,7 @@
 use rollcall_base::auth::passwords::{hash_password, matches_hash};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_base::text::password_text::check_password;
 use rollcall_core::auth::{PasswordHash, password_salt};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
@@ -65,10 +66,7 @@ pub(super) async fn password_hash(
     let Some(password) = secret(call, "password")? else {
         return Ok(None);
     };
-    let limit = limits::PASSWORD_BYTES_MAX;
-    if password.trim().is_empty() || password.len() > limit || password.contains(char::is_control) {
-        return Err(invalid("password", format!("must be one line of 1 to {limit} bytes")));
-    }
+    check_password(&password).map_err(|why| invalid("password", why))?;
     // No key can be stored without a root secret.
     let Some(root) = &call.access.root_secret else {
         return Ok(None);

@@ -39,6 +39,7 @@ pub(in crate::nacos) enum ToolOperation {
     Liveness,
     Readiness,
     Status,
+    CreateAdmin,
 }
 
 #[rustfmt::skip]
@@ -142,6 +143,9 @@ pub(in crate::nacos) static ROUTES: &[Route<ToolOperation>] = &[
     Route::new("GET", "/nacos/v3/admin/core/state/readiness", Readiness),
     Route::new("GET", "/nacos/actuator/health", Status),
     Route::new("GET", "/nacos/v3/admin/core/ops/readiness", Readiness),
+    // The first user, which only the configuration can create.
+    Route::new("POST", "/nacos/v1/auth/users/admin", CreateAdmin),
+    Route::new("POST", "/nacos/v3/auth/user/admin", CreateAdmin),
     // The console API of Nacos 3.
     Route::new("GET", "/nacos/v3/console/core/namespace", GetNamespace),
     Route::new("POST", "/nacos/v3/console/core/namespace", CreateNamespace),

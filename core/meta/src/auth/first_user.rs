@@ -1,0 +1,98 @@
+//! The first user: the access key that nodes create from their configuration.
+//!
+//! Its command has the lowest version, so the settings refuse it once they have that key or its
+//! removal. Any number of nodes may therefore propose it, at any time.
+
+use super::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, Pattern, STORE_GROUP};
+use crate::{MetaCommand, MetaState};
+use rollcall_cluster::link::Secret;
+use rollcall_protocol::model::names::DataInfoId;
+
+/// An operator's change takes its version from the clock.
+const VERSION: i64 = 1;
+
+/// Whether the user must be created: it has never existed, and no other key can log in.
+pub fn is_due(settings: &MetaState, name: &str) -> bool {
+    settings.provided(&AccessKey::id(name)).is_none()
+        && settings.values_in(STORE_GROUP).all(|(id, _)| id.data_id() == ANONYMOUS)
+}
+
+/// The command that creates the user, with all permissions.
+pub fn command(root: &Secret, name: &str, hash: PasswordHash) -> MetaCommand {
+    let all = || vec![Pattern::from("*")];
+    let mut key = AccessKey::new(all(), all(), AdminRole::Administer, 0).with_config(all(), all());
+    key.password_hash = Some(hash);
+    key.identify_password(root, None, 0);
+    MetaCommand::Put { data_info_id: AccessKey::id(name), version: VERSION, value: key.value() }
+}
+
+/// Whether this id holds a first user that no operator has changed.
+pub(crate) fn is_unchanged(settings: &MetaState, id: &DataInfoId) -> bool {
+    AccessKey::is_key_id(id) && settings.provided(id).is_some_and(|it| it.version == VERSION)
+}
+
+/// The commands that repeat in `into` how operators have changed or removed its first user in `from`.
+pub(crate) fn changes_to_import(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
+    let users = into.values_in(STORE_GROUP).filter(|(id, _)| is_unchanged(into, id));
+    let changes = users.filter_map(|(id, _)| {
+        let changed = from.provided(id).filter(|it| it.version > VERSION)?;
+        let (data_info_id, version) = (id.clone(), changed.version);
+        Some(match changed.value.clone() {
+            Some(value) => MetaCommand::Put { data_info_id, version, value },
+            None => MetaCommand::Remove { data_info_id, version },
+        })
+    });
+    changes.collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// The command of a node whose root secret consists of this byte.
+    pub(crate) fn create(root: u8) -> MetaCommand {
+        let root = Secret::new(&[root; 32]).expect("a secret");
+        let hash = PasswordHash::parse(&format!("$2a$10${}", ".".repeat(53)));
+        command(&root, "nacos", hash.expect("a hash"))
+    }
+
+    pub(crate) fn put(name: &str) -> MetaCommand {
+        let value = AccessKey::default().value();
+        MetaCommand::Put { data_info_id: AccessKey::id(name), version: 7, value }
+    }
+
+    pub(crate) fn remove(name: &str) -> MetaCommand {
+        MetaCommand::Remove { data_info_id: AccessKey::id(name), version: 8 }
+    }
+
+    pub(crate) fn after(commands: Vec<MetaCommand>) -> MetaState {
+        let mut settings = MetaState::default();
+        for command in commands {
+            settings.apply(command).expect("a valid command");
+        }
+        settings
+    }
+
+    #[test]
+    fn the_user_is_due_only_while_nobody_can_log_in_and_it_has_never_existed() {
+        for (commands, expected) in [
+            (vec![], true),
+            (vec![put(ANONYMOUS)], true),
+            (vec![put("orders"), remove("orders")], true),
+            (vec![put("orders")], false),
+            (vec![create(b'a')], false),
+            (vec![create(b'a'), remove("nacos")], false),
+        ] {
+            assert_eq!(is_due(&after(commands.clone()), "nacos"), expected, "{commands:?}");
+        }
+    }
+
+    #[test]
+    fn a_late_proposal_replaces_no_user_and_undoes_no_change() {
+        for second in [create(b'a'), put("nacos"), remove("nacos")] {
+            let mut settings = after(vec![create(b'a'), second]);
+
+            assert!(settings.apply(create(b'b')).is_err());
+        }
+    }
+}
