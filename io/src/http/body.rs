@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
+use hyper::body::{Body as _, Frame, SizeHint};
 
 use super::HttpResponse;
 use super::deferred::DeferredResponse;
@@ -100,6 +100,26 @@ impl HttpBody {
             *is_endless = true;
         }
         self
+    }
+
+    /// Passes each piece of a complete or a produced body through `rewrite`.
+    #[must_use]
+    pub fn map_pieces(mut self, mut rewrite: impl FnMut(&[u8]) -> Bytes + 'static) -> Self {
+        let is_endless = match &self.0 {
+            BodyKind::Whole(bytes) => return Self(BodyKind::Whole(bytes.as_deref().map(rewrite))),
+            BodyKind::Deferred(_) => return self,
+            BodyKind::Produced { is_endless, .. } => *is_endless,
+        };
+        let slot = PieceSlot::default();
+        let mut sink = Sink(Rc::clone(&slot));
+        let producer: Producer = Some(Box::pin(async move {
+            while let Some(frame) = poll_fn(|it| Pin::new(&mut self).poll_frame(it)).await {
+                sink.send(rewrite(&frame?.into_data().unwrap_or_default())).await;
+                sink.flush().await;
+            }
+            Ok(())
+        }));
+        Self(BodyKind::Produced { slot, producer, is_endless })
     }
 
     /// A response that `wait` decides later. `fallback` is sent if `wait` returns `None`, the client

@@ -13,6 +13,7 @@ use hyper::Method;
 use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
+use rollcall_base::http::powershell;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
@@ -318,8 +319,9 @@ impl HttpService for AdminPort {
     }
 
     async fn answer(&self, admitted_route: AdmittedRoute, request: HttpRequest) -> HttpResponse {
+        let is_powershell = powershell::is_from_powershell(&request.head.headers);
         let response = self.admin.serve_admitted(self.role, admitted_route, request).await;
         self.admin.count(self.role, &response);
-        response
+        if is_powershell { powershell::with_readable_keys(response) } else { response }
     }
 }

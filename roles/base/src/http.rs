@@ -7,6 +7,7 @@ pub mod history;
 pub mod instances;
 pub mod json_stream;
 pub mod params;
+pub mod powershell;
 pub mod reply;
 pub mod scope;
 pub mod time;

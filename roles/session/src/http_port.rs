@@ -16,7 +16,7 @@ use hyper::{Method, StatusCode};
 use rollcall_base::admin_client::port_hint::PortHint;
 use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
-use rollcall_base::http::{is_v1_path, reply};
+use rollcall_base::http::{is_v1_path, powershell, reply};
 use rollcall_core::admission::OVERLOADED;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
@@ -327,6 +327,9 @@ impl HttpService for HttpPort {
             // A load balancer can then send the retry to another node.
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
+        }
+        if powershell::is_from_powershell(&request.head.headers) {
+            return powershell::with_readable_keys(response);
         }
         response
     }

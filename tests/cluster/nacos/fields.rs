@@ -107,3 +107,24 @@ fn the_empty_list_of_a_blocked_subscriber_has_the_requested_name_and_clusters() 
         unpushed.retain(|it| push["clusters"] != *it);
     }
 }
+
+#[test]
+fn powershell_gets_no_keys_that_differ_only_in_case() {
+    const AGENT: &str = "User-Agent: Mozilla/5.0 (Windows NT 10.0; en-US) PowerShell/7.4.0\r\n";
+    let node = node(1);
+    let mut provider = NacosGrpcClient::connect(node.nacos_grpc());
+    let metadata = json!({"Zone": "a", "zone": "b"});
+    provider.register("shop", &json!({"ip": "10.0.0.7", "port": 80, "metadata": metadata}));
+    let get = |path: &str, agent| {
+        let path =
+            format!("/nacos/{path}?serviceName=shop&pageNo=1&pageSize=9&clusterName=DEFAULT");
+        http::request_with(node.nacos(), "GET", &path, agent).json()
+    };
+
+    assert_fields(&get("v1/ns/instance/list", AGENT), LIST);
+    assert_fields(&get("v2/ns/instance/list", AGENT)["data"], LIST);
+    for (path, field) in [("v1/ns/instance/list", "hosts"), ("v1/ns/catalog/instances", "list")] {
+        assert_eq!(get(path, AGENT)[field][0]["metadata"], json!({"Zone": "a", "zone~2": "b"}));
+        assert_eq!(get(path, "")[field][0]["metadata"], metadata);
+    }
+}

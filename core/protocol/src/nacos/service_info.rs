@@ -152,6 +152,11 @@ pub(super) fn after_all_ips(service: &Bytes) -> Option<Bytes> {
     Some(service.slice_ref(rest))
 }
 
+/// A copy of a service without `allIps`, for a client that cannot tell it from `allIPs`.
+pub fn without_all_ips(service: &Bytes) -> Bytes {
+    after_all_ips(service).map_or_else(|| service.clone(), |it| [b"{", &it[..]].concat().into())
+}
+
 /// The JSON array of instances within a service from [`standalone`]. The shared bytes are neither
 /// copied nor parsed.
 pub fn hosts(service: &[u8]) -> Option<&[u8]> {

@@ -4,6 +4,8 @@ use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
 use rollcall_io::http::RequestHead;
 
+use super::powershell::is_powershell_agent;
+
 /// Whether a browser sent the request.
 ///
 /// A page's request has `Origin` unless it is a GET or HEAD. Those may have no sign other than the
@@ -41,13 +43,8 @@ fn is_fetch_metadata_of_browser((name, value): (&HeaderName, &HeaderValue)) -> b
     }
 }
 
-/// PowerShell's agent also starts with `Mozilla/`, and ends with its own product.
 fn is_browser_agent(agent: &HeaderValue) -> bool {
-    let agent = agent.as_bytes();
-    let product = agent.rsplit(|&byte| byte == b' ').next().unwrap_or(agent);
-    let is_powershell =
-        product.starts_with(b"PowerShell/") || product.starts_with(b"WindowsPowerShell/");
-    agent.starts_with(b"Mozilla/") && !is_powershell
+    agent.as_bytes().starts_with(b"Mozilla/") && !is_powershell_agent(agent)
 }
 
 #[cfg(test)]

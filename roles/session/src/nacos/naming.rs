@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
-use rollcall_base::http::reply;
+use rollcall_base::http::{powershell, reply};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::meta::{MetaState, nacos_switches};
@@ -154,6 +154,10 @@ impl NamingHandler {
             List if is_v3 => {
                 let list = self.list_instances(request, endpoints).await?.body;
                 NacosHttpResult::json(list.slice_ref(service_info::hosts(&list).unwrap_or(&list)))
+            }
+            List if powershell::is_from_powershell(&routed.http.head.headers) => {
+                let list = self.list_instances(request, endpoints).await?.body;
+                NacosHttpResult::json(service_info::without_all_ips(&list))
             }
             List => self.list_instances(request, endpoints).await?,
             Statuses => self.list_statuses(request.caller, &key_of(routed)?).await?,
