@@ -40,6 +40,8 @@ pub const PUSHES_IN_FLIGHT_MAX: usize = (1 << 22) - 1;
 /// Minimum rate for reading a long list: the push timeout grows by one second per this many bytes,
 /// since the client reads most of them after the timer starts.
 pub const PUSH_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
+/// Replaces `PUSH_TIMEOUT` for a gRPC push once a newer list waits behind it.
+pub const OUTDATED_PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Initial delay before a failed push is retried. It doubles up to the maximum.
 pub const PUSH_RETRY_MIN: Duration = Duration::from_millis(500);
 /// Maximum delay between push retries.

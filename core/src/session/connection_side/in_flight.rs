@@ -26,6 +26,8 @@ pub(super) struct InFlightPush {
     pub(super) target: PushTarget,
     /// When its last byte was written to the kernel. The response timeout starts then.
     pub(super) sent_at: Option<Instant>,
+    /// A newer list for a gRPC client waits behind it.
+    pub(super) is_outdated: bool,
     generation: u32,
     /// Its position in the connection's list.
     position_in_connection: u32,
@@ -86,6 +88,7 @@ impl InFlightPushes {
         let position = self.slots.insert(InFlightPush {
             target,
             sent_at: None,
+            is_outdated: false,
             generation,
             position_in_connection: narrow(of_connection.len()),
             link: ListLinks::default(),

@@ -438,6 +438,9 @@ impl PushScheduler {
         };
         let Some(is_change) = due.filter(|_| group.retry_at <= now) else {
             stats.pushes_replaced += u64::from(self.has_missed_version(index));
+            if connection.connect_id.is_grpc() {
+                self.shorten_wait(now, index);
+            }
             return VisitOutcome::Done;
         };
         if self.is_stopped && !is_exempt(&self.exempt, connection.peer.ip()) {

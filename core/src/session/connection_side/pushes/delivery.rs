@@ -61,6 +61,9 @@ impl PushScheduler {
         };
         push.sent_at = Some(now);
         stats.push_body_to_socket.record(nanos(now.since(push.target.due_since)));
+        if push.is_outdated {
+            self.schedule_outdated(connection, request_id);
+        }
         let connection = connections.get_mut(connection);
         if !connection.ack_check_due {
             connection.ack_check_due = true;

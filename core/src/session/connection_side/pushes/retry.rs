@@ -1,5 +1,9 @@
 //! Retries pushes that failed or timed out. After an exponential backoff, the latest version is
 //! sent.
+//!
+//! Nacos does not wait for acknowledgements, so a gRPC client can omit them and still work there. For
+//! gRPC, a newer list therefore shortens the timeout and ends the backoff. A client that does not read
+//! fills its send queue, which stops its pushes.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -8,7 +12,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::ConnectId;
 use crate::session::connection_side::connections::ConnectionTable;
-use crate::session::connection_side::in_flight::PushTarget;
+use crate::session::connection_side::in_flight::{PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
@@ -23,6 +27,8 @@ pub(super) enum PushTimer {
     Acknowledgements(ConnectId),
     /// A group's backoff has ended.
     Retry(GroupIndex),
+    /// An outdated push with this request id may be overdue.
+    Outdated(ConnectionIndex, u32),
 }
 
 impl PushScheduler {
@@ -34,6 +40,56 @@ impl PushScheduler {
         group.failures = group.failures.saturating_add(1);
         group.retry_at = at;
         self.timers.push(Reverse((at, PushTimer::Retry(push.group))));
+    }
+
+    /// Handles a gRPC group that cannot get a push yet, in case a newer list is waiting.
+    #[cold]
+    pub(super) fn shorten_wait(&mut self, now: Instant, index: GroupIndex) {
+        let group = &mut self.groups[index.position()];
+        let (topic, connection) = (&self.topics[group.topic.position()], group.connection);
+        if now < group.retry_at
+            && let Some(earlier_failures) = group.failures.checked_sub(1)
+            && group.retry_at <= topic.changed_at + retry_backoff(earlier_failures.into())
+        {
+            self.end_backoff(index);
+        } else if let Some(request_id) = self.in_flight.first_of(&group.pushes)
+            && let Some(push) = self.in_flight.find(connection, request_id)
+            && push.target.version < topic.released
+            && !std::mem::replace(&mut push.is_outdated, true)
+        {
+            self.schedule_outdated(connection, request_id);
+        }
+    }
+
+    /// Starts the shorter timeout of an outdated push, if that is completely written.
+    #[cold]
+    pub(super) fn schedule_outdated(&mut self, connection: ConnectionIndex, request_id: u32) {
+        if let Some(deadline) = self.response_deadline(connection, request_id) {
+            // Bounded by the pushes of one timeout.
+            self.timers.push(Reverse((deadline, PushTimer::Outdated(connection, request_id))));
+        }
+    }
+
+    fn end_backoff(&mut self, group: GroupIndex) {
+        self.groups[group.position()].retry_at = Instant::default();
+        self.enqueue(group);
+    }
+
+    fn time_out(
+        &mut self,
+        now: Instant,
+        unacknowledged: &mut UnacknowledgedIds,
+        connection: ConnectionIndex,
+        request_id: u32,
+        stats: &mut Stats,
+    ) {
+        if let Some(push) = self.remove_push(unacknowledged, connection, request_id) {
+            stats.pushes_timed_out += 1;
+            self.fail(now, &push.target, request_id);
+            if push.is_outdated {
+                self.end_backoff(push.target.group);
+            }
+        }
     }
 
     pub(super) fn fire_timers(
@@ -48,6 +104,12 @@ impl PushScheduler {
             self.timers.pop();
             match timer {
                 PushTimer::Retry(group) => self.enqueue(group),
+                PushTimer::Outdated(connection, id) => {
+                    if self.response_deadline(connection, id).is_some_and(|at| at <= now) {
+                        let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
+                        self.time_out(now, unacknowledged, connection, id, stats);
+                    }
+                }
                 PushTimer::Acknowledgements(connect_id) => {
                     if let Some(connection) = connections.find(connect_id) {
                         self.fail_overdue(now, connections, connection, stats);
@@ -77,11 +139,7 @@ impl PushScheduler {
             }
         }
         for request_id in overdue {
-            if let Some(push) = self.remove_push(&mut state.unacknowledged, connection, request_id)
-            {
-                stats.pushes_timed_out += 1;
-                self.fail(now, &push.target, request_id);
-            }
+            self.time_out(now, &mut state.unacknowledged, connection, request_id, stats);
         }
         if let Some(next) = next {
             state.ack_check_due = true;
@@ -102,15 +160,17 @@ impl PushScheduler {
         let sent_at = push.sent_at?;
         let topic = self.groups[push.target.group.position()].topic;
         let body = self.topics[topic.position()].body_len();
-        Some(sent_at + response_timeout(body))
+        let timeout =
+            if push.is_outdated { limits::OUTDATED_PUSH_TIMEOUT } else { limits::PUSH_TIMEOUT };
+        Some(sent_at + timeout + reading_time(body))
     }
 }
 
-/// The response timeout for a body of this size. Much of a large push is still in the kernel's
+/// The time allowed for reading a body of this size. Much of a large push is still in the kernel's
 /// buffer after its last byte is written.
-fn response_timeout(body: usize) -> Duration {
+fn reading_time(body: usize) -> Duration {
     let millis = body as u64 * 1000 / limits::PUSH_BYTES_PER_SECOND_MIN;
-    limits::PUSH_TIMEOUT + Duration::from_millis(millis)
+    Duration::from_millis(millis)
 }
 
 fn retry_backoff(failures: u32) -> Duration {
