@@ -17,6 +17,7 @@ mod guard;
 pub mod homes;
 mod identity;
 pub mod leases;
+pub(crate) mod list_times;
 pub mod probes;
 mod refusal_limiter;
 mod revocation;

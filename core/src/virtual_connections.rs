@@ -20,6 +20,7 @@ mod polls;
 mod pushes;
 mod queries;
 mod queue;
+mod ref_times;
 mod repeats;
 mod replacement;
 mod requests;
@@ -32,6 +33,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use crate::engine::ClientEffect;
+use crate::gateway::list_times::ListClock;
 use crate::gateway::{Guard, Refusal, RefusalKind, answers};
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -105,6 +107,7 @@ pub struct GatewayTable<H: GatewayHost> {
     barriers: Vec<Barrier>,
     writes: WriteCalls<H::Call>,
     lists: ListCalls<H::Call>,
+    list_clock: ListClock,
     lookups: SeededMap<u32, PendingLookup<H::Call>>,
     leases: LeaseState<H::Call>,
     condition: NodeCondition,
@@ -125,6 +128,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             barriers: Vec::new(),
             writes: WriteCalls::new(options.seed),
             lists: ListCalls::new(options.seed),
+            list_clock: ListClock::new(now),
             lookups: options.seed.map(),
             leases: LeaseState::new(now, RemovalAllowance::new(&options.memory)),
             condition: NodeCondition::default(),

@@ -214,6 +214,7 @@ impl<R> WorkerMachine<R> {
             ToCore::Evacuate(round) => self.departures.evacuate(host, round),
             ToCore::Unreachable(nodes) => self.peers.set_unreachable(host, nodes),
             ToCore::CutOff(is_cut_off) => gateway::update(host, |it| it.set_cut_off(is_cut_off)),
+            ToCore::ClockCorrection(ms) => gateway::update(host, |it| it.set_clock_correction(ms)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),
             ToCore::Load(load) => self.admission.on_cluster_load(host, load),
             ToCore::Probe => {

@@ -7,6 +7,7 @@ use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
@@ -91,6 +92,7 @@ fn every_node_names_the_one_whose_clock_has_jumped_until_it_is_corrected() {
         (build_library(folder.path(), CLOCK_LIBRARY), folder.path().join("ahead"));
     let nodes = cluster.start_all_with(|index, options| match index {
         2 => options
+            .with_nacos()
             .variable("LD_PRELOAD", library.display())
             .variable("CLOCK_AHEAD_FLAG", flag.display()),
         _ => options,
@@ -102,12 +104,22 @@ fn every_node_names_the_one_whose_clock_has_jumped_until_it_is_corrected() {
         format!("{:.0}", value.expect("the metric").parse::<f64>().expect("a number"))
     };
 
+    wait_until_settled(&nodes);
+    let mut client = NacosGrpcClient::connect(nodes[2].nacos_grpc());
+    client.register("shop", &serde_json::json!({"ip": "10.0.0.7", "port": 80}));
+
     std::fs::write(&flag, "").expect("a flag file");
 
     for node in &nodes {
         wait_for_fault(node, &["node n2 (", "is degraded: its clock is", "s ahead of"]);
     }
     eventually("only that node has a skew", || nodes.iter().map(skew_s).eq(["0", "0", "30"]));
+    let dated_ms = client.subscribe("shop")["serviceInfo"]["lastRefTime"].as_u64().expect("a time");
+    let now = std::time::UNIX_EPOCH.elapsed().expect("a set clock");
+    assert!(
+        dated_ms / 1_000 < now.as_secs() + 15,
+        "a new subscriber gets the time of the other nodes"
+    );
     assert!(nodes.iter().all(is_ready));
 
     std::fs::remove_file(&flag).expect("a flag file");

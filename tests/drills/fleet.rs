@@ -1,6 +1,7 @@
 //! Applications with real SDKs on a cluster. A drill is a list of steps that [`run`] applies to this fleet.
 
 pub(crate) mod application;
+pub(crate) mod cache_files;
 pub(crate) mod catalog;
 pub(crate) mod checks;
 mod report;

@@ -1,14 +1,17 @@
 //! No ordinary event breaks an application, whichever SDK it uses.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use rollcall_tests::cluster::{leader, restart_all};
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::{ClientKind, Rollcall};
+use rollcall_tests::{ClientKind, Options, Rollcall, SimClient, Text};
+use serde_json::json;
 
 use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
-use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY, Violation};
+use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY, Violation, cache_files};
 
 /// Outlasts the usual grace period, so that a provider that has not registered again leaves the lists within its step.
 const RECOVERY: Duration = Duration::from_secs(50);
@@ -41,6 +44,37 @@ fn no_ordinary_event_breaks_an_application() {
         // SDKs repeat a denied registration for ever, which would add to the warnings of later steps.
         ("denied-call", deny_a_call),
     ]);
+}
+
+/// In the fleet, the registrations of other applications also replace such a list. Here nothing changes.
+#[test]
+fn a_consumer_with_the_cache_files_of_another_registry_takes_the_current_list() {
+    const JAVA: ClientKind = ClientKind::Nacos("3.2.1");
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let mut provider = NacosGrpcClient::connect(node.nacos_grpc());
+    let mut failed = Vec::new();
+    for (index, kind) in cache_files::LOADING_SDKS.into_iter().chain([JAVA]).enumerate() {
+        let service = format!("shop-{index}");
+        let home = tempfile::tempdir().expect("a temporary folder");
+        provider.register(&service, &json!({"ip": "127.1.0.1", "port": 80}));
+        let loads_cache = ("JAVA_TOOL_OPTIONS".into(), "-DnamingLoadCacheAtStart=true".into());
+        let mut consumer = SimClient::start_in(kind, [loads_cache], home.path(), Stdio::inherit());
+        cache_files::write(&home.path().join(if kind == JAVA { "nacos" } else { "" }), &service);
+
+        consumer.connect(node.nacos(), "DEFAULT_ZONE", None);
+        // Python loads its files in the background.
+        consumer.services();
+        consumer.subscribe("list", service.as_str(), "dataCenter");
+
+        let has_list = (0..50).any(|_| {
+            let lists = consumer.lists_during("list", Duration::from_millis(200));
+            lists.iter().any(|it| it.strings() == [Text::from("127.1.0.1:80")])
+        });
+        failed.extend((!has_list).then_some(kind));
+        provider.register(&service, &json!({"ip": "127.1.0.2", "port": 80}));
+        consumer.lists_until_strings("list", &["127.1.0.2:80"]);
+    }
+    assert!(failed.is_empty(), "these keep the cached list: {failed:?}");
 }
 
 fn quiet(fleet: &mut Fleet) {

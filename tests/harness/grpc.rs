@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -47,6 +48,7 @@ pub struct NacosGrpcClient {
     pub token: Option<String>,
     writer: Writer,
     last_stream: u32,
+    omits_ids: Arc<AtomicBool>,
     responses: Receiver<(String, Json)>,
     pushes: Receiver<Json>,
     resets: Receiver<Json>,
@@ -118,7 +120,9 @@ impl NacosGrpcClient {
         let (push_sender, pushes) = mpsc::channel();
         let (reset_sender, resets) = mpsc::channel();
         let (notification_sender, notifications) = mpsc::channel();
+        let omits_ids = Arc::default();
         let reader = Reader {
+            omits_ids: Arc::clone(&omits_ids),
             socket,
             writer: writer.clone(),
             responses: response_sender,
@@ -131,6 +135,7 @@ impl NacosGrpcClient {
             token: None,
             writer,
             last_stream: PUSH_STREAM,
+            omits_ids,
             responses,
             pushes,
             resets,
@@ -219,6 +224,11 @@ impl NacosGrpcClient {
         self.call("SubscribeServiceRequest", &body)
     }
 
+    /// Acknowledges further lists without their `requestId`, as the Node SDK does.
+    pub fn omit_request_ids(&self) {
+        self.omits_ids.store(true, Ordering::Relaxed);
+    }
+
     /// Waits for the next pushed `serviceInfo`. Returns `None` once the connection has ended.
     pub fn next_push(&self) -> Option<Json> {
         receive(&self.pushes)
@@ -274,6 +284,7 @@ impl Writer {
 }
 
 struct Reader {
+    omits_ids: Arc<AtomicBool>,
     socket: TcpStream,
     writer: Writer,
     responses: Sender<(String, Json)>,
@@ -323,7 +334,10 @@ impl Reader {
             Some(_) => "NotifySubscriberResponse",
             None => "ClientDetectionResponse",
         };
-        let response = json!({"requestId": request["requestId"], "resultCode": 200});
+        let mut response = json!({"resultCode": 200});
+        if !self.omits_ids.load(Ordering::Relaxed) {
+            response["requestId"] = request["requestId"].take();
+        }
         let response = encode(kind, &response, None);
         self.writer.send(&frame(DATA, 0, PUSH_STREAM, &response));
         if let Some(list) = list {

@@ -33,6 +33,14 @@ pub struct ClockSkew {
     pub is_ahead: bool,
 }
 
+impl ClockSkew {
+    /// What the node must add to its clock to agree with the peer.
+    pub fn correction_ms(self) -> i64 {
+        let difference_ms = i64::try_from(self.difference_ms).unwrap_or(i64::MAX);
+        if self.is_ahead { -difference_ms } else { difference_ms }
+    }
+}
+
 impl ClockReading {
     /// How far this clock is certainly ahead of another, or 0.
     fn lead_ms(&self, other: &Self) -> u64 {

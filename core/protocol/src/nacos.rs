@@ -20,6 +20,7 @@ pub mod payload;
 pub mod persistent;
 pub mod placeholder;
 pub mod preview;
+pub mod push_order;
 mod raw_instance;
 pub mod ref_time;
 pub mod request;

@@ -15,6 +15,7 @@ use crate::protocol::nacos::InstanceFilter;
 
 use super::guard::{Grant, Guard};
 use super::identity::{Caller, Principal};
+use super::list_times::ListTimes;
 
 /// The encoding in which a subscriber receives lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +70,8 @@ struct GrantEntry {
     first_number: u32,
     /// The stored text of a gRPC instance, to which a refused batch returns.
     text: String,
+    /// The times of the lists of a gRPC subscription.
+    times: ListTimes,
 }
 
 impl GrantEntry {
@@ -119,6 +122,7 @@ impl GrantTable {
             unanswered: 1,
             first_number: number,
             text: String::new(),
+            times: ListTimes::default(),
         };
         let entry = match self.entries.entry(key) {
             Entry::Occupied(occupied) => occupied.into_mut(),
@@ -198,6 +202,21 @@ impl GrantTable {
         self.entries.get(&key).map(|it| &it.held)
     }
 
+    /// The times of a subscription's lists.
+    pub(crate) fn times_mut(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> Option<&mut ListTimes> {
+        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        self.entries.get_mut(&key).map(|it| &mut it.times)
+    }
+
+    /// Whether the connection has a subscription to this service.
+    pub(crate) fn subscribes(&self, service: &DataInfoId) -> bool {
+        !self.is_empty() && self.keys_of(service, Permission::Subscribe).next().is_some()
+    }
+
     /// Removes the publisher that the grant's caller names `id`.
     pub fn remove_publisher(&mut self, grant: &Grant, id: &RegisterId) -> Option<HeldRegistration> {
         self.remove(&key_of(grant, id))
@@ -239,10 +258,14 @@ impl GrantTable {
     }
 
     fn publishers_of(&self, service: &DataInfoId) -> impl Iterator<Item = &GrantKey> {
+        self.keys_of(service, Permission::Publish)
+    }
+
+    fn keys_of(&self, service: &DataInfoId, kind: Permission) -> impl Iterator<Item = &GrantKey> {
         let lowest_id = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
-        let first = (service.clone(), Permission::Publish, None, lowest_id);
+        let first = (service.clone(), kind, None, lowest_id);
         let keys = self.entries.range(first..).map(|(key, _)| key);
-        keys.take_while(move |key| key.0 == *service && key.1 == Permission::Publish)
+        keys.take_while(move |key| key.0 == *service && key.1 == kind)
     }
 
     /// Removes and returns the registrations that `guard` does not allow.

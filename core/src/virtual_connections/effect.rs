@@ -9,7 +9,6 @@ use crate::gateway::leases::LeaseReply;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, CoreId, NodeId, RegisterId};
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::ref_time;
 
 /// The response to a call.
 pub type CallResult = Result<Reply, Refusal>;
@@ -28,10 +27,10 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// A list whose `lastRefTime` is changed by a function.
-    pub(super) fn redated(list: Bytes, change: impl FnOnce(u64) -> u64) -> Self {
-        match ref_time::read(&list) {
-            Some(time) => Self::Redated(list, change(time)),
+    /// A list, with another `lastRefTime` if one is given.
+    pub(super) fn with_time(list: Bytes, ref_time: Option<u64>) -> Self {
+        match ref_time {
+            Some(time) => Self::Redated(list, time),
             None => Self::List(list),
         }
     }
@@ -69,6 +68,8 @@ pub struct ListUpdate {
     pub version: DatumVersion,
     /// The list in the client's format. It is empty if the list is too large to send.
     pub json: Bytes,
+    /// The `lastRefTime` to send to a gRPC client in place of the list's own.
+    pub ref_time: Option<u64>,
     /// The subscriptions that the list is for.
     pub register_ids: Vec<RegisterId>,
 }

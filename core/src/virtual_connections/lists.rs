@@ -15,7 +15,7 @@ use crate::machine::Instant;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::traffic::ClientTraffic;
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::InstanceFilter;
+use crate::protocol::nacos::{InstanceFilter, ref_time};
 use crate::session::Event;
 use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
 use crate::support::tables::{Seed, SeededMap};
@@ -38,9 +38,12 @@ pub(super) enum ListCallKind {
     Watch { is_long_poll: bool },
 }
 
-/// The version of an offered list.
+/// A list for the calls of a subscription.
 #[derive(Clone, Copy)]
-pub(super) struct ListVersion {
+pub(super) struct OfferedList<'a> {
+    pub(super) json: &'a Bytes,
+    /// The `lastRefTime` to send in place of its own.
+    pub(super) ref_time: Option<u64>,
     pub(super) version: DatumVersion,
     /// The version since which the list is unchanged.
     pub(super) changed: DatumVersion,
@@ -139,7 +142,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         );
     }
 
-    fn subscription_name(&self, id: ConnectId, clusters: &str) -> RegisterId {
+    pub(super) fn subscription_name(&self, id: ConnectId, clusters: &str) -> RegisterId {
         RegisterId::new(&format!("{}#{clusters}", self.name_of(id)))
     }
 
@@ -166,6 +169,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         if let Some(connection) = self.connections.get_mut(id) {
             connection.calls.insert(((grant.service().clone(), name.clone()), number));
+        }
+        if kind == ListCallKind::Subscribe {
+            self.renew_ref_time(id, grant.service(), &name);
         }
         let call = ListCall {
             call: Some(call),
@@ -228,10 +234,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         &mut self,
         id: ConnectId,
         subscription: SubscriptionId,
-        ListVersion { version, changed }: ListVersion,
+        offered: OfferedList<'_>,
         is_final: bool,
-        list: &Bytes,
     ) -> bool {
+        let OfferedList { json: list, version, changed, .. } = offered;
         let numbers = self.calls_of(id, &subscription);
         let (mut is_pushed, mut is_stored) = (numbers.is_empty(), false);
         let redates = !numbers.is_empty() && answers::redates_lists(self.sdk_of(id));
@@ -253,14 +259,23 @@ impl<H: GatewayHost> GatewayTable<H> {
             is_stored |= subscribes;
             is_pushed |=
                 subscribes && !precedes_push || matches!(call.kind, ListCallKind::Watch { .. });
-            let result = (!list.is_empty()).then(|| match precedes_push {
-                true => Reply::redated(list.clone(), |time| time.saturating_sub(1)),
-                false => Reply::List(list.clone()),
-            });
-            if let Some(ListCall { call: Some(call), .. }) = self.end_list_call(number) {
-                self.count_traffic(id, ClientTraffic::sent(list.len()));
-                self.respond(call, result.ok_or_else(too_large));
-            }
+            let Some(ListCall { call: Some(call), kind, format, .. }) = self.end_list_call(number)
+            else {
+                continue;
+            };
+            let reply = match (kind, format) {
+                // It may be older than the client's list, and must not overtake that.
+                (ListCallKind::Query, ListFormat::Instances(filter)) => {
+                    self.query_reply(id, &subscription.0, &filter, list.clone(), false)
+                }
+                _ if precedes_push && offered.ref_time.is_none() => Reply::with_time(
+                    list.clone(),
+                    ref_time::read(list).map(|it| it.saturating_sub(1)),
+                ),
+                _ => Reply::with_time(list.clone(), offered.ref_time),
+            };
+            self.count_traffic(id, ClientTraffic::sent(list.len()));
+            self.respond(call, (!list.is_empty()).then_some(reply).ok_or_else(too_large));
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed || is_stored) {
             let (now, repeats) = (self.now.monotonic, &mut connection.repeats);

@@ -11,7 +11,7 @@ use crate::query::topic::Projection;
 use crate::session::pushes::PushContent;
 use crate::session::{Event, Session};
 
-use super::lists::ListVersion;
+use super::lists::OfferedList;
 use super::{GatewayEffect, GatewayHost, GatewayTable, ListUpdate};
 
 impl<H: GatewayHost> GatewayTable<H> {
@@ -31,10 +31,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         let (service, is_denied) = (&key.data_info_id, key.projection == Projection::Empty);
         let mut lists = SmallVec::<[_; 1]>::new();
         match (is_denied, takes_json) {
-            (false, _) => lists.push((body, register_ids)),
+            (false, _) => lists.push((body, register_ids, None)),
             (true, true) => {
                 let json = json::encode(service, version, std::iter::empty());
-                lists.push((json.into(), register_ids));
+                lists.push((json.into(), register_ids, None));
             }
             // Subscriptions with different filters share this push, but each needs its own list.
             (true, false) => {
@@ -42,30 +42,26 @@ impl<H: GatewayHost> GatewayTable<H> {
                 lists.extend(register_ids.into_iter().filter_map(|name| {
                     let filter = self.filter_of(id, service, &name)?;
                     let json = service_info::encode_empty(service, filter, time);
-                    Some((json.into(), vec![name]))
+                    Some((json.into(), vec![name], None))
                 }));
             }
         }
-        lists.retain(|(json, register_ids)| {
+        lists.retain(|(json, register_ids, ref_time)| {
             register_ids.retain(|name| {
+                let list = OfferedList { json, ref_time: None, version, changed };
                 // The session may not have handled the end of a subscription or query yet.
-                let connection = self.connections.get(id);
-                connection.is_some_and(|it| it.grants.subscription(service, name).is_some())
-                    && self.offer_list(
-                        id,
-                        (service.clone(), name.clone()),
-                        ListVersion { version, changed },
-                        is_denied,
-                        json,
-                    )
+                self.date_list(id, service, name, list).is_some_and(|list| {
+                    *ref_time = list.ref_time.or(*ref_time);
+                    self.offer_list(id, (service.clone(), name.clone()), list, is_denied)
+                })
             });
             !register_ids.is_empty() && (takes_json || !json.is_empty())
         });
         if lists.is_empty() || self.spares_poller(id) {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
-            for (json, register_ids) in lists {
-                let update = ListUpdate { number, version, json, register_ids };
+            for (json, register_ids, ref_time) in lists {
+                let update = ListUpdate { number, version, json, ref_time, register_ids };
                 self.emit(GatewayEffect::Push(id, update));
             }
         } else {
@@ -109,11 +105,13 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.connections.send(id, Event::Writable(id));
     }
 
-    /// Pushes the lists again that a client may have overwritten with an older response.
+    /// Pushes the lists again that a client may have overwritten with an older response. They get the
+    /// current time, in case the client has discarded them because its previous node's clock was ahead.
     pub(super) fn repeat_pushes(&mut self, id: ConnectId) {
         let connection = self.connections.get_mut(id);
         let due = connection.map(|it| it.repeats.take_due(self.now.monotonic));
         for (service, name) in due.into_iter().flatten() {
+            self.renew_ref_time(id, &service, &name);
             self.push_again(id, &service, &name);
         }
     }

@@ -8,12 +8,12 @@ use crate::gateway::{Grant, ListFormat, answers, check_name};
 use crate::limits;
 use crate::model::names::{ConnectId, Name, RegisterId};
 use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::{InstanceFilter, ref_time};
+use crate::protocol::nacos::InstanceFilter;
 use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
 
 use super::lists::ListCallKind;
 use super::requests::closed;
-use super::{GatewayHost, GatewayTable, Reply};
+use super::{GatewayHost, GatewayTable};
 
 /// A query that waits for the home core.
 pub(super) struct PendingLookup<C> {
@@ -63,13 +63,13 @@ impl<H: GatewayHost> GatewayTable<H> {
             && self.host.has_room_for_response(query.connection)
         {
             self.count_traffic(query.connection, ClientTraffic::sent(list.len()));
-            // Only this list is known to follow its owner. One from a subscription may be older
-            // than the client's, and must not overtake it.
-            let reply = if answers::redates_lists(self.sdk_of(query.connection)) {
-                Reply::redated(list, |time| ref_time::refreshed(time, self.now.wall_ms))
-            } else {
-                Reply::List(list)
-            };
+            let reply = self.query_reply(
+                query.connection,
+                query.grant.service(),
+                &query.filter,
+                list,
+                true,
+            );
             return self.respond(query.call, Ok(reply));
         }
         self.subscribe_once(number, query);

@@ -1,6 +1,7 @@
 //! Tests of a table with the engine of a single node.
 
 mod pacing;
+mod ref_times;
 mod refusals;
 mod reregistration;
 mod sdks;
@@ -49,6 +50,8 @@ struct Node {
     loses_barriers: bool,
     /// While it is set, pushes collect here, as if their lists were not known.
     withheld: Option<Vec<ClientEffect>>,
+    /// Clients read their pushes, but do not respond.
+    omits_acknowledgements: bool,
     /// The `lastRefTime` of each list that was sent.
     ref_times: Vec<u64>,
 }
@@ -103,6 +106,7 @@ impl Node {
             engine,
             loses_barriers: false,
             withheld: None,
+            omits_acknowledgements: false,
             ref_times: Vec::new(),
         }
     }
@@ -163,8 +167,11 @@ impl Node {
             GatewayEffect::Respond(call, Ok(reply)) => format!("{call} {reply:?}"),
             GatewayEffect::Respond(call, Err(refusal)) => format!("{call}: {refusal}"),
             GatewayEffect::Push(id, list) => {
-                self.table.acknowledge(id, list.number);
-                self.ref_times.extend(ref_time::read(&list.json));
+                self.table.on_sent(id, list.number);
+                if !self.omits_acknowledgements {
+                    self.table.on_acknowledged(id, list.number, true);
+                }
+                self.ref_times.extend(list.ref_time.or(ref_time::read(&list.json)));
                 format!("push [{}]", hosts(&list.json))
             }
             GatewayEffect::Probe(_) => "probe".to_owned(),

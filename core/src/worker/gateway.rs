@@ -13,17 +13,22 @@ pub(super) struct GatewayDriver {
     stamp: Box<dyn FnMut(Now) -> u64>,
     /// When the front ends last did their periodic work.
     swept_at: Instant,
+    observes_clock_at: Instant,
 }
 
 impl GatewayDriver {
     pub(super) fn new(stamp: Box<dyn FnMut(Now) -> u64>) -> Self {
-        Self { stamp, swept_at: Instant::default() }
+        Self { stamp, swept_at: Instant::default(), observes_clock_at: Instant::default() }
     }
 
     /// Handles what is due, and passes on what the table has queued. Returns false if it passed on
     /// nothing.
     pub(super) fn poll(&mut self, host: &mut impl WorkerHost) -> bool {
         let now = host.engine().now();
+        if self.observes_clock_at <= now.monotonic {
+            self.observes_clock_at = now.monotonic + limits::NACOS_IDLE_CHECK_INTERVAL;
+            host.update_table(|table, _| table.observe_clock(now));
+        }
         if host.gateway_timeout().is_some_and(|at| at <= now.monotonic) {
             self.handle_timeout(host);
         }

@@ -73,6 +73,8 @@ pub enum ToCore {
     Unreachable(Vec<NodeId>),
     /// Whether the node is isolated while other session nodes may be up.
     CutOff(bool),
+    /// The milliseconds that the wall clock lacks to agree with the other nodes.
+    ClockCorrection(i64),
     /// Whether other nodes may have newer settings.
     Behind(bool),
     /// The signs of overload of all nodes together.

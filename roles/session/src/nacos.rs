@@ -39,6 +39,7 @@ use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::config_store::response::notification_number;
+use rollcall_core::protocol::nacos::push_order::PushKind;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
 use rollcall_core::protocol::nacos::response;
@@ -225,6 +226,17 @@ impl Nacos {
             server.on_stall(now);
         }
     }
+
+    #[inline]
+    fn on_acknowledged(&self, id: ConnectId, kind: PushKind, number: u64, is_accepted: bool) {
+        match (kind, u32::try_from(number)) {
+            (PushKind::List, Ok(number)) => {
+                self.gateway.update_untimed(|table| table.on_acknowledged(id, number, is_accepted))
+            }
+            (PushKind::Config, _) if is_accepted => self.gateway.on_config_acknowledged(id, number),
+            _ => {}
+        }
+    }
 }
 
 impl grpc::GrpcService for Nacos {
@@ -293,12 +305,19 @@ impl grpc::GrpcService for Nacos {
                 }
             }
             Ok(NacosStreamMessage::Response { request_id, is_accepted }) => {
-                if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
-                    self.gateway.on_config_acknowledged(connection.id(), number);
-                } else if let Ok(number) = request_id.parse() {
-                    self.gateway.update_untimed(|table| {
-                        table.on_acknowledged(connection.id(), number, is_accepted)
-                    });
+                let (kind, number) = match notification_number(&request_id) {
+                    None => (PushKind::List, request_id.parse().ok()),
+                    number => (PushKind::Config, number),
+                };
+                if let Some(number) = number {
+                    connection.push_order.borrow_mut().on_response_with_id(kind);
+                    self.on_acknowledged(connection.id(), kind, number, is_accepted);
+                }
+            }
+            Ok(NacosStreamMessage::ResponseWithoutId { kind, is_accepted }) => {
+                let number = connection.push_order.borrow_mut().on_response_without_id(kind);
+                if let Some(number) = number {
+                    self.on_acknowledged(connection.id(), kind, number, is_accepted);
                 }
             }
             Err(error) => {

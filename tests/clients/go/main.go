@@ -70,7 +70,6 @@ func (d *driver) perform(command *command) error {
 func (d *driver) connect(command *command) (err error) {
 	client := constant.NewClientConfig(
 		constant.WithNamespaceId(command.Instance),
-		constant.WithNotLoadCacheAtStart(true),
 		constant.WithUpdateCacheWhenEmpty(true),
 		constant.WithLogDir(os.Getenv("DRIVER_HOME")),
 		constant.WithCacheDir(os.Getenv("DRIVER_HOME")),

@@ -138,3 +138,16 @@ fn all_nodes_of_a_new_cluster_give_the_same_list_and_time_through_a_failover() {
         nodes.pop().expect("a node").kill_now();
     }
 }
+
+#[test]
+fn a_new_subscriber_outranks_a_list_that_another_registry_sent_after_the_last_change() {
+    let node = node(1);
+    let held_ms = add(&node, 1) + 2;
+    eventually("the clock has advanced", || now_ms() > held_ms);
+    let mut client = NacosGrpcClient::connect(node.nacos_grpc());
+
+    let answered = client.subscribe("shop")["serviceInfo"].take();
+
+    assert!(time_of(&answered) > held_ms, "{answered}");
+    assert_eq!(client.next_push(), Some(answered));
+}

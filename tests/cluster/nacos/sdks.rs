@@ -1,7 +1,7 @@
 //! The answers that SDKs depend on, with raw clients that name an SDK.
 
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::http;
+use rollcall_tests::{eventually, http};
 use serde_json::json;
 
 use super::node;
@@ -59,4 +59,20 @@ fn a_go_client_that_is_sent_away_is_made_to_listen_again_elsewhere() {
     }
     assert_ne!(client.call("ConfigBatchListenRequest", &listen)["success"], true);
     assert_eq!(client.next_reset(), None);
+}
+
+#[test]
+fn a_response_without_a_request_id_acknowledges_its_push() {
+    let node = node(1);
+    let mut client = NacosGrpcClient::connect_with_sdk(node.nacos_grpc(), "2.0.0");
+    client.omit_request_ids();
+
+    for service in ["a", "b", "c"] {
+        client.subscribe(service);
+    }
+
+    eventually("the pushes are acknowledged", || {
+        node.metric(r#"rollcall_pushes_ended_total{outcome="acknowledged"}"#) >= 3
+            && node.metric("rollcall_pushes_in_flight") == 0
+    });
 }

@@ -10,6 +10,7 @@ use rollcall_tests::{ClientKind, SimClient};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::cache_files;
 use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, STRICT_GATEWAY, Sdk};
 use super::site::Site;
 use super::warnings::Warnings;
@@ -42,6 +43,9 @@ impl Application {
         let home = TempDir::with_prefix_in(format!("{}-", sdk.name), folder);
         let home = home.expect("a writable folder").keep();
         let errors = File::create(home.join("stderr.log")).expect("a writable folder");
+        if cache_files::LOADING_SDKS.contains(&sdk.kind) {
+            sdk.services().iter().for_each(|service| cache_files::write(&home, service));
+        }
         let mut application = Self {
             sdk,
             client: SimClient::start_in(sdk.kind, variables(sdk), &home, errors.into()),

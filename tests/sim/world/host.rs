@@ -73,7 +73,9 @@ impl CoreParts for SimHost<'_> {
         &mut self,
         input: impl FnOnce(&mut GatewayTable<GatewaySockets>, &mut Engine<CoreObserver>) -> T,
     ) -> T {
+        let correction_ms = self.world.clock_correction_ms(self.node);
         let SimCore { gateway, engine, .. } = self.state_mut();
+        gateway.table.set_clock_correction(correction_ms);
         gateway.table.set_time(engine.now());
         let result = input(&mut gateway.table, engine);
         self.world.perform_gateway_effects(self.node, self.core);

@@ -249,6 +249,12 @@ impl SimWorld {
         Now { wall_ms, ..self.now }
     }
 
+    /// Stands for the leader's comparison of the clocks, which leaves them within the tolerance.
+    pub(super) fn clock_correction_ms(&self, node: usize) -> i64 {
+        let skew_ms = self.skews_ms[node].cast_signed();
+        skew_ms % rollcall_core::limits::DEREGISTRATION_SKEW_MS - skew_ms
+    }
+
     /// Steps the wall clock of a node forward or back.
     pub(super) fn set_clock(&mut self, node: usize) {
         self.skews_ms[node] = match &self.fixed_skews_ms {

@@ -37,6 +37,8 @@ pub const NACOS_CLOSE_DELAY: Duration = Duration::from_millis(300);
 pub const NACOS_REDO_PERIOD: Duration = Duration::from_secs(15);
 /// How long after such a call has failed a client is disconnected, if only that makes it try again.
 pub const NACOS_REDO_RETRY: Duration = Duration::from_secs(5);
+/// Maximum number of unanswered pushes that are remembered for a client whose responses have no id.
+pub const NACOS_ORDERED_PUSHES_MAX: usize = 1_024;
 /// Interval between checks for silent Nacos connections.
 pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of clients' queries, such as scans of every service, that one core has in progress

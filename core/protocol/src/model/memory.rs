@@ -23,7 +23,7 @@ pub const TOPIC_BYTES: usize = 200;
 pub const WATCHED_BYTES: usize = 2_000;
 
 /// The grant of a Nacos instance or subscription, with its entry in a tree whose nodes are half full.
-pub const GRANT_BYTES: usize = 420;
+pub const GRANT_BYTES: usize = 460;
 /// A gateway connection, with its event queue and the first node of its grants.
 pub const GATEWAY_CONNECTION_BYTES: usize = 2_600;
 

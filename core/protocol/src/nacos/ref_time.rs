@@ -2,7 +2,7 @@
 //!
 //! It is computed from the version of a list, so it is the same on every node and never goes back.
 //! The Go 2, Python and Rust SDKs drop a list with a lower value than they hold, and the first two
-//! also one with an equal value.
+//! also one with an equal value. A gateway therefore replaces the value for a new subscriber.
 
 use std::ops::Range;
 use std::str::FromStr;
@@ -20,6 +20,9 @@ const OWNERSHIP_BITS: u32 = 3;
 /// request: nginx would not start.
 pub const UNKNOWN_REF_TIME: u64 = 1;
 
+/// Above every time in milliseconds, and below every recent value of the legacy scale.
+pub const LEGACY_MIN: u64 = 1 << 46;
+
 /// The unit of `lastRefTime`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeScale {
@@ -31,6 +34,7 @@ pub enum TimeScale {
 
 impl TimeScale {
     /// The `lastRefTime` of a list.
+    #[inline]
     pub fn ref_time(self, version: DatumVersion) -> u64 {
         let ordinal = version.number() >> OWNERSHIP_BITS;
         match (self, version.issued_ms()) {
@@ -69,8 +73,6 @@ impl FromStr for TimeScale {
 pub fn refreshed(ref_time: u64, wall_ms: u64) -> u64 {
     /// Shorter than the `cacheMillis` of a list.
     const STEP_MS: u64 = 8_000;
-    /// Above every time in milliseconds, and below every recent value of the legacy scale.
-    const LEGACY_MIN: u64 = 1 << 46;
     let changed_ms = match ref_time {
         LEGACY_MIN.. => {
             DatumVersion::new(ref_time << OWNERSHIP_BITS).issued_ms().unwrap_or(wall_ms)
@@ -91,15 +93,17 @@ pub fn replace(service: &Bytes, ref_time: u64, out: &mut Vec<u8>) -> Bytes {
     let Some(digits) = digits(service) else {
         return service.clone();
     };
+    out.reserve(digits.end);
     out.extend_from_slice(&service[..digits.start]);
-    out.extend_from_slice(ref_time.to_string().as_bytes());
+    serde_json::to_writer(out, &ref_time).expect("a number always serializes");
     service.slice(digits.end..)
 }
 
 /// The field precedes the instances. No name can imitate it, because JSON escapes quotes.
 fn digits(service: &[u8]) -> Option<Range<usize>> {
     const FIELD: &[u8] = b",\"lastRefTime\":";
-    let start = memchr::memmem::find(service, FIELD)? + FIELD.len();
+    let mut commas = memchr::memchr_iter(b',', service);
+    let start = commas.find(|&at| service[at..].starts_with(FIELD))? + FIELD.len();
     let length = service[start..].iter().position(|it| !it.is_ascii_digit())?;
     Some(start..start + length)
 }

@@ -16,6 +16,7 @@ use super::config_store::ConfigRequest;
 use super::credentials::PresentedCredentials;
 use super::failure::CallType;
 use super::payload::{Metadata, Payload};
+use super::push_order::PushKind;
 use super::{Instance, NacosService, PersistentInstance, split_group};
 
 /// The default number of services on a page.
@@ -130,6 +131,13 @@ pub enum NacosStreamMessage {
     Response {
         /// The id of that request.
         request_id: String,
+        /// Whether the client accepted it.
+        is_accepted: bool,
+    },
+    /// The response to a push, which does not name that push.
+    ResponseWithoutId {
+        /// The kind of the push.
+        kind: PushKind,
         /// Whether the client accepted it.
         is_accepted: bool,
     },
@@ -299,11 +307,15 @@ impl NacosStreamMessage {
         let (Metadata { r#type: kind, client_ip, .. }, body) = read(message)?;
         if kind.ends_with("Response") {
             let fields: ResponseFields = parse(&body)?;
-            return Ok(Self::Response {
-                request_id: fields.request_id.unwrap_or_default(),
-                // Some clients send `success=false` for a push that they accepted.
-                is_accepted: fields.result_code.is_none_or(|code| code == 200),
-            });
+            let request_id = fields.request_id.unwrap_or_default();
+            // Some clients send `success=false` for a push that they accepted.
+            let is_accepted = fields.result_code.is_none_or(|code| code == 200);
+            if request_id.is_empty()
+                && let Some(kind) = PushKind::of_response(&kind)
+            {
+                return Ok(Self::ResponseWithoutId { kind, is_accepted });
+            }
+            return Ok(Self::Response { request_id, is_accepted });
         }
         let fields: RequestFields = parse(&body)?;
         if kind == "ConnectionSetupRequest" {

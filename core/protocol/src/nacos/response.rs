@@ -140,11 +140,24 @@ pub fn server_request(
 
 /// Encodes the push of a service to a subscriber.
 pub fn notify(request_id: u32, service: Bytes, sdk: Sdk) -> GrpcMessage {
+    with_service("NotifySubscriberRequest", encode_push(request_id), service, sdk)
+}
+
+/// Like [`notify`], with another `lastRefTime`.
+pub fn notify_redated(request_id: u32, service: Bytes, ref_time: u64, sdk: Sdk) -> GrpcMessage {
+    let mut text = encode_push(request_id);
+    let service = open_service(&mut text, service, sdk);
+    let rest = super::ref_time::replace(&service, ref_time, &mut text);
+    GrpcMessage::new("NotifySubscriberRequest", &text, rest)
+}
+
+#[inline]
+fn encode_push(request_id: u32) -> Vec<u8> {
     let mut text = start_text(REQUEST_START);
     text.push(b'"');
     append_json(&request_id, &mut text);
     text.extend_from_slice(br#"","module":"naming"}"#);
-    with_service("NotifySubscriberRequest", text, service, sdk)
+    text
 }
 
 /// Encodes a liveness probe.

@@ -5,9 +5,9 @@ use crate::protocol::nacos::sdk::SdkVersion;
 use crate::session::response::{ClientResponse, RegistrationKind};
 use crate::session::{RefusalReason, RefusedRegistration};
 
-const GO: Sdk = Sdk::Go(SdkVersion(2, 2));
+pub(super) const GO: Sdk = Sdk::Go(SdkVersion(2, 2));
 
-fn connect(node: &mut Node, sdk: Sdk) -> ConnectId {
+pub(super) fn connect(node: &mut Node, sdk: Sdk) -> ConnectId {
     let id = node.table.open_grpc(PEER, PEER);
     node.table.set_sdk(id, sdk, PEER)
 }
@@ -92,5 +92,26 @@ fn go_is_made_to_reconnect_only_if_a_full_node_has_failed_its_redo() {
         node.table.on_response(id, 1, ClientResponse::Refused(refused));
 
         assert_eq!(node.run(7_000) == ["close Operator"], is_closed);
+    }
+}
+
+#[test]
+fn a_client_that_acknowledges_nothing_gets_each_change_within_a_second() {
+    let mut node = Node::new();
+    node.omits_acknowledgements = true;
+    let id = node.provider("x");
+    node.table.subscribe(id, &read("a"), all(), "a");
+
+    for (pause_s, host) in [(40, "a"), (0, "b"), (3, "c"), (5, "d"), (20, "e")] {
+        let mut repeats = 0;
+        for _ in 0..pause_s {
+            node.table.mark_active(id);
+            repeats += node.run(1_000).len();
+        }
+        assert!(repeats <= 1 + pause_s / 5, "an unchanged list is repeated with a backoff");
+
+        node.table.set_instances(id, &grant(Permission::Publish, "a"), &[instance(host)], "set");
+        let seen = node.run(1_200);
+        assert!(seen.contains(&format!("push [{host}]")), "{host}: {seen:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! The leader compares the wall clocks of all members, because not all of them are linked to each other.
 //!
-//! Its next request tells each member the result. A member with a skew reports itself as degraded.
+//! Its next request tells each member the result. A member with a skew reports itself as degraded, and
+//! corrects the time that it gives to the lists of new subscribers.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use rollcall_core::cluster::clock_skew::{ClockReading, ClockSkew, skewed_nodes};
 use rollcall_core::model::names::NodeId;
+use rollcall_core::worker::ToCore;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::database::{decode, encode};
@@ -23,7 +25,7 @@ const RESULT_TTL: Duration = READ_INTERVAL.saturating_mul(3);
 
 impl ClusterMember {
     pub(super) async fn compare_clocks(self: Rc<Self>) {
-        let mut skews = BTreeMap::new();
+        let mut skews = BTreeMap::<NodeId, ClockSkew>::new();
         loop {
             if !self.is_leader() {
                 skews.clear();
@@ -40,6 +42,9 @@ impl ClusterMember {
             }
             rt::sleep(READ_INTERVAL).await;
             skews = skewed_nodes(&readings.take()).collect();
+            // In a tie, the other node adopts the leader's time.
+            let own = skews.get(&self.me().id).filter(|it| !skews.contains_key(&it.peer));
+            self.correct_clock(own.copied());
         }
     }
 
@@ -59,7 +64,18 @@ impl ClusterMember {
     pub(super) fn on_read_clock(&self, skew: Option<ClockSkew>) -> u64 {
         let now = Clock::now();
         self.clock_skew.set(skew.map(|it| (it, now.monotonic)));
+        if !self.is_leader() {
+            self.correct_clock(skew);
+        }
         now.wall_ms
+    }
+
+    fn correct_clock(&self, skew: Option<ClockSkew>) {
+        let correction_ms = skew.map_or(0, ClockSkew::correction_ms);
+        // It is repeated, because the cores may not have started yet.
+        if self.is_clock_corrected.replace(skew.is_some()) || skew.is_some() {
+            self.node.broadcast(|| ToCore::ClockCorrection(correction_ms));
+        }
     }
 
     /// The skew of this node's clock, if it is above the tolerance.

@@ -57,6 +57,8 @@ pub(crate) struct ClusterMember {
     pub(super) slot_stats: RefCell<(TableVersion, SlotFacts)>,
     /// The skew that the leader has found in this node's clock, and when that result arrived.
     pub(super) clock_skew: Cell<Option<(ClockSkew, Instant)>>,
+    /// The data cores were last sent a correction of their clock.
+    pub(super) is_clock_corrected: Cell<bool>,
     /// Wakes the task that runs the machine's timeouts.
     timer: Cell<Option<Waker>>,
     /// The tasks that wait for a change of the machine.
@@ -79,6 +81,7 @@ impl ClusterMember {
             state_server: StateServer::new(share / 2),
             slot_stats: RefCell::default(),
             clock_skew: Cell::default(),
+            is_clock_corrected: Cell::default(),
             timer: Cell::default(),
             waiters: RefCell::default(),
         }

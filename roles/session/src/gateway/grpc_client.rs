@@ -10,6 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::config_store::GrayClient;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
+use rollcall_core::protocol::nacos::push_order::PushOrder;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::sdk::Sdk;
@@ -31,6 +32,7 @@ pub struct GrpcClient {
     /// Whether a trusted proxy has named `peer`.
     pub(crate) is_forwarded: Cell<bool>,
     pub(crate) outbox: Rc<GrpcSendQueue>,
+    pub(crate) push_order: RefCell<PushOrder>,
     /// The keys and the certificate that it has authenticated with.
     pub(super) identity: RefCell<ConnectionIdentity>,
     pub(super) login: RefCell<ConnectionLogin>,
@@ -135,6 +137,7 @@ impl Gateway {
                 peer,
                 is_forwarded: Cell::default(),
                 outbox,
+                push_order: RefCell::default(),
                 identity: RefCell::default(),
                 login: RefCell::default(),
                 has_operator_certificate: Cell::default(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::traffic::ClientTraffic;
+use rollcall_core::protocol::nacos::push_order::PushKind;
 use rollcall_core::protocol::nacos::{response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
 use rollcall_core::virtual_connections::{GatewayHost, ListUpdate};
@@ -117,9 +118,13 @@ impl Gateway {
         let (outlet, number) = (self.table.borrow().host.by_id.get(&id).cloned(), list.number);
         let is_acknowledged = match outlet {
             Some(Outlet::Grpc(client)) => {
-                return client
-                    .outbox
-                    .send(response::notify(number, list.json, client.sdk.get()), Some(number));
+                let sdk = client.sdk.get();
+                let message = match list.ref_time {
+                    None => response::notify(number, list.json, sdk),
+                    Some(time) => response::notify_redated(number, list.json, time, sdk),
+                };
+                client.push_order.borrow_mut().on_push(PushKind::List, number.into());
+                return client.outbox.send(message, Some(number));
             }
             Some(Outlet::Udp { socket, .. }) => {
                 let message = self

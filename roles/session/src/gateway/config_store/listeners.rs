@@ -18,6 +18,7 @@ use rollcall_core::model::listeners::ListenerList;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::protocol::nacos::config_store::{ConfigName, ListenedConfig, response};
+use rollcall_core::protocol::nacos::push_order::PushKind;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
@@ -53,6 +54,7 @@ impl ListenerDriver {
             encoded.take_if(|(known, _)| *known != number);
             let encode = || (number, response::notification(number, &notification.key.name()));
             let (_, message) = encoded.get_or_insert_with(encode);
+            connection.push_order.borrow_mut().on_push(PushKind::Config, number);
             connection.outbox.send(message.clone(), None);
             let counter = match notification.is_retry {
                 true => &self.retried_count,

@@ -355,12 +355,7 @@ impl SimWorld {
                 }
                 GatewayEffect::Push(id, list) => {
                     table.acknowledge(id, list.number);
-                    Some(Delivery::Push(
-                        apps[&id],
-                        target,
-                        id,
-                        InstanceList::parse(&list.json, list.version),
-                    ))
+                    Some(Delivery::Push(apps[&id], target, id, InstanceList::of_push(&list)))
                 }
                 GatewayEffect::Close(id, ended_by) => {
                     table.on_closed(id, ended_by);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
-use rollcall_core::virtual_connections::{CallResult, Reply};
+use rollcall_core::virtual_connections::{CallResult, ListUpdate, Reply};
 
 use super::{App, SDKS, SERVICES};
 use crate::world::checks::exemption_tally::Exemption;
@@ -68,6 +68,11 @@ impl InstanceList {
             encoded_time: ref_time.unwrap_or_default(),
             instances: instances.collect(),
         }
+    }
+
+    pub(super) fn of_push(push: &ListUpdate) -> Self {
+        let list = Self::parse(&push.json, push.version);
+        Self { ref_time: push.ref_time.unwrap_or(list.ref_time), ..list }
     }
 
     pub(super) fn of_response(result: &CallResult, version: DatumVersion) -> Option<Self> {
