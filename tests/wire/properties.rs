@@ -1,5 +1,5 @@
-//! Seeded property tests of the HTTP/2 connection and of HPACK. The properties are those of the fuzz
-//! targets, in `tests/fuzz/src/`.
+//! Seeded property tests of the HTTP/2 connection, of HPACK and of the SQL reader. The properties are
+//! those of the fuzz targets, in `tests/fuzz/src/`.
 
 use rollcall_core::protocol::grpc::hpack::HpackDecoder;
 use rollcall_tests::Random;
@@ -7,6 +7,7 @@ use rollcall_tests::Random;
 use crate::allocation::measured;
 use crate::entry_points::hpack::{decode, hpack_blocks};
 use crate::entry_points::http2::{any_input, valid_conversation};
+use crate::entry_points::sql::{sql_dump, valid_script};
 use crate::mutations::{made, mutate};
 
 const SEED: u64 = 0x9113_7541;
@@ -98,4 +99,11 @@ fn the_examples_of_the_rfc_decode_with_its_table_sizes() {
         assert_eq!(fields.last().unwrap().value, last.as_bytes());
         assert_eq!(decoder.table_bytes(), table_bytes);
     }
+}
+
+#[test]
+fn the_rows_of_a_sql_script_are_read_back_and_no_mutation_panics() {
+    let scripts: Vec<_> = inputs(500, 400).map(|it| made(valid_script(&it).as_bytes())).collect();
+
+    mutate(&scripts[..10], sql_dump);
 }

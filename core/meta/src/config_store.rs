@@ -5,6 +5,7 @@
 
 mod client_refusal;
 mod command;
+pub mod dump;
 mod edit;
 mod entry;
 mod entry_map;

@@ -6,6 +6,7 @@ pub mod dns;
 mod form;
 pub mod hpack;
 pub mod http2;
+pub mod sql;
 
 use rollcall_core::cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,

@@ -15,6 +15,16 @@ pub const CONFIG_CONTENT_BYTES_MAX: usize = 8 << 20;
 pub const CONFIG_OLDER_CONTENT_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the content of all entries.
 pub const CONFIG_TOTAL_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of a value in a SQL dump. Hexadecimal takes two bytes for each byte of content.
+pub const DUMP_VALUE_BYTES_MAX: usize = 4 * CONFIG_CONTENT_BYTES_MAX;
+/// Maximum memory for the rows of a SQL dump. Nacos 3 stores the default namespace twice.
+pub const DUMP_MEMORY_BYTES_MAX: usize = 3 * CONFIG_TOTAL_BYTES_MAX;
+/// Maximum number of operations on values in a SQL dump, in which each `UPDATE` examines every row.
+pub const DUMP_STEPS_MAX: usize = 200_000_000;
+/// Maximum depth of an expression in a SQL dump.
+pub const DUMP_NESTING_MAX: usize = 32;
+/// Maximum number of columns of an imported table. Nacos has up to 17.
+pub const DUMP_COLUMNS_MAX: usize = 128;
 /// Maximum length of a namespace, as in Nacos.
 pub const CONFIG_NAMESPACE_BYTES_MAX: usize = 64;
 /// Maximum length of a group, as in Nacos.

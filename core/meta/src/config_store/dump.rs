@@ -1,0 +1,89 @@
+//! Reads the tables `config_info` and `tenant_info` from a MySQL script, such as a dump of Nacos.
+//!
+//! The result is what the tables hold after the `mysql` client has run the script. A statement that
+//! may change them is either applied or an error. Other statements are skipped without being stored.
+
+mod budget;
+mod changes;
+mod condition;
+mod definition;
+mod expression;
+mod input;
+mod lexer;
+mod schema;
+mod script;
+mod table;
+mod unrelated;
+mod variables;
+
+use std::fmt;
+use std::io::Read;
+use std::sync::Arc;
+
+/// A value of a column. `None` is `NULL`.
+pub type SqlValue = Option<Arc<str>>;
+
+/// What a script leaves in the tables, in the order of the ids.
+#[derive(Default, PartialEq, Eq)]
+pub struct NacosDump {
+    /// The rows of `config_info`.
+    pub configs: Vec<ConfigInfoRow>,
+    /// The rows of `tenant_info`.
+    pub tenants: Vec<TenantInfoRow>,
+    /// The first of each kind of statement that has less effect than its author may expect.
+    pub warnings: Vec<DumpMessage>,
+}
+
+/// A config entry. It has no `Debug`, so that it cannot be logged.
+#[derive(PartialEq, Eq)]
+pub struct ConfigInfoRow {
+    /// The line on which the row begins.
+    pub line: usize,
+    /// `tenant_id`, `group_id` and `data_id`.
+    pub key: [SqlValue; 3],
+    /// The column `content`.
+    pub content: SqlValue,
+    /// `type`, `app_name`, `c_desc` and `encrypted_data_key`.
+    pub attributes: [SqlValue; 4],
+}
+
+/// A namespace.
+#[derive(PartialEq, Eq)]
+pub struct TenantInfoRow {
+    /// The line on which the row begins.
+    pub line: usize,
+    /// The column `tenant_id`.
+    pub id: SqlValue,
+    /// The column `tenant_name`.
+    pub name: SqlValue,
+    /// The column `tenant_desc`.
+    pub description: SqlValue,
+}
+
+/// An error or a warning. It quotes nothing of the script, which may hold passwords.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DumpMessage {
+    /// The line, counted from 1.
+    pub line: usize,
+    /// What is wrong.
+    pub why: String,
+}
+
+impl fmt::Display for DumpMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, self.why)
+    }
+}
+
+/// Reads a script in UTF-8 or UTF-16. It asks `reserve` for memory first, and fails at a refusal.
+pub fn read(
+    source: &mut dyn Read,
+    reserve: &mut dyn FnMut(usize) -> bool,
+) -> Result<NacosDump, DumpMessage> {
+    let lexer =
+        lexer::Lexer::new(input::ScriptInput::new(source), budget::DumpBudget::new(reserve));
+    script::Script::new(lexer).run()
+}
+
+#[cfg(test)]
+mod tests;

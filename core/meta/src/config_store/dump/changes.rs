@@ -1,0 +1,217 @@
+//! `INSERT`, `REPLACE`, `UPDATE` and `DELETE`.
+
+use super::condition::ConditionParser;
+use super::expression::Expression;
+use super::lexer::Lexer;
+use super::table::{SqlRow, SqlTable, text_bytes};
+use super::variables::SqlVariables;
+
+/// What happens to a row whose key exists.
+pub(super) enum OnDuplicate {
+    Fail,
+    Ignore,
+    Replace,
+    Update(Vec<FieldAssignment>),
+}
+
+pub(super) struct FieldAssignment {
+    field: usize,
+    value: Expression,
+}
+
+/// Parses and applies what follows the name of the table.
+pub(super) struct TableChange<'p, 'a> {
+    pub(super) lexer: &'p mut Lexer<'a>,
+    pub(super) table: &'p mut SqlTable,
+    pub(super) variables: &'p SqlVariables,
+}
+
+impl TableChange<'_, '_> {
+    pub(super) fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), String> {
+        let rows = self.new_rows()?;
+        if self.lexer.accept("on")? {
+            for word in ["duplicate", "key", "update"] {
+                self.lexer.require(word)?;
+            }
+            on_duplicate = OnDuplicate::Update(self.assignments()?);
+        }
+        self.lexer.require_end()?;
+        for row in rows {
+            // An error names the line of its row.
+            self.lexer.line = row.line;
+            self.lexer.budget.release(pending_bytes(&row));
+            self.insert_row(row, &on_duplicate)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether any row has matched.
+    pub(super) fn update(&mut self) -> Result<bool, String> {
+        self.lexer.require("set")?;
+        let assignments = self.assignments()?;
+        let ids = self.matching_ids()?;
+        for id in &ids {
+            self.update_row(*id, &assignments, None)?;
+        }
+        Ok(!ids.is_empty())
+    }
+
+    pub(super) fn delete(&mut self) -> Result<(), String> {
+        for id in self.matching_ids()? {
+            self.table.remove(id, &mut self.lexer.budget);
+        }
+        Ok(())
+    }
+
+    /// All rows are read first, because the rule for duplicates follows them.
+    fn new_rows(&mut self) -> Result<Vec<SqlRow>, String> {
+        if self.lexer.accept("set")? {
+            let (line, assignments) = (self.lexer.line, self.assignments()?);
+            return Ok(vec![self.new_row(line, &assignments)?]);
+        }
+        let (fields, count_min) = self.column_list()?;
+        if !self.lexer.accept("values value")? {
+            return Err(self.lexer.expected("`VALUES`"));
+        }
+        let mut rows = Vec::new();
+        while rows.is_empty() || self.lexer.accept(",")? {
+            let (line, mut count, mut assignments) = (self.lexer.line, 0, Vec::new());
+            self.lexer.budget.temporary_bytes = 0;
+            self.lexer.require("(")?;
+            while count == 0 || self.lexer.accept(",")? {
+                let value = Expression::parse(self.lexer)?;
+                if let Some(&Some(field)) = fields.get(count) {
+                    assignments.push(FieldAssignment { field, value });
+                }
+                count += 1;
+            }
+            if !self.lexer.is(")") {
+                return Err(self.lexer.expected("`,` or `)` after a value"));
+            }
+            self.lexer.line = line;
+            if !(count_min..=fields.len()).contains(&count) {
+                return Err(format!("the row has {count} values for {} columns", fields.len()));
+            }
+            rows.push(self.new_row(line, &assignments)?);
+            self.lexer.advance()?;
+        }
+        Ok(rows)
+    }
+
+    /// The field for each value of a row, and how many values a row has at least.
+    fn column_list(&mut self) -> Result<(Vec<Option<usize>>, usize), String> {
+        let SqlTable { schema, columns, is_created, .. } = &*self.table;
+        if !self.lexer.accept("(")? {
+            let count_min = if *is_created { columns.len() } else { schema.columns_min };
+            return Ok((columns.iter().map(|it| schema.field(it)).collect(), count_min));
+        }
+        let mut positions = Vec::new();
+        while positions.is_empty() || self.lexer.accept(",")? {
+            let position = self.table.position(&self.lexer.name()?)?;
+            if positions.contains(&position) {
+                return Err("it names a column twice".into());
+            }
+            positions.push(position);
+        }
+        self.lexer.require(")")?;
+        Ok((positions.iter().map(|it| schema.field(&columns[*it])).collect(), positions.len()))
+    }
+
+    fn new_row(&mut self, line: usize, assignments: &[FieldAssignment]) -> Result<SqlRow, String> {
+        let mut row = SqlRow { line, ..self.table.defaults.clone() };
+        self.assign(&mut row, assignments, None)?;
+        self.lexer.budget.work(text_bytes(&row.values))?;
+        self.lexer.budget.keep(pending_bytes(&row)).map(|()| row)
+    }
+
+    fn insert_row(&mut self, mut row: SqlRow, on_duplicate: &OnDuplicate) -> Result<(), String> {
+        self.table.assign_id(&mut row)?;
+        while let Some(id) = self.table.conflict(&row)? {
+            match on_duplicate {
+                OnDuplicate::Fail => break,
+                OnDuplicate::Ignore => return Ok(()),
+                OnDuplicate::Replace => drop(self.table.remove(id, &mut self.lexer.budget)),
+                OnDuplicate::Update(changes) => return self.update_row(id, changes, Some(&row)),
+            }
+        }
+        self.table.insert(row, &mut self.lexer.budget)
+    }
+
+    fn update_row(
+        &mut self,
+        id: u64,
+        assignments: &[FieldAssignment],
+        inserted: Option<&SqlRow>,
+    ) -> Result<(), String> {
+        let Some(mut row) = self.table.remove(id, &mut self.lexer.budget) else {
+            return Ok(());
+        };
+        self.assign(&mut row, assignments, inserted)?;
+        self.table.insert(row, &mut self.lexer.budget)
+    }
+
+    /// Parses a list of `column = value`, and returns those for the kept columns.
+    fn assignments(&mut self) -> Result<Vec<FieldAssignment>, String> {
+        let mut assignments = Vec::new();
+        loop {
+            let column = self.lexer.name()?;
+            self.table.position(&column)?;
+            self.lexer.require("=")?;
+            let value = Expression::parse(self.lexer)?;
+            if let Some(field) = self.table.schema.field(&column) {
+                assignments.push(FieldAssignment { field, value });
+            }
+            if !self.lexer.accept(",")? {
+                return Ok(assignments);
+            }
+        }
+    }
+
+    /// As in MySQL, each assignment sees the previous ones. `VALUES()` refers to `inserted`.
+    fn assign(
+        &mut self,
+        row: &mut SqlRow,
+        assignments: &[FieldAssignment],
+        inserted: Option<&SqlRow>,
+    ) -> Result<(), String> {
+        let (schema, temporary_bytes) = (self.table.schema, self.lexer.budget.temporary_bytes);
+        let column = |row: &SqlRow, name: &str| Some(row.values[schema.field(name)?].clone());
+        for FieldAssignment { field, value } in assignments {
+            let resolve = |expression: &Expression| match expression {
+                Expression::Default => Some(self.table.defaults.values[*field].clone()),
+                Expression::Column(name) => column(row, name),
+                Expression::Call(_, arguments) => match arguments.as_slice() {
+                    [Expression::Column(name)] => column(inserted?, name),
+                    _ => None,
+                },
+                other => self.variables.resolve(other),
+            };
+            let Some(value) = value.compute(&resolve, &mut self.lexer.budget)? else {
+                return Err(format!(
+                    "cannot compute {}: only strings, CONCAT, REPLACE and variables from SET are supported",
+                    schema.fields[*field]
+                ));
+            };
+            row.values[*field] = value;
+        }
+        self.lexer.budget.temporary_bytes = temporary_bytes;
+        Ok(())
+    }
+
+    fn matching_ids(&mut self) -> Result<Vec<u64>, String> {
+        let (table, variables) = (&*self.table, self.variables);
+        let condition = ConditionParser { lexer: self.lexer, table, variables }.parse()?;
+        let mut ids = Vec::new();
+        for (id, row) in table.rows() {
+            if condition.matches(row, table, &mut self.lexer.budget)? {
+                ids.push(*id);
+            }
+        }
+        Ok(ids)
+    }
+}
+
+/// The memory of a row that is not in the table yet.
+fn pending_bytes(row: &SqlRow) -> usize {
+    4 * size_of::<SqlRow>() + text_bytes(&row.values)
+}

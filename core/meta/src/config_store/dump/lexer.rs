@@ -1,0 +1,334 @@
+//! Splits a script into tokens, by the rules of the `mysql` client and of the server.
+
+use super::budget::{DumpBudget, check_length};
+use super::input::{LOOKAHEAD_BYTES, ScriptInput};
+
+/// Longer than any name in MySQL.
+const NAME_BYTES_MAX: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SqlToken {
+    /// A keyword, a name or a number.
+    Word,
+    /// A name in backticks.
+    Name,
+    Text,
+    Symbol(u8),
+    /// The end of a statement.
+    Delimiter,
+    EndOfFile,
+}
+
+/// The settings of the connection that change the meaning of literals.
+#[derive(Default)]
+pub(super) struct SqlMode {
+    pub(super) has_plain_backslashes: bool,
+    pub(super) has_ansi_quotes: bool,
+    pub(super) has_other_charset: bool,
+}
+
+pub(super) struct Lexer<'a> {
+    input: ScriptInput<'a>,
+    pub(super) budget: DumpBudget<'a>,
+    pub(super) mode: SqlMode,
+    /// The current token, and the line on which it begins.
+    pub(super) token: SqlToken,
+    pub(super) line: usize,
+    /// Its text without quotes and escapes. Words and names are in lower case.
+    pub(super) text: Vec<u8>,
+    /// Whether `text` has only the beginning of a long token.
+    pub(super) is_skimming: bool,
+    delimiter: Vec<u8>,
+    /// Whether this is within `/*! */`, whose content the server runs.
+    is_in_versioned_comment: bool,
+}
+
+impl<'a> Lexer<'a> {
+    pub(super) fn new(input: ScriptInput<'a>, budget: DumpBudget<'a>) -> Self {
+        Self {
+            input,
+            budget,
+            mode: SqlMode::default(),
+            token: SqlToken::Delimiter,
+            line: 1,
+            text: Vec::new(),
+            is_skimming: false,
+            delimiter: b";".to_vec(),
+            is_in_versioned_comment: false,
+        }
+    }
+
+    /// The current token if it is a word, or else an empty text.
+    pub(super) fn word(&self) -> &str {
+        match self.token {
+            SqlToken::Word => str::from_utf8(&self.text).unwrap_or_default(),
+            _ => "",
+        }
+    }
+
+    /// Whether the current token is one of these words or symbols, which spaces separate.
+    pub(super) fn is(&self, options: &str) -> bool {
+        let mut options = options.as_bytes().split(|it| *it == b' ');
+        matches!(self.token, SqlToken::Word | SqlToken::Symbol(_))
+            && options.any(|it| it == self.text)
+    }
+
+    pub(super) fn is_at_end(&self) -> bool {
+        matches!(self.token, SqlToken::Delimiter | SqlToken::EndOfFile)
+    }
+
+    /// Consumes the current token if it is one of these.
+    pub(super) fn accept(&mut self, options: &str) -> Result<bool, String> {
+        match self.is(options) {
+            true => self.advance().map(|()| true),
+            false => Ok(false),
+        }
+    }
+
+    /// Consumes any number of these tokens, and returns whether there was one.
+    pub(super) fn accept_all(&mut self, options: &str) -> Result<bool, String> {
+        let has_any = self.is(options);
+        while self.accept(options)? {}
+        Ok(has_any)
+    }
+
+    pub(super) fn require(&mut self, token: &str) -> Result<(), String> {
+        match self.accept(token)? {
+            true => Ok(()),
+            false => Err(self.expected(&format!("`{}`", token.to_ascii_uppercase()))),
+        }
+    }
+
+    pub(super) fn require_end(&self) -> Result<(), String> {
+        if self.is_at_end() { Ok(()) } else { Err(self.expected("the end of the statement")) }
+    }
+
+    pub(super) fn expected(&self, what: &str) -> String {
+        match self.token {
+            SqlToken::EndOfFile => format!("expected {what}, but the file ends"),
+            _ => format!("expected {what}"),
+        }
+    }
+
+    /// Consumes a name.
+    pub(super) fn name(&mut self) -> Result<String, String> {
+        if self.token == SqlToken::Text {
+            return Err("expected a name, not a string; only the SQL of MySQL is supported".into());
+        }
+        if !matches!(self.token, SqlToken::Word | SqlToken::Name)
+            || self.text.len() > NAME_BYTES_MAX
+        {
+            return Err(self.expected("a name"));
+        }
+        let name = String::from_utf8_lossy(&self.text).into_owned();
+        self.advance().map(|()| name)
+    }
+
+    /// Consumes one token, or a pair of parentheses with its content.
+    pub(super) fn skip_item(&mut self) -> Result<(), String> {
+        let mut depth = 0_usize;
+        loop {
+            match self.token {
+                SqlToken::Symbol(b'(') => depth += 1,
+                SqlToken::Symbol(b')') => depth = depth.checked_sub(1).ok_or("unexpected `)`")?,
+                SqlToken::Delimiter | SqlToken::EndOfFile => return Err(self.expected("`)`")),
+                _ => {}
+            }
+            self.advance()?;
+            if depth == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Consumes the rest of an element of a list.
+    pub(super) fn skip_element(&mut self) -> Result<(), String> {
+        while !self.is_at_end() && !self.is(", )") {
+            self.skip_item()?;
+        }
+        Ok(())
+    }
+
+    /// Reads the argument of the client's commands `USE` and `DELIMITER`, which need no delimiter.
+    pub(super) fn command_argument(&mut self, stop: &[u8]) -> Result<Vec<u8>, String> {
+        self.input.skip_while(|it| it.is_ascii_whitespace())?;
+        self.text.clear();
+        if let [quote @ (b'`' | b'\'' | b'"'), ..] = *self.input.peek()? {
+            self.read_quoted(quote, false)?;
+        } else {
+            while self.input.peek()?.first().is_some_and(|it| *it > b' ' && !stop.contains(it)) {
+                self.copy(1)?;
+            }
+        }
+        self.token = SqlToken::Delimiter;
+        match self.text.len() {
+            1..=NAME_BYTES_MAX => Ok(self.text.clone()),
+            _ => Err("the command has no valid argument".into()),
+        }
+    }
+
+    pub(super) fn change_delimiter(&mut self) -> Result<(), String> {
+        self.delimiter = self.command_argument(b"")?;
+        if self.delimiter.len() > LOOKAHEAD_BYTES {
+            return Err(format!("the delimiter is too long: limit is {LOOKAHEAD_BYTES} bytes"));
+        }
+        Ok(())
+    }
+
+    /// Reads the next token.
+    pub(super) fn advance(&mut self) -> Result<(), String> {
+        self.skip_blanks()?;
+        self.text.clear();
+        let next = self.input.peek()?;
+        self.token = match *next {
+            // Some DOS programs end a file with Ctrl-Z.
+            [] | [0x1a] => SqlToken::EndOfFile,
+            _ if next.starts_with(&self.delimiter) => {
+                self.input.consume(self.delimiter.len());
+                SqlToken::Delimiter
+            }
+            [quote @ (b'\'' | b'"' | b'`'), ..] => {
+                let is_name = quote == b'`' || quote == b'"' && self.mode.has_ansi_quotes;
+                self.read_quoted(quote, !is_name && !self.mode.has_plain_backslashes)?;
+                if is_name { SqlToken::Name } else { SqlToken::Text }
+            }
+            [b'\\', ..] => {
+                return Err("a backslash is outside a string; check the quotes before it".into());
+            }
+            [byte, ..] if is_in_word(byte) => self.read_word().map(|()| SqlToken::Word)?,
+            [byte, ..] => self.copy(1).map(|()| SqlToken::Symbol(byte))?,
+        };
+        if self.token != SqlToken::Text {
+            self.text.make_ascii_lowercase();
+        }
+        Ok(())
+    }
+
+    fn skip_blanks(&mut self) -> Result<(), String> {
+        let is_first = self.token == SqlToken::Delimiter;
+        let is_in_line = |byte| byte != b'\n' && byte != b'\r';
+        loop {
+            self.line = self.input.line;
+            let count = match self.input.peek()? {
+                [b' ' | b'\t'..=b'\r', ..] => 1,
+                // Files that were joined have several byte order marks.
+                [0xef, 0xbb, 0xbf, ..] => 3,
+                [b'#', ..] | [b'-', b'-'] | [b'-', b'-', ..=b' ', ..] => {
+                    self.input.skip_while(is_in_line).map(|()| 0)?
+                }
+                [b'-', b'-', ..] if is_first => self.input.skip_while(is_in_line).map(|()| 0)?,
+                [b'/', b'*', ..] => self.open_comment().map(|()| 0)?,
+                [b'*', b'/', ..] if self.is_in_versioned_comment => {
+                    self.is_in_versioned_comment = false;
+                    2
+                }
+                _ => return Ok(()),
+            };
+            self.input.consume(count);
+        }
+    }
+
+    fn open_comment(&mut self) -> Result<(), String> {
+        self.input.consume(2);
+        let next = self.input.peek()?;
+        // mariadb-dump addresses its client with a version that no server has.
+        if let [b'!', version @ ..] | [b'M', b'!', version @ ..] = next
+            && !version.starts_with(b"999999")
+        {
+            let count = next.len() - version.len();
+            self.input.consume(count);
+            self.is_in_versioned_comment = true;
+            return self.input.skip_while(|it| it.is_ascii_digit());
+        }
+        while !self.input.peek()?.starts_with(b"*/") {
+            if self.input.peek()?.is_empty() {
+                return Err("the comment that begins here does not end".into());
+            }
+            self.input.consume(1);
+        }
+        self.input.consume(2);
+        Ok(())
+    }
+
+    fn read_word(&mut self) -> Result<(), String> {
+        loop {
+            let next = self.input.peek()?;
+            if !next.first().is_some_and(|it| is_in_word(*it)) || next.starts_with(&self.delimiter)
+            {
+                return Ok(());
+            }
+            let is_plain = |it: &&u8| is_in_word(**it) && Some(*it) != self.delimiter.first();
+            let count = next.iter().take_while(is_plain).count();
+            self.copy(count.max(1))?;
+        }
+    }
+
+    fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> Result<(), String> {
+        self.input.consume(1);
+        loop {
+            let next = self.input.peek()?;
+            let (count, byte) = match *next {
+                [] => return Err("the quote that opens here is not closed".into()),
+                [first, second, ..] if first == quote && second == quote => (2, quote),
+                [first, ..] if first == quote => break,
+                // The client reads lines, so a checkout on Windows stores the same text.
+                [b'\r', b'\n', ..] => (2, b'\n'),
+                [b'\\', b'\r', b'\n', ..] if has_escapes => (3, b'\n'),
+                [b'\\', b'%' | b'_', ..] => (1, b'\\'),
+                [b'\\', escaped, ..] if has_escapes => (2, unescape(escaped)),
+                _ => {
+                    let is_plain = |it: &&u8| **it != quote && **it != b'\\' && **it != b'\r';
+                    let count = next.iter().take_while(is_plain).count();
+                    self.copy(count.max(1))?;
+                    continue;
+                }
+            };
+            self.input.consume(count);
+            if self.make_room(1)? {
+                self.text.push(byte);
+            }
+        }
+        self.input.consume(1);
+        Ok(())
+    }
+
+    /// Moves input to the token's text.
+    fn copy(&mut self, count: usize) -> Result<(), String> {
+        let is_kept = self.make_room(count)?;
+        let bytes = self.input.consume(count);
+        if is_kept {
+            self.text.extend_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    /// Returns whether further bytes of the token are kept.
+    fn make_room(&mut self, count: usize) -> Result<bool, String> {
+        if self.is_skimming && self.text.len() > NAME_BYTES_MAX {
+            return Ok(false);
+        }
+        let needed = self.text.len() + count;
+        if needed > self.text.capacity() {
+            check_length(needed)?;
+            self.budget.keep(needed.next_power_of_two() - self.text.capacity())?;
+            self.text.reserve_exact(needed.next_power_of_two() - self.text.len());
+        }
+        Ok(true)
+    }
+}
+
+fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
+}
+
+fn unescape(byte: u8) -> u8 {
+    match byte {
+        b'0' => 0,
+        b'b' => 8,
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'Z' => 0x1a,
+        other => other,
+    }
+}

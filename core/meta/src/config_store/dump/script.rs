@@ -1,0 +1,276 @@
+//! Runs the statements of a script in order.
+
+use super::changes::{OnDuplicate, TableChange};
+use super::definition::DefinitionParser;
+use super::lexer::{Lexer, SqlToken};
+use super::schema::{self, SCHEMAS};
+use super::table::{SqlRow, SqlTable};
+use super::variables::SqlVariables;
+use super::{ConfigInfoRow, DumpMessage, NacosDump, TenantInfoRow, unrelated};
+
+/// The words that begin a statement that commits the open transaction.
+const COMMITTING_WORDS: &str = "commit begin start create alter drop truncate rename lock unlock";
+const PRIORITY_WORDS: &str = "low_priority high_priority delayed quick";
+
+pub(super) struct Script<'a> {
+    lexer: Lexer<'a>,
+    tables: [SqlTable; 2],
+    variables: SqlVariables,
+    /// The argument of the last `USE`.
+    database: String,
+    statement_line: usize,
+    is_in_transaction: bool,
+    /// The line of the first change that is not committed.
+    uncommitted_line: Option<usize>,
+    warnings: Vec<DumpMessage>,
+}
+
+struct TableName {
+    database: String,
+    table: String,
+}
+
+impl<'a> Script<'a> {
+    pub(super) fn new(lexer: Lexer<'a>) -> Self {
+        Self {
+            lexer,
+            tables: SCHEMAS.each_ref().map(SqlTable::new),
+            variables: SqlVariables::default(),
+            database: String::new(),
+            statement_line: 1,
+            is_in_transaction: false,
+            uncommitted_line: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    pub(super) fn run(mut self) -> Result<NacosDump, DumpMessage> {
+        while self.lexer.token != SqlToken::EndOfFile {
+            self.lexer.advance().map_err(|why| DumpMessage { line: self.lexer.line, why })?;
+            self.statement_line = self.lexer.line;
+            self.lexer.budget.temporary_bytes = 0;
+            if let Err(mut why) = self.statement() {
+                if self.lexer.line != self.statement_line {
+                    why += &format!(" (the statement begins on line {})", self.statement_line);
+                }
+                return Err(DumpMessage { line: self.lexer.line, why });
+            }
+        }
+        if let Some(line) = self.uncommitted_line {
+            let why = "no COMMIT follows this change; the file may be incomplete".to_owned();
+            return Err(DumpMessage { line, why });
+        }
+        let [configs, tenants] = self.tables.map(SqlTable::into_rows);
+        let configs = configs.map(|SqlRow { line, values }| {
+            let [_, tenant, group, data_id, content, attributes @ ..] = values;
+            ConfigInfoRow { line, key: [tenant, group, data_id], content, attributes }
+        });
+        let tenants = tenants.map(|SqlRow { line, values }| {
+            let [_, _, id, name, description, ..] = values;
+            TenantInfoRow { line, id, name, description }
+        });
+        Ok(NacosDump {
+            configs: configs.collect(),
+            tenants: tenants.collect(),
+            warnings: self.warnings,
+        })
+    }
+
+    /// Runs a statement up to its delimiter.
+    fn statement(&mut self) -> Result<(), String> {
+        if self.lexer.is(COMMITTING_WORDS) {
+            (self.is_in_transaction, self.uncommitted_line) = (false, None);
+        }
+        match self.lexer.word() {
+            "insert" => self.insert(OnDuplicate::Fail)?,
+            "replace" => self.insert(OnDuplicate::Replace)?,
+            "update" => self.update()?,
+            "delete" => self.delete()?,
+            "create" => self.create()?,
+            "alter" => self.alter()?,
+            "drop" => self.drop_tables()?,
+            "truncate" => self.truncate()?,
+            "set" => self.set()?,
+            "delimiter" => self.lexer.change_delimiter()?,
+            "use" => {
+                let name = self.lexer.command_argument(b";")?;
+                self.database = String::from_utf8_lossy(&name).to_ascii_lowercase();
+            }
+            "begin" | "start" => {
+                self.lexer.accept("start")?;
+                self.is_in_transaction = self.lexer.is("begin transaction");
+            }
+            "rollback" if self.uncommitted_line.is_some() => {
+                return Err("ROLLBACK of imported rows is not supported".into());
+            }
+            "commit" | "rollback" => self.is_in_transaction = false,
+            _ if self.lexer.is_at_end() || self.lexer.is(unrelated::FIRST_WORDS) => {}
+            _ => return Err("expected a supported statement of MySQL".into()),
+        }
+        unrelated::skip(&mut self.lexer, &mut self.variables)
+    }
+
+    fn set(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        self.variables.assign_all(&mut self.lexer)?;
+        if self.commits_each_change() {
+            self.uncommitted_line = None;
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, mut on_duplicate: OnDuplicate) -> Result<(), String> {
+        self.lexer.advance()?;
+        self.lexer.accept_all(PRIORITY_WORDS)?;
+        if self.lexer.accept("ignore")? {
+            on_duplicate = OnDuplicate::Ignore;
+        }
+        self.lexer.accept("into")?;
+        let name = self.table_name()?;
+        match name.table.as_str() {
+            "config_info_beta" | "config_info_tag" | "config_info_gray" => {
+                self.warn("gray versions are not imported");
+            }
+            "config_tags_relation" => self.warn("the tags of entries are not imported"),
+            _ => {}
+        }
+        match self.find(name)? {
+            Some(table) => self.change(table).insert(on_duplicate),
+            None => Ok(()),
+        }
+    }
+
+    fn update(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        self.lexer.accept_all(PRIORITY_WORDS)?;
+        if let Some(table) = self.table()?
+            && !self.change(table).update()?
+        {
+            self.warn("the UPDATE matches no row of this file, so it has no effect");
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        self.lexer.accept_all(PRIORITY_WORDS)?;
+        if self.lexer.accept("from")?
+            && let Some(table) = self.table()?
+        {
+            self.change(table).delete()?;
+        }
+        Ok(())
+    }
+
+    fn create(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        let is_replacing = self.lexer.accept_all("or replace")?;
+        if !self.lexer.accept("table")? {
+            return Ok(());
+        }
+        let may_exist = self.lexer.accept_all("if not exists")?;
+        let Some(table) = self.table()?.map(|it| &mut self.tables[it]) else {
+            return Ok(());
+        };
+        if is_replacing {
+            table.truncate(&mut self.lexer.budget);
+        } else if may_exist && (table.is_created || !table.rows().is_empty()) {
+            return Ok(());
+        } else if !table.rows().is_empty() {
+            return Err(format!("{} already exists", table.schema.name));
+        }
+        DefinitionParser::new(&mut self.lexer, table).create()
+    }
+
+    fn alter(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        if self.lexer.accept("table")?
+            && let Some(table) = self.table()?
+        {
+            DefinitionParser::new(&mut self.lexer, &mut self.tables[table]).alter()?;
+        }
+        Ok(())
+    }
+
+    fn drop_tables(&mut self) -> Result<(), String> {
+        self.lexer.advance()?;
+        if self.lexer.accept("database schema")? {
+            self.lexer.accept_all("if exists")?;
+            let database = self.lexer.name()?;
+            for table in self.tables.iter_mut().filter(|it| it.database == database) {
+                table.reset(&mut self.lexer.budget);
+            }
+        }
+        while self.lexer.accept("table tables ,")? {
+            self.lexer.accept_all("if exists")?;
+            if let Some(table) = self.table()? {
+                self.tables[table].reset(&mut self.lexer.budget);
+            }
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self) -> Result<(), String> {
+        self.lexer.accept_all("truncate table")?;
+        if let Some(table) = self.table()? {
+            self.tables[table].truncate(&mut self.lexer.budget);
+        }
+        Ok(())
+    }
+
+    /// Consumes the name of a table, and returns its position if it is one of the two.
+    fn table(&mut self) -> Result<Option<usize>, String> {
+        let name = self.table_name()?;
+        self.find(name)
+    }
+
+    fn table_name(&mut self) -> Result<TableName, String> {
+        let first = self.lexer.name()?;
+        let name = match self.lexer.accept(".")? {
+            true => TableName { database: first, table: self.lexer.name()? },
+            false => TableName { database: self.database.clone(), table: first },
+        };
+        // Text from a web page may have a no-break space, which MySQL takes for a part of the name.
+        let mut parts = name.table.split(|it: char| !it.is_ascii() && !it.is_alphanumeric());
+        if !name.table.is_ascii() && parts.any(|it| schema::position(it.as_bytes()).is_some()) {
+            return Err("a space or quote beside the name of the table is not ASCII".into());
+        }
+        Ok(name)
+    }
+
+    fn find(&mut self, name: TableName) -> Result<Option<usize>, String> {
+        let Some(position) = schema::position(name.table.as_bytes()) else {
+            return Ok(None);
+        };
+        let table = &mut self.tables[position];
+        if name.database.is_empty() || name.database == table.database {
+            return Ok(Some(position));
+        }
+        if !table.database.is_empty() {
+            if !table.rows().is_empty() {
+                return Err(format!("a second database has {}; dump only one", name.table));
+            }
+            table.reset(&mut self.lexer.budget);
+        }
+        table.database = name.database;
+        Ok(Some(position))
+    }
+
+    fn change(&mut self, table: usize) -> TableChange<'_, 'a> {
+        if !self.commits_each_change() {
+            self.uncommitted_line.get_or_insert(self.statement_line);
+        }
+        let table = &mut self.tables[table];
+        TableChange { lexer: &mut self.lexer, table, variables: &self.variables }
+    }
+
+    fn commits_each_change(&self) -> bool {
+        !self.is_in_transaction && self.variables.has_autocommit()
+    }
+
+    fn warn(&mut self, why: &str) {
+        if !self.warnings.iter().any(|it| it.why == why) {
+            self.warnings.push(DumpMessage { line: self.statement_line, why: why.to_owned() });
+        }
+    }
+}

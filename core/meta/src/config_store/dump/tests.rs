@@ -1,0 +1,134 @@
+//! Tests of whole scripts. The property tests are in `tests/wire/properties.rs`.
+
+use super::*;
+
+const INSERT: &str = "INSERT INTO config_info (data_id, group_id, content) VALUES";
+
+/// The rows as `data_id=content`, or the error. `$I` in the script stands for [`INSERT`].
+fn outcome(script: &str) -> String {
+    let text = |value: &SqlValue| value.as_deref().unwrap_or("NULL").to_owned();
+    let row = |it: &ConfigInfoRow| text(&it.key[2]) + "=" + &text(&it.content);
+    match read(&mut script.replace("$I", INSERT).as_bytes(), &mut |_| true) {
+        Ok(dump) => dump.configs.iter().map(row).collect::<Vec<_>>().join(" "),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[test]
+fn a_literal_has_the_value_that_mysql_stores() {
+    for (literal, value) in [
+        (r"'\0\b\n\r\t\Z\\\'\d\%\_'", "\0\x08\n\r\t\x1a\\'d\\%\\_"),
+        (r#"'a''b""' "c""d''""#, "a'b\"\"c\"d''"),
+        ("'a\r\n-- b;\r/* c */\n# d'", "a\n-- b;\r/* c */\n# d"),
+        ("_utf8mb4 0xE69C8D", "服"),
+        ("CONCAT(x'4a', N'b', 007)", "Jb7"),
+        ("CONCAT('a', NULL)", "NULL"),
+    ] {
+        assert_eq!(outcome(&format!("$I ('a', 'G', {literal})")), format!("a={value}"));
+    }
+}
+
+#[test]
+fn later_statements_change_the_rows() {
+    for (statements, rows) in [
+        ("UPDATE config_info SET content = REPLACE(content, '1', 'x') WHERE id = 1", "a=x b=2"),
+        (
+            "DELETE FROM config_info WHERE data_id IN ('A', 'b ') AND (id = 9 OR type IS NULL)",
+            "a=1",
+        ),
+        ("REPLACE config_info SET data_id = 'a', group_id = 'G', content = '3'", "b=2 a=3"),
+        ("INSERT IGNORE config_info (id, data_id, content) VALUE (2, 'c', '3')", "a=1 b=2"),
+        ("$I ('a', 'G', '3') ON DUPLICATE KEY UPDATE content = VALUES(content)", "a=3 b=2"),
+        ("TRUNCATE config_info; SET @c := 'x'; $I ('a', 'G', @c)", "a=x"),
+        ("DROP TABLE IF EXISTS users, config_info", ""),
+        ("DROP DATABASE `n-1`", ""),
+        ("/*!40000 DELETE FROM `n-1`.config_info */", ""),
+        ("INSERT INTO old SELECT * FROM config_info; LOCK TABLES config_info WRITE", "a=1 b=2"),
+        ("SET sql_mode = 'NO_BACKSLASH_ESCAPES'; $I ('c', 'G', '\\')", "a=1 b=2 c=\\"),
+    ] {
+        let script = format!("USE n-1\n$I ('a', 'G', '1'), ('b', 'G', '2');\n{statements};");
+
+        assert_eq!(outcome(&script), rows, "{statements}");
+    }
+}
+
+#[test]
+fn the_definition_gives_the_order_the_defaults_and_the_collation() {
+    let script = "CREATE TABLE config_info (id int, content text DEFAULT 'x', KEY (id));
+        ALTER TABLE config_info ADD COLUMN data_id varchar(9) AFTER id, ADD KEY k (id, data_id);
+        INSERT INTO config_info VALUES (1, 'a', DEFAULT), (2, 'b', '2');
+        DELETE FROM config_info WHERE data_id = 'B'";
+
+    assert_eq!(outcome(script), "a=x");
+}
+
+#[test]
+fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
+    for (statement, why) in [
+        ("$I ('b', 'G')", "2 values for 3 columns"),
+        ("$I ('b', 'G', 'it's secret')", "expected `,` or `)`"),
+        ("$I ('b', 'G', 'secret\n\n", "not closed"),
+        ("$I ('b', 'G', '1'),", "the file ends"),
+        ("$I ('b', 'G', LOAD_FILE('secret'))", "cannot compute content"),
+        ("SET @a = 1; SELECT 2 INTO @a; $I ('b', 'G', @a)", "cannot compute content"),
+        ("$I ('a', 'G', '2')", "as the row on line 1"),
+        ("('b', 'G', '2')", "expected a supported statement"),
+        ("INSERT INTO users VALUES (1) $I ('b', 'G', '2')", "`;` is missing"),
+        ("INSERT INTO config_info SELECT * FROM old", "expected `VALUES`"),
+        ("INSERT INTO config_info (tenant) VALUES ('x')", "names a column"),
+        ("INSERT INTO\u{a0}config_info VALUES (1)", "not ASCII"),
+        ("INSERT INTO \"CONFIG_INFO\" VALUES (1)", "only the SQL of MySQL"),
+        ("LOAD DATA INFILE 'x' INTO TABLE tenant_info", "not supported"),
+        ("RENAME TABLE old TO config_info", "not supported"),
+        ("DELETE FROM config_info WHERE id > 0", "a condition can only"),
+        ("DELETE FROM config_info LIMIT 1", "expected the end"),
+        ("ALTER TABLE config_info DROP content", "ALTER TABLE can only"),
+        ("BEGIN; $I ('b', 'G', '2');", "no COMMIT"),
+        ("SET autocommit = 0; $I ('b', 'G', '2'); ROLLBACK", "ROLLBACK"),
+        ("USE other; DROP TABLE config_info", "a second database"),
+        ("SET NAMES latin1; $I ('b', 'G', 'é')", "character set"),
+        ("source other.sql", "expected a supported statement"),
+        ("/* secret", "does not end"),
+    ] {
+        let error = outcome(&format!("USE n; $I ('a', 'G', '1\r\n');\n{statement}"));
+
+        assert!(error.starts_with("line 3: ") && error.contains(why), "{statement}: {error}");
+        assert!(!error.contains("secret"), "{error}");
+    }
+}
+
+#[test]
+fn a_short_script_cannot_take_much_memory_or_stack() {
+    let doubling = "SET @a = 'x';".to_owned() + &"SET @a = CONCAT(@a, @a);".repeat(40);
+    let nested = "SET @a = ".to_owned() + &"CONCAT(".repeat(10_000);
+    let condition = "DELETE FROM config_info WHERE ".to_owned() + &"(".repeat(10_000);
+
+    assert!(outcome(&doubling).contains("too long"));
+    assert!(outcome(&nested).contains("too deep") && outcome(&condition).contains("too deep"));
+}
+
+#[test]
+fn only_the_rows_of_the_two_tables_take_memory() {
+    let rows = format!("{INSERT} ('a', 'G', '{}');", "x".repeat(1 << 20));
+    let fits = |script: &str| {
+        let mut reserved = 0;
+        let mut reserve = |bytes| {
+            reserved += bytes;
+            reserved < 64 << 10
+        };
+        read(&mut script.as_bytes(), &mut reserve).is_ok()
+    };
+
+    assert!(fits(&rows.replace("config_info", "his_config_info")) && !fits(&rows));
+}
+
+#[test]
+fn utf16_is_decoded_across_chunks() {
+    let content = "🙂x".repeat(20_000);
+    let script = format!("\u{feff}{INSERT} ('a', 'G', '{content}')");
+    let bytes: Vec<_> = script.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+    let dump = read(&mut &bytes[..], &mut |_| true).expect("a script");
+
+    assert!(dump.configs[0].content == Some(content.into()));
+}

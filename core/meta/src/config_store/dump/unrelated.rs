@@ -1,0 +1,49 @@
+//! Skips a statement, unless it may change one of the two tables.
+//!
+//! That also finds a statement that a missing semicolon has joined to the previous one.
+
+use super::lexer::{Lexer, SqlToken};
+use super::schema::{self, SCHEMAS};
+use super::variables::SqlVariables;
+
+/// The words that begin the other statements of a script. `SOURCE` and `EXECUTE` are missing,
+/// because they run statements that cannot be seen.
+pub(super) const FIRST_WORDS: &str = "select show describe desc explain lock unlock flush analyze \
+    optimize check repair grant revoke rename load call do savepoint release change stop reset \
+    install with";
+/// After these words, a table is only read, or its name stands for something else.
+const READING_WORDS: &str = "select show describe desc explain lock flush analyze optimize check \
+    repair on like references database schema add modify column set where";
+const WRITING_WORDS: &str = "insert into update delete truncate drop alter create rename join";
+
+/// Consumes the rest of the statement.
+pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Result<(), String> {
+    let (is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
+    lexer.is_skimming = true;
+    while !lexer.is_at_end() {
+        if lexer.is(READING_WORDS) || is_query && lexer.is("from join") {
+            (is_reading, may_assign) = (true, false);
+        } else if lexer.is(WRITING_WORDS) {
+            (is_reading, may_assign) = (false, true);
+        } else if lexer.accept("@")? {
+            if matches!(lexer.token, SqlToken::Word | SqlToken::Name) {
+                let name = lexer.name()?;
+                if may_assign || lexer.is(": =") {
+                    variables.forget(&format!("@{name}"));
+                }
+            }
+            continue;
+        } else if !is_reading
+            && lexer.token != SqlToken::Text
+            && let Some(table) = schema::position(&lexer.text)
+        {
+            let name = SCHEMAS[table].name;
+            return Err(format!(
+                "this use of {name} is not supported, or a `;` is missing before it"
+            ));
+        }
+        lexer.skip_item()?;
+    }
+    lexer.is_skimming = false;
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! `SET`: the variables of a script, and the settings that change how it is read.
+
+use std::collections::BTreeMap;
+
+use super::SqlValue;
+use super::budget::VALUE_OVERHEAD_BYTES;
+use super::expression::{Expression, variable_name};
+use super::lexer::Lexer;
+
+const SQL_MODE: &str = "@@sql_mode";
+const CHARSET: &str = "@@character_set_client";
+const AUTOCOMMIT: &str = "@@autocommit";
+/// A setting that every dump of PostgreSQL has. Its strings have other escapes.
+const POSTGRES_SETTING: &str = "@@standard_conforming_strings";
+
+/// The variables whose values are known. A setting that is not known has its default.
+#[derive(Default)]
+pub(super) struct SqlVariables(BTreeMap<String, SqlValue>);
+
+impl SqlVariables {
+    pub(super) fn resolve(&self, expression: &Expression) -> Option<SqlValue> {
+        let Expression::Variable(name) = expression else {
+            return None;
+        };
+        // Scripts append to the mode, whose default has no effect here.
+        self.0.get(name).cloned().or_else(|| (name == SQL_MODE).then(|| Some("".into())))
+    }
+
+    pub(super) fn forget(&mut self, name: &str) {
+        self.0.remove(name);
+    }
+
+    pub(super) fn has_autocommit(&self) -> bool {
+        let value = self.0.get(AUTOCOMMIT).and_then(Option::as_deref);
+        !matches!(value, Some("0" | "off" | "false"))
+    }
+
+    /// Applies the assignments after `SET`, and stops at anything else.
+    pub(super) fn assign_all(&mut self, lexer: &mut Lexer<'_>) -> Result<(), String> {
+        loop {
+            let is_charset = lexer.accept_all("names charset character set")?;
+            let name = if is_charset { CHARSET.to_owned() } else { variable_name(lexer)? };
+            if !lexer.accept_all(": =")? && !is_charset {
+                return Ok(());
+            }
+            let value = match Expression::parse(lexer)? {
+                Expression::Column(word) if name.starts_with("@@") => Some(Some(word.into())),
+                other => other.compute(&|it| self.resolve(it), &mut lexer.budget)?,
+            };
+            if lexer.accept("collate")? {
+                lexer.skip_item()?;
+            }
+            let is_complete = lexer.is_at_end() || lexer.is(",");
+            self.assign(name, value.filter(|_| is_complete), lexer)?;
+            if !lexer.accept(",")? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn assign(
+        &mut self,
+        name: String,
+        value: Option<SqlValue>,
+        lexer: &mut Lexer<'_>,
+    ) -> Result<(), String> {
+        let text = value.as_ref().and_then(Option::as_deref).unwrap_or_default();
+        lexer.budget.work(text.len())?;
+        let has = |word: &str| text.split(',').any(|it| it.trim().eq_ignore_ascii_case(word));
+        match name.as_str() {
+            SQL_MODE => {
+                lexer.mode.has_plain_backslashes = has("no_backslash_escapes");
+                lexer.mode.has_ansi_quotes = has("ansi_quotes") || has("ansi");
+            }
+            CHARSET => {
+                let compatible = ["", "utf8", "utf8mb3", "utf8mb4", "binary"];
+                lexer.mode.has_other_charset = !compatible.into_iter().any(has);
+            }
+            POSTGRES_SETTING => return Err("the script is for PostgreSQL, not for MySQL".into()),
+            _ => {}
+        }
+        let bytes = |it: &SqlValue| {
+            2 * VALUE_OVERHEAD_BYTES + name.len() + it.as_deref().map_or(0, str::len)
+        };
+        if let Some(previous) = self.0.remove(&name) {
+            lexer.budget.release(bytes(&previous));
+        }
+        if let Some(value) = value {
+            lexer.budget.keep(bytes(&value))?;
+            self.0.insert(name, value);
+        }
+        Ok(())
+    }
+}
