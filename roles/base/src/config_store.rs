@@ -3,6 +3,8 @@
 //! The node's own configuration is in [`crate::config`].
 
 pub mod archive;
+pub mod bundle;
 pub mod feed;
 pub mod import_report;
+mod imported_entry;
 pub mod kind;

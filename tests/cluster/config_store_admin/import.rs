@@ -1,4 +1,4 @@
-//! `rollcall config import` with the layouts of Nacos's exports.
+//! `rollcall config import` with the layouts of Nacos's exports, a project's files and SQL dumps.
 
 use rollcall_core::limits;
 use rollcall_tests::Rollcall;
@@ -37,7 +37,12 @@ fn every_layout_of_an_export_is_imported() {
 
         let report = operator.succeeds(&format!("config import INPUT {namespace}"), &zip);
 
-        let created = format!("Imported into namespace n{number}: 2 created\n");
+        let created = format!(
+            "NAMESPACE  GROUP          ENTRIES\n\
+             n{number}         DEFAULT_GROUP  1\n\
+             n{number}         G              1\n\
+             Imported into namespace n{number}: 2 created\n"
+        );
         assert_eq!(report, created);
         let entry = operator.json(&format!("config get a.b.yml --group G --json {namespace}"));
         assert_eq!(entry["content"], AWKWARD);
@@ -98,4 +103,73 @@ fn an_import_stores_nothing_until_all_checks_pass() {
     assert_eq!(content(), "new");
     assert!(with("--on-conflict abort").ends_with(": 1002 unchanged\n"));
     assert_eq!(operator.names("").len(), 1_002);
+}
+
+#[test]
+fn the_files_of_a_project_are_imported_into_the_given_group() {
+    let node = Rollcall::start(1);
+    let operator = Operator::of(&node);
+    let files: [(&str, &[u8]); 5] = [
+        ("config/admin/a.yaml", AWKWARD.as_bytes()),
+        ("config/shop/b.json", b"{}"),
+        ("config/README.md", b"notes"),
+        ("config/.gitkeep", b""),
+        ("config/.git/HEAD", b"main"),
+    ];
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (name, content) in files {
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect("a new folder");
+        std::fs::write(path, content).expect("a writable file");
+    }
+    let folder = format!("{}/config", directory.path().display());
+    let plain = format!("{folder}/admin/a.yaml {folder}/shop/b.json");
+
+    for (paths, group) in [(&*folder, "F"), (&*plain, "P"), ("INPUT", "Z")] {
+        operator.succeeds(&format!("config import {paths} --group {group}"), &zipped(&files));
+
+        let names = ["a.yaml", "b.json"].map(|it| format!("{group}/{it}"));
+        assert_eq!(operator.names(&format!("--group {group}")), names);
+        let entry = operator.json(&format!("config get a.yaml --group {group} --json"));
+        assert_eq!([&entry["content"], &entry["type"]], [AWKWARD, "yaml"]);
+    }
+    for paths in [folder, plain] {
+        operator.fails(&format!("config import {paths}"), b"", 64, &["--group DEFAULT_GROUP"]);
+    }
+    let twice = zipped(&[("dev/a", b"1"), ("prod/a", b"2")]);
+    operator.fails("config import INPUT --group G", &twice, 64, &["public/G/a differently"]);
+    operator.warns("config import INPUT", &twice, "dev: the names of folders");
+}
+
+#[test]
+fn a_dump_is_imported_with_its_namespaces_or_not_at_all() {
+    let node = Rollcall::start(1);
+    let operator = Operator::of(&node);
+    let dump = "INSERT INTO tenant_info VALUES (1, '1', 'dev', '开发', NULL, 'nacos', 0, 0);
+        INSERT INTO config_info (data_id, group_id, tenant_id, content, c_desc) VALUES
+        ('a.yml', 'G', '', 'old', NULL), ('a.yml', 'G', 'public', 'a: \\'1\\'\\n', '商店'),
+        ('b', 'H', 'dev', 'b', '');\n";
+    let broken = format!("{dump}INSERT INTO config_info VALUES (1);");
+    let (import, dump) = ("config import INPUT", dump.as_bytes());
+
+    operator.fails(import, broken.as_bytes(), 64, &["line 5: the row has 1 values"]);
+    operator.fails(&format!("{import} --namespace x"), dump, 64, &["several namespaces"]);
+    let plan = operator.succeeds(&format!("{import} --dry-run"), dump);
+    assert!(plan.contains("Would create namespace dev (开发)\n"), "{plan}");
+    assert_eq!(operator.names(""), [""; 0]);
+    let report = operator.warns(import, dump, "a.yml: ignored, because line 3 has other content");
+
+    let expected = "Created namespace dev (开发)\n\
+        NAMESPACE  GROUP  ENTRIES\n\
+        dev        H      1\n\
+        public     G      1\n\
+        Imported into namespaces dev, public: 2 created\n";
+    assert_eq!(report, expected);
+    let entry = operator.json("config get a.yml --group G --json");
+    assert_eq!(
+        ["content", "type", "description"].map(|it| &entry[it]),
+        ["a: '1'\n", "yaml", "商店"]
+    );
+    let again = operator.succeeds(import, dump);
+    assert!(again.starts_with("NAMESPACE") && again.ends_with("2 unchanged\n"), "{again}");
 }

@@ -172,6 +172,20 @@ fn a_gray_version_has_the_permissions_of_its_entry() {
 }
 
 #[test]
+fn a_key_that_writes_entries_imports_a_dump_without_creating_its_namespaces() {
+    let node = Rollcall::start(1);
+    let admin = Operator::of(&node);
+    let writer = add_key(admin, "writer", "--write-config *");
+    let dump = b"INSERT INTO tenant_info (tenant_id, tenant_name) VALUES ('dev', 'Dev');
+        INSERT INTO config_info SET data_id = 'a', group_id = 'G', tenant_id = 'dev', content = 1";
+
+    admin.with(&writer).warns("config import INPUT", dump, "creating a namespace needs");
+
+    let report = admin.succeeds("config import INPUT", dump);
+    assert!(report.starts_with("Created namespace dev") && report.ends_with("1 unchanged\n"));
+}
+
+#[test]
 fn changes_are_audited_without_their_content() {
     let node = Rollcall::with(Options::cores(1).set("log.filter", "debug"));
     let operator = Operator::of(&node);

@@ -3,6 +3,7 @@
 pub(crate) mod gray;
 pub(crate) mod history;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rollcall_base::http::json_stream::JsonStream;
@@ -12,6 +13,7 @@ use rollcall_core::gateway::Protocol;
 use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE, GrayRule};
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,7 +22,7 @@ use serde_json::json;
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
-use crate::config_store::import::{self, ImportAction};
+use crate::config_store::import::{self, ImportAction, ImportReport};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
 use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
@@ -111,6 +113,8 @@ struct SetRequest {
 #[serde(deny_unknown_fields)]
 struct ImportRequest {
     configs: Vec<ConfigRecord>,
+    #[serde(default)]
+    namespaces: BTreeMap<String, NamespaceInfo>,
 }
 
 /// `GET /api/config?namespace=&group=&dataId=&gray=`.
@@ -250,23 +254,30 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         }
     };
     let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
-    let ImportRequest { configs: records } = body(call)?;
-    let (count, most) = (records.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);
+    let ImportRequest { configs: records, namespaces } = body(call)?;
+    let namespaces = Vec::from_iter(namespaces);
+    let (count, most) = (records.len() + namespaces.len(), limits::CONFIG_REQUEST_ENTRIES_MAX);
     if count > most {
         let why = format!("has {count} entries: limit is {most}");
         return Err(ApiError::Body { why });
     }
     let entries = record::to_entries(&records, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
-    let detail = import::audit_detail(&entries);
+    let mut detail = import::audit_detail(&entries);
+    for (id, _) in &namespaces {
+        detail.extend([" namespace=", id]);
+    }
     // The report compares the entries with those of this node.
     settings::require_current(node).await?;
+    let mut created_namespaces = import::check_namespaces(node, &call.configs, &namespaces)?;
     let report = if is_dry_run {
         import::check(node, &call.configs, &entries, on_conflict)?
     } else {
-        import::store(&editor(node, call)?, entries, on_conflict).await?
+        let report = import::store(&editor(node, call)?, entries, on_conflict).await?;
+        created_namespaces = import::create_namespaces(node, &call.configs, &namespaces).await?;
+        report
     };
-    Ok(with_detail(success(report), detail))
+    Ok(with_detail(success(ImportReport { created_namespaces, ..report }), detail))
 }
 
 fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {

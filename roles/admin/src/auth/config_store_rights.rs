@@ -14,13 +14,19 @@ const EVERYTHING: &str = "*";
 pub(crate) struct ConfigRights {
     read: Vec<Pattern>,
     write: Vec<Pattern>,
+    creates_namespaces: bool,
     /// Whether lists also show the entries that the caller may not read.
     pub(super) lists_all: bool,
 }
 
 impl ConfigRights {
     pub(super) fn all() -> Self {
-        Self { read: vec![EVERYTHING.into()], write: vec![EVERYTHING.into()], lists_all: true }
+        Self {
+            read: vec![EVERYTHING.into()],
+            write: vec![EVERYTHING.into()],
+            creates_namespaces: true,
+            lists_all: true,
+        }
     }
 
     /// The rights of an access key, which include those of the anonymous key.
@@ -36,6 +42,7 @@ impl ConfigRights {
 
     pub(super) fn without_writing(mut self) -> Self {
         self.write.clear();
+        self.creates_namespaces = false;
         self
     }
 
@@ -58,6 +65,11 @@ impl ConfigRights {
 
     pub(crate) fn may_write(&self, key: &ConfigKey) -> bool {
         covers(&self.write, key)
+    }
+
+    /// All clients share the namespaces, so no pattern grants this, as on the Nacos ports.
+    pub(crate) fn may_create_namespaces(&self) -> bool {
+        self.creates_namespaces
     }
 
     /// Whether one pattern matches every possible entry. Only a `*` can match a `*`.

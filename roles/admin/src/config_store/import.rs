@@ -1,17 +1,22 @@
 //! Stores a batch of configuration entries, or finds out what that would do.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigEntry, ConfigStore, KeptAttributes, memory_for_new_entries,
+    ConfigCommand, ConfigEntry, ConfigStore, DEFAULT_NAMESPACE, KeptAttributes,
+    memory_for_new_entries,
 };
+use rollcall_core::meta::{MetaState, namespaces};
+use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, check_id};
 
 use super::{ConfigEditor, invalid};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::node::AdminNode;
+use crate::settings;
 
 pub use rollcall_base::config_store::import_report::{ImportAction, ImportReport};
 
@@ -55,6 +60,54 @@ pub(crate) async fn store(
         editor.commit(command, KeptAttributes::default(), "").await?;
     }
     Ok(report)
+}
+
+/// Checks namespaces without creating them, and returns the ids of those that do not exist.
+pub(crate) fn check_namespaces(
+    node: &dyn AdminNode,
+    rights: &ConfigRights,
+    wanted: &[(String, NamespaceInfo)],
+) -> Result<Vec<String>, ApiError> {
+    if !wanted.is_empty() && !rights.may_create_namespaces() {
+        let why = "creating a namespace needs the admin token or the role administer";
+        return Err(ApiError::Forbidden { why });
+    }
+    let mut missing = Vec::new();
+    for (id, info) in wanted {
+        check_id(id).map_err(invalid)?;
+        NamespaceInfo::new(&info.name, info.description.as_deref()).map_err(invalid)?;
+        if is_missing(&node.meta(), id) {
+            missing.push(id.clone());
+        }
+    }
+    Ok(missing)
+}
+
+/// Checks namespaces, creates those that do not exist, and returns their ids.
+pub(crate) async fn create_namespaces(
+    node: &dyn AdminNode,
+    rights: &ConfigRights,
+    wanted: &[(String, NamespaceInfo)],
+) -> Result<Vec<String>, ApiError> {
+    check_namespaces(node, rights, wanted)?;
+    let mut created = Vec::new();
+    for (id, info) in wanted {
+        let is_new = Cell::new(false);
+        let decide = |state: &MetaState| {
+            is_new.set(is_missing(state, id));
+            let command = is_new.get().then(|| namespaces::put_command(state, id, info));
+            Ok(command.transpose().map_err(|full| full.to_string()))
+        };
+        settings::change(node, decide).await?.map_err(|why| ApiError::Conflict { why })?;
+        if is_new.get() {
+            created.push(id.clone());
+        }
+    }
+    Ok(created)
+}
+
+fn is_missing(state: &MetaState, namespace: &str) -> bool {
+    namespace != DEFAULT_NAMESPACE && !namespaces::is_created(state, namespace)
 }
 
 fn report(

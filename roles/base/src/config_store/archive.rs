@@ -1,10 +1,12 @@
 //! The zip file that Nacos exports: one file `GROUP/DATA_ID` for each entry, and metadata.
 //!
+//! A folder, zipped or not, is read in the same way.
 //! Nothing is written to disk, and no more is decompressed than the store could hold.
 
 mod apps;
 mod error;
 mod events;
+mod files;
 mod layout;
 mod memory;
 mod metadata;
@@ -16,10 +18,11 @@ use std::io::{Read, Seek};
 
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigAttributes, ConfigEntry, ConfigKey};
-use zip::ZipArchive;
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
+use rollcall_core::model::names::DEFAULT_GROUP;
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 
-use crate::config_store::kind::{inferred_kind, known_kind};
+use crate::config_store::imported_entry::ImportedAttributes;
 use apps::Apps;
 use layout::{ArchivedFile, Layout};
 use memory::ReaderMemory;
@@ -27,6 +30,7 @@ use metadata::Metadata;
 use paths::{APP_METADATA, YAML_METADATA};
 
 pub use error::ArchiveError;
+pub(super) use files::{FileSet, FolderFiles, ZippedFiles};
 pub use memory::directory_memory_bytes;
 pub use paths::renamed_count;
 pub use writer::{ExportFormat, write};
@@ -45,6 +49,8 @@ const LINE_OVERHEAD_BYTES: usize = 96;
 pub struct Export {
     /// The entries, with 0 as their times.
     pub entries: Vec<ConfigEntry>,
+    /// The namespaces to create, by id. Only a SQL dump has any.
+    pub namespaces: Vec<(String, NamespaceInfo)>,
     /// The entries that cannot be imported, each as `NAME: reason`.
     pub invalid: Vec<String>,
     /// What else is left out or unexpected, each as `NAME: remark`.
@@ -58,6 +64,25 @@ pub enum UnlistedFiles {
     Import,
     /// They are invalid, as in Nacos.
     Skip,
+}
+
+/// Where the groups come from if there is no metadata.
+#[derive(Clone, Copy)]
+pub(super) enum Grouping<'a> {
+    /// The folder of a file is its group, as in Nacos.
+    Folders,
+    /// The same, with a warning unless all files are in the default group.
+    FoldersWithWarning,
+    /// The same, but the default group must be among the folders.
+    ExportOnly,
+    /// All files are in this group, whatever their folders.
+    Single(&'a str),
+}
+
+pub(super) struct ReadOptions<'a> {
+    pub(super) namespace: &'a str,
+    pub(super) grouping: Grouping<'a>,
+    pub(super) unlisted: UnlistedFiles,
 }
 
 /// The bytes of an archive. It is passed as a trait object, so that the zip reader is compiled once.
@@ -88,21 +113,18 @@ fn read_source(
     unlisted: UnlistedFiles,
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Export, ArchiveError> {
-    let zip = ZipArchive::new(source);
-    let zip = zip.map_err(|error| format!("it is not a complete zip file ({error})"))?;
-    if zip.has_duplicate_names() {
-        return Err("it has several files with the same name".to_owned().into());
-    }
-    // Files that share their data would multiply the time to unpack it.
-    let files = (0..zip.len()).filter_map(|index| zip.by_index_data(index).ok());
-    let packed_bytes = files.map(|it| it.compressed_size()).fold(0, u64::saturating_add);
-    if packed_bytes > zip.central_directory_start() {
-        return Err("its files overlap".to_owned().into());
-    }
+    let options = ReadOptions { namespace, grouping: Grouping::Folders, unlisted };
+    read_files(&mut ZippedFiles::new(source)?, options, reserve)
+}
+
+pub(super) fn read_files(
+    files: &mut dyn FileSet,
+    options: ReadOptions<'_>,
+    reserve: &mut dyn FnMut(usize) -> bool,
+) -> Result<Export, ArchiveError> {
     let mut reader = ExportReader {
-        zip,
-        namespace,
-        unlisted,
+        files,
+        options,
         memory: ReaderMemory::new(reserve),
         content_bytes: 0,
         largest_content_bytes: 0,
@@ -113,10 +135,9 @@ fn read_source(
     Ok(reader.export)
 }
 
-struct ExportReader<'a, 'm, R> {
-    zip: ZipArchive<R>,
-    namespace: &'a str,
-    unlisted: UnlistedFiles,
+struct ExportReader<'a, 'm> {
+    files: &'a mut dyn FileSet,
+    options: ReadOptions<'a>,
     memory: ReaderMemory<'m>,
     /// The total size of the contents that were unpacked, valid or not.
     content_bytes: usize,
@@ -125,27 +146,29 @@ struct ExportReader<'a, 'm, R> {
     export: Export,
 }
 
-impl<R: Read + Seek> ExportReader<'_, '_, R> {
+impl ExportReader<'_, '_> {
     fn read_all(&mut self) -> Result<(), ArchiveError> {
         // The layout depends on the entries that this file lists.
-        let top_metadata = self.zip.index_for_name_raw(YAML_METADATA.as_bytes());
+        let top_metadata = self.files.names().position(|it| it == YAML_METADATA);
         if let Some(index) = top_metadata {
             self.read_metadata(index, YAML_METADATA)?;
         }
-        // Many programs write UTF-8 names without setting the UTF-8 flag.
-        let names = self.zip.file_names_raw().map(String::from_utf8_lossy);
+        let names = self.files.names();
         let layout = Layout::of(names, |group, data_id| self.metadata.lists(group, data_id))?;
         let mut paths = BTreeSet::new();
         if let Some(file) = layout.files.iter().find(|file| !paths.insert(&file.path)) {
             let why = format!("it has several files named {:.NAME_CHARS_MAX$}", file.name());
             return Err(why.into());
         }
+        if layout.files.iter().any(ArchivedFile::is_metadata) {
+            self.options.grouping = Grouping::Folders;
+        }
+        if matches!(self.options.grouping, Grouping::Single(_)) {
+            return Ok(self.read_project(&layout.files)?);
+        }
         let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
         let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
-        if entries.len() > limits::CONFIG_ENTRIES_MAX {
-            let (count, limit) = (entries.len(), limits::CONFIG_ENTRIES_MAX);
-            return Err(format!("it has {count} entries: limit is {limit}").into());
-        }
+        self.check_groups(&entries)?;
         for file in &layout.outside {
             self.warn(&file.name(), "ignored, because it is outside the export")?;
         }
@@ -156,6 +179,39 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
             }
         }
         Ok(self.read_entries(&entries)?)
+    }
+
+    /// The folders of a project are rarely groups, and clients would not find such entries.
+    fn check_groups(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
+        let advice = "to import all files into one group, choose it (--group DEFAULT_GROUP)";
+        let groups = || files.iter().map(|file| file.path[0].as_str());
+        match (self.options.grouping, groups().find(|it| *it != DEFAULT_GROUP)) {
+            (Grouping::ExportOnly, _) if !groups().any(|it| it == DEFAULT_GROUP) => Err(format!(
+                "it is not an unpacked export; {advice}; for a SQL dump, name its file"
+            )),
+            (Grouping::ExportOnly | Grouping::FoldersWithWarning, Some(group)) => self.warn(
+                group,
+                &format!("the names of folders such as this one become groups; {advice}"),
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads a project's folder, which also holds files other than config.
+    fn read_project(&mut self, files: &[ArchivedFile]) -> Result<(), String> {
+        let mut entries = Vec::new();
+        for file in files.iter().filter(|file| !file.is_in_hidden_folder()) {
+            match file.path.last().and_then(|name| paths::other_than_config(name)) {
+                Some(what) => {
+                    let what = format!(
+                        "ignored, because it is {what}; to import it, name the file itself"
+                    );
+                    self.warn(&file.name(), &what)?;
+                }
+                None => entries.push(file),
+            }
+        }
+        self.read_entries(&entries)
     }
 
     /// A line of the report, whose memory is reserved.
@@ -179,7 +235,7 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
     }
 
     fn metadata_text(&mut self, index: usize) -> Result<String, String> {
-        let files = self.zip.len().min(limits::CONFIG_ENTRIES_MAX);
+        let files = self.files.names().count().min(limits::CONFIG_ENTRIES_MAX);
         let limit = METADATA_BYTES_MIN.max(files * limits::CONFIG_HEADER_BYTES_MAX);
         let bytes = self.decompress(index, limit)?;
         if matches!(bytes.first(), Some(0xfe | 0xff)) {
@@ -189,6 +245,10 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
     }
 
     fn read_entries(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
+        if files.len() > limits::CONFIG_ENTRIES_MAX {
+            let (count, limit) = (files.len(), limits::CONFIG_ENTRIES_MAX);
+            return Err(format!("it has {count} entries: limit is {limit}"));
+        }
         for file in files {
             match self.read_entry(file) {
                 Ok(entry) => self.export.entries.push(entry),
@@ -208,32 +268,30 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
     }
 
     fn read_entry(&mut self, file: &ArchivedFile) -> Result<ConfigEntry, String> {
-        let [group, data_id] = file.path.as_slice() else {
-            return Err("the path is not GROUP/DATA_ID".to_owned());
+        let (group, data_id) = match (self.options.grouping, file.path.as_slice()) {
+            (Grouping::Single(group), [.., data_id]) => (group, data_id),
+            (_, [group, data_id]) => (group.as_str(), data_id),
+            _ => return Err("the path is not GROUP/DATA_ID".to_owned()),
         };
         let is_unlisted = self.metadata.has_item_list && !self.metadata.lists(group, data_id);
-        if is_unlisted && self.unlisted == UnlistedFiles::Skip {
+        if is_unlisted && self.options.unlisted == UnlistedFiles::Skip {
             return Err(format!("{YAML_METADATA} does not list it"));
         }
         let attributes = self.metadata.take(group, data_id);
-        if file.name().contains(char::REPLACEMENT_CHARACTER) {
+        if [group, data_id].iter().any(|it| it.contains(char::REPLACEMENT_CHARACTER)) {
             return Err("the name is not UTF-8".to_owned());
         }
-        let key = ConfigKey::new(self.namespace, group, data_id).map_err(|it| it.to_string())?;
+        let key =
+            ConfigKey::new(self.options.namespace, group, data_id).map_err(|it| it.to_string())?;
         let content = self.content(file.index)?;
-        let kind = attributes
-            .kind
-            .as_deref()
-            .map_or(inferred_kind(data_id), |it| known_kind(it).unwrap_or(it));
-        let described = ConfigAttributes {
-            kind: kind.into(),
-            app: attributes.app.unwrap_or_default().into(),
-            description: attributes.description.unwrap_or_default().into(),
+        let imported = ImportedAttributes {
+            kind: attributes.kind.as_deref(),
+            app: attributes.app.as_deref(),
+            description: attributes.description.as_deref(),
+            tags: attributes.tags.as_deref(),
+            data_key: attributes.data_key.as_deref(),
         };
-        let entry = ConfigEntry::new(key, content.into(), described, 0)
-            .and_then(|it| it.with_tags(&attributes.tags.unwrap_or_default()))
-            .and_then(|it| it.with_data_key(&attributes.data_key.unwrap_or_default()))
-            .map_err(|refusal| refusal.to_string())?;
+        let entry = imported.entry(key, content.into())?;
         if is_unlisted {
             let what = format!("{YAML_METADATA} does not list it, so it has default attributes");
             self.warn(&file.name(), &what)?;
@@ -248,7 +306,7 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
 
     fn content(&mut self, index: usize) -> Result<String, String> {
         let limit = limits::CONFIG_CONTENT_BYTES_MAX;
-        let stated_bytes = self.zip.by_index_data(index).map_or(0, |it| it.size());
+        let stated_bytes = self.files.stated_bytes(index);
         if stated_bytes <= limit as u64 {
             let bytes = stated_bytes as usize;
             self.content_bytes += bytes;
@@ -257,30 +315,20 @@ impl<R: Read + Seek> ExportReader<'_, '_, R> {
             self.largest_content_bytes = self.largest_content_bytes.max(bytes);
         }
         let bytes = self.decompress(index, limit)?;
-        let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
-        if content.trim_ascii().is_empty() {
-            return Err(
-                "the content is empty, which Nacos clients treat as a missing entry".to_owned()
-            );
-        }
-        Ok(content)
+        saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))
     }
 
     /// The bytes of a file, whose memory is reserved. The size that the archive states is not trusted.
     fn decompress(&mut self, index: usize, limit: usize) -> Result<Vec<u8>, String> {
-        let unreadable = |error: &dyn std::error::Error| format!("cannot unpack the file: {error}");
-        let source = self.zip.by_index(index).map_err(|error| unreadable(&error))?;
-        let stated_bytes = source.size();
-        if source.is_symlink() {
-            return Err("the file is a symbolic link".to_owned());
-        }
+        let stated_bytes = self.files.stated_bytes(index);
+        let source = self.files.open(index)?;
         if stated_bytes > limit as u64 {
             return Err(format!("too large with {stated_bytes} bytes: limit is {limit}"));
         }
         self.memory.reserve(stated_bytes as usize)?;
         let mut bytes = Vec::with_capacity(stated_bytes as usize + 1);
         let read = source.take(stated_bytes + 1).read_to_end(&mut bytes);
-        read.map_err(|error| unreadable(&error))?;
+        read.map_err(|error| format!("cannot unpack the file: {error}"))?;
         if bytes.len() as u64 > stated_bytes {
             return Err("the file is longer than the archive states".to_owned());
         }

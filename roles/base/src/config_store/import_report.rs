@@ -36,6 +36,9 @@ pub struct ImportReport {
     /// The memory that is free for the batch.
     #[serde(default)]
     pub free_memory_bytes: usize,
+    /// The ids of the namespaces that the batch creates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub created_namespaces: Vec<String>,
 }
 
 impl ImportReport {

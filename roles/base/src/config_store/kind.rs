@@ -24,3 +24,8 @@ pub fn inferred_kind(data_id: &str) -> &'static str {
     let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
     known_kind(extension).unwrap_or(KINDS[0].0)
 }
+
+/// Whether the name of a file has this extension, in any case.
+pub(super) fn has_extension(name: &str, extension: &str) -> bool {
+    name.rsplit_once('.').is_some_and(|(_, it)| it.eq_ignore_ascii_case(extension))
+}

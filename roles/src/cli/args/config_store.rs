@@ -28,7 +28,7 @@ pub enum ConfigsCommand {
     },
     /// List the entries, without their content
     List(ListArgs),
-    /// Import a zip file that Nacos exported
+    /// Import Nacos exports, SQL dumps, folders or plain files
     Import(ImportArgs),
     /// Write the entries of a namespace to a zip file that Nacos can import
     Export(ConfigExportArgs),
@@ -127,12 +127,15 @@ pub struct ListArgs {
 /// The arguments of `rollcall config import`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ImportArgs {
-    /// Zip file exported by Nacos 1, 2 or 3
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
-    /// Namespace id to import into; an export does not record it
-    #[arg(long, value_name = "ID", default_value = "public")]
-    pub namespace: String,
+    /// Zip files that Nacos exported, SQL dumps of its database, folders or plain files
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
+    /// Namespace id to import into [default: public, or those in a SQL dump]
+    #[arg(long, value_name = "ID")]
+    pub namespace: Option<String>,
+    /// Group of plain files, and of all files in a folder or a zipped folder
+    #[arg(long)]
+    pub group: Option<String>,
     /// What to do if an entry exists and differs
     #[arg(long, value_name = "POLICY", default_value = "abort", ignore_case = true)]
     pub on_conflict: OnConflict,

@@ -168,12 +168,14 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall config import",
-        details: "The whole file is checked before anything is stored. Entries that are too large, empty or not\n\
+        details: "All files are checked before anything is stored. Entries that are too large, empty or not\n\
                   UTF-8 are named, and stop the import unless you pass `--skip-invalid`. An entry that already exists with the\n\
                   same content and attributes is not a conflict, so it is safe to repeat an interrupted import.",
         examples: &[
             "rollcall config import nacos_config_export.zip --namespace prod --dry-run",
             "rollcall config import nacos_config_export.zip --namespace prod --on-conflict overwrite",
+            "rollcall config import nacos.sql",
+            "rollcall config import config/ --group DEFAULT_GROUP",
         ],
     },
     HelpTopic {

@@ -1,12 +1,10 @@
-//! `rollcall config import`: checks a whole export, first here and then on the node, and only then
-//! stores it.
-
-use std::fs::File;
-use std::io::BufReader;
+//! `rollcall config import`: checks all files, first here and then on the node, and only then stores
+//! their entries.
 
 use rollcall_admin::config_store::import::{ImportAction, ImportReport};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
-use rollcall_base::config_store::archive::{self, Export};
+use rollcall_base::config_store::archive::Export;
+use rollcall_base::config_store::bundle::{BundleReader, ImportTarget, group_counts};
 
 use super::upload;
 use crate::cli::args::ImportArgs;
@@ -17,58 +15,104 @@ use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {
-    let any_key = record::key(&args.namespace, "", "any").map_err(Error::input)?;
-    let namespace = any_key.namespace();
-    let (records, invalid) = read(args, namespace)?;
+    let bundle = read(args)?;
+    let records = bundle.entries.iter().map(|entry| ConfigRecord {
+        created_ms: None,
+        modified_ms: None,
+        ..ConfigRecord::of(entry)
+    });
+    let records: Vec<_> = records.collect();
     let plan = upload::check(client, &records, args.on_conflict)?;
     let obstacles = obstacles(&records, &plan);
     if !obstacles.is_empty() {
         return Err(StatusError::Explained(obstacles).into());
     }
-    if !args.dry_run {
-        let report = upload::store(client, &records, args.on_conflict)?;
-        let counts = counts(&report, invalid);
-        return Ok(Output::line(format!("Imported into namespace {namespace}: {counts}")));
+    let created = create_namespaces(client, &bundle, args.dry_run)?;
+    let groups = group_counts(&bundle.entries);
+    let mut namespaces: Vec<_> = groups.keys().map(|(namespace, _)| *namespace).collect();
+    namespaces.dedup();
+    let target = match namespaces.as_slice() {
+        [] => return Ok(created.then(Output::line("The import has namespaces, but no entries"))),
+        [only] => format!("namespace {only}"),
+        several => format!("namespaces {}", several.join(", ")),
+    };
+    if args.dry_run {
+        let counts = counts(&plan, bundle.invalid.len());
+        let summary = format!("Dry run for {target}: {counts}; nothing was changed");
+        return Ok(created.then(plan_table(records, plan)).then(Output::line(summary)));
     }
-    let counts = counts(&plan, invalid);
-    let rows = records
-        .into_iter()
-        .zip(plan.actions)
-        .map(|(it, action)| [outcome(action).to_owned(), it.group, it.data_id]);
-    let summary = format!("Dry run for namespace {namespace}: {counts}; nothing was changed");
-    Ok(table(["WOULD BE", "GROUP", "DATA_ID"], rows).then(Output::line(summary)))
+    let report = upload::store(client, &records, args.on_conflict)?;
+    let summary = format!("Imported into {target}: {}", counts(&report, bundle.invalid.len()));
+    let rows = groups.into_iter().map(|((namespace, group), count)| {
+        [namespace.to_owned(), group.to_owned(), count.to_string()]
+    });
+    Ok(created.then(table(["NAMESPACE", "GROUP", "ENTRIES"], rows)).then(Output::line(summary)))
 }
 
-/// The entries to import, and the number of those that are left out.
-fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize), Error> {
-    let unusable = |why: &str| format!("cannot import {}: {why}", args.file.display());
-    if args.file.is_dir() {
-        return Err(Error::input(unusable("it is a directory; zip it first")));
+/// Reads all files, and reports what is left out.
+fn read(args: &ImportArgs) -> Result<Export, Error> {
+    let (namespace, group) = (args.namespace.as_deref(), args.group.as_deref());
+    let any_key = record::key(namespace.unwrap_or_default(), group.unwrap_or_default(), "any");
+    let any_key = any_key.map_err(Error::input)?;
+    let target = ImportTarget {
+        namespace: namespace.and(Some(any_key.namespace())),
+        group: group.and(Some(any_key.group())),
+    };
+    let mut reserve = |_| true;
+    let mut reader = BundleReader::new(target, &mut reserve);
+    for path in &args.files {
+        let unusable = |why| Error::input(format!("cannot import {}: {why}", path.display()));
+        reader.add_path(path).map_err(unusable)?;
     }
-    let file = File::open(&args.file).map_err(|error| error.to_string());
-    let export = file.and_then(|file| archive::read(BufReader::new(file), namespace));
-    let Export { entries, mut invalid, warnings } =
-        export.map_err(|why| Error::input(unusable(&why)))?;
-    warnings.iter().for_each(|warning| warn(warning));
-    if entries.is_empty() {
-        let why = "it has no entry to import; an export has one file GROUP/DATA_ID for each";
-        invalid.push(unusable(why));
-        return Err(Error::Input(invalid));
+    let mut bundle = reader.finish();
+    bundle.warnings.iter().for_each(|warning| warn(warning));
+    let refusal = if bundle.entries.is_empty() && bundle.namespaces.is_empty() {
+        "found no entry to import; an export has files GROUP/DATA_ID, a SQL dump has rows of config_info, and other files need --group"
+    } else if !bundle.invalid.is_empty() && !args.skip_invalid {
+        "nothing was imported; use --skip-invalid to import the other entries"
+    } else {
+        bundle.invalid.iter().for_each(|why| warn(&format!("skipped {why}")));
+        return Ok(bundle);
+    };
+    bundle.invalid.push(refusal.to_owned());
+    Err(Error::Input(bundle.invalid))
+}
+
+/// Creates the missing namespaces, and returns a line for each.
+fn create_namespaces(
+    client: &CommandClient,
+    bundle: &Export,
+    is_dry_run: bool,
+) -> Result<Output, Error> {
+    let verb = if is_dry_run { "Would create" } else { "Created" };
+    let mut lines = Vec::new();
+    for (id, info) in &bundle.namespaces {
+        match upload::create_namespace(client, id, info, is_dry_run) {
+            Ok(true) => lines.push(format!("{verb} namespace {id} ({})", info.name)),
+            Ok(false) => {}
+            Err(error) if bundle.entries.is_empty() => return Err(error.into()),
+            // Entries need no created namespace, and the caller may only have the right to write them.
+            Err(error) => {
+                warn(&format!(
+                    "the display names of namespaces from {id} on are not imported: {error}"
+                ));
+                break;
+            }
+        }
     }
-    if !invalid.is_empty() && !args.skip_invalid {
-        let advice = "nothing was imported; use --skip-invalid to import the other entries";
-        invalid.push(advice.to_owned());
-        return Err(Error::Input(invalid));
+    Ok(Output::lines(lines))
+}
+
+fn plan_table(records: Vec<ConfigRecord>, plan: ImportReport) -> Output {
+    let has_one_namespace = records.windows(2).all(|it| it[0].namespace == it[1].namespace);
+    let rows = records.into_iter().zip(plan.actions);
+    let rows =
+        rows.map(|(it, action)| [outcome(action).to_owned(), it.namespace, it.group, it.data_id]);
+    if has_one_namespace {
+        let rows = rows.map(|[outcome, _, group, data_id]| [outcome, group, data_id]);
+        return table(["WOULD BE", "GROUP", "DATA_ID"], rows);
     }
-    for why in &invalid {
-        warn(&format!("skipped {why}"));
-    }
-    let records = entries.iter().map(|entry| ConfigRecord {
-        created_ms: None,
-        modified_ms: None,
-        ..ConfigRecord::of(entry)
-    });
-    Ok((records.collect(), invalid.len()))
+    table(["WOULD BE", "NAMESPACE", "GROUP", "DATA_ID"], rows)
 }
 
 /// Why the plan cannot be carried out, one line each.
@@ -77,7 +121,7 @@ fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
         .iter()
         .zip(&plan.actions)
         .filter(|(_, action)| **action == ImportAction::Abort)
-        .map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
+        .map(|(it, _)| format!("{}/{}/{}: exists and differs", it.namespace, it.group, it.data_id));
     let mut lines: Vec<_> = conflicts.collect();
     if !lines.is_empty() {
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
@@ -127,6 +171,7 @@ mod tests {
                 free_bytes,
                 added_memory_bytes: 20,
                 free_memory_bytes,
+                created_namespaces: Vec::new(),
             };
             obstacles(&[], &plan).is_empty()
         };

@@ -5,6 +5,8 @@ use rollcall_admin::config_store::import::ImportReport;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use serde_json::json;
 
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
@@ -46,6 +48,19 @@ pub(in crate::cli) fn store(
             records.len()
         ))),
     }
+}
+
+/// Creates a namespace unless it exists, and returns whether it was missing.
+pub(super) fn create_namespace(
+    client: &CommandClient,
+    id: &str,
+    info: &NamespaceInfo,
+    is_dry_run: bool,
+) -> Result<bool, StatusError> {
+    let path = format!("/api/configs/import?dryRun={is_dry_run}");
+    let body = json!({ "configs": [], "namespaces": { id: info } }).to_string();
+    let report: ImportReport = client.data(client.post_for_data(&path, &body)?)?;
+    Ok(!report.created_namespaces.is_empty())
 }
 
 fn path(on_conflict: OnConflict) -> String {

@@ -53,13 +53,18 @@ pub fn new_id(requested: &str, random: [u8; 16]) -> Result<String, String> {
         }
         return Ok(uuid);
     }
+    check_id(id).map(|()| id.to_owned())
+}
+
+/// Checks the id of a namespace to create, as Nacos does.
+pub fn check_id(id: &str) -> Result<(), String> {
     let is_valid = |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '-';
-    if id.len() > ID_CHARS_MAX || !id.chars().all(is_valid) {
+    if id.is_empty() || id.len() > ID_CHARS_MAX || !id.chars().all(is_valid) {
         return Err(format!(
             "invalid namespace id: expected up to {ID_CHARS_MAX} letters, digits, _ and -"
         ));
     }
-    Ok(id.to_owned())
+    Ok(())
 }
 
 /// A namespace that was created or is in use, with what the caller may see in it.

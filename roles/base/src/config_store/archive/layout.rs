@@ -52,7 +52,11 @@ impl ArchivedFile {
         self.path.split_last().map_or(&[], |(_, folder)| folder)
     }
 
-    fn is_metadata(&self) -> bool {
+    pub(super) fn is_in_hidden_folder(&self) -> bool {
+        self.folder().iter().any(|it| it.starts_with('.') && it != "..")
+    }
+
+    pub(super) fn is_metadata(&self) -> bool {
         let name = self.path.last().map(String::as_str);
         !self.is_entry && matches!(name, Some(YAML_METADATA | APP_METADATA))
     }

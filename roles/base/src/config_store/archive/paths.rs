@@ -9,6 +9,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_core::meta::config_store::ConfigKey;
 
+use crate::config_store::kind::has_extension;
+
 /// The metadata of an export with types and descriptions.
 pub(super) const YAML_METADATA: &str = ".metadata.yml";
 /// The metadata of an older export, which names only applications and is not YAML.
@@ -80,6 +82,18 @@ pub(super) fn restore(path: &mut Vec<String>) -> bool {
 /// Whether a file manager adds files with this name.
 pub(super) fn is_system_file(name: &str) -> bool {
     name.starts_with("._") || is_any_of(name, &SYSTEM_FILES)
+}
+
+/// What a file in a project's folder is, unless it is a config entry.
+pub(super) fn other_than_config(name: &str) -> Option<&'static str> {
+    let is_readme = is_any_of(name, &["README", "README.txt"]);
+    let kinds = [
+        (name.starts_with('.'), "hidden"),
+        (is_readme || has_extension(name, "md"), "documentation"),
+        (has_extension(name, "sql"), "a SQL script"),
+        (has_extension(name, "zip"), "a zip file"),
+    ];
+    kinds.into_iter().find_map(|(is_kind, kind)| is_kind.then_some(kind))
 }
 
 /// Stands in for a name in a table, to save memory.

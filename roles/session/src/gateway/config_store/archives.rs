@@ -108,7 +108,7 @@ impl Gateway {
             (self.guard.borrow().clone(), self.configs(), Clock::now().wall_ms);
         let mut memory = ImportMemory::new(Arc::clone(&self.transfer_memory));
         let planned = off_core(move || {
-            let Export { entries, mut invalid, warnings } = unpack(&upload, &mut memory)?;
+            let Export { entries, mut invalid, warnings, .. } = unpack(&upload, &mut memory)?;
             entries.iter().try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
             let plan = ImportPlan::new(&store, entries, upload.policy, now_ms);

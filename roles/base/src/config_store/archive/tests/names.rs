@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use rollcall_core::support::tables::Seed;
 
+use zip::ZipArchive;
+
 use super::*;
+use crate::config_store::kind::inferred_kind;
 
 /// Names that a file system, a file manager, YAML or `.meta.yml` gives another meaning.
 const UNUSUAL: &str = ". .. ... a. .a .git .metadata.yml .meta.yml .META.yml __MACOSX .DS_Store ._x \

@@ -1,0 +1,194 @@
+//! Collects the entries of one import from zip files, folders, plain files and SQL dumps.
+//!
+//! `rollcall config import` and the console share it.
+
+mod rows;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::Path;
+
+use rollcall_core::encoding::saved_text;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, dump};
+
+use super::archive::{
+    self, Export, FileSet, FolderFiles, Grouping, ReadOptions, Source, UnlistedFiles, ZippedFiles,
+};
+use super::imported_entry::ImportedAttributes;
+use super::kind::has_extension;
+
+const CHUNK_BYTES: u64 = 64 << 10;
+const NEEDS_GROUP: &str = "it is neither a zip file nor a SQL dump (*.sql); to import it as one \
+                           entry, choose its group (--group DEFAULT_GROUP)";
+
+/// Where the entries go.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ImportTarget<'a> {
+    /// Without it, the rows of a dump keep their namespaces, and files go to the default one.
+    pub namespace: Option<&'a str>,
+    /// The group of files that name none.
+    pub group: Option<&'a str>,
+}
+
+/// Reads the files of one import.
+pub struct BundleReader<'a> {
+    target: ImportTarget<'a>,
+    reserve: &'a mut dyn FnMut(usize) -> bool,
+    /// The position of each key among the entries.
+    positions: BTreeMap<String, usize>,
+    content_bytes: usize,
+    bundle: Export,
+}
+
+impl<'a> BundleReader<'a> {
+    /// A reader that asks `reserve` for memory before it uses that.
+    pub fn new(target: ImportTarget<'a>, reserve: &'a mut dyn FnMut(usize) -> bool) -> Self {
+        Self {
+            target,
+            reserve,
+            positions: BTreeMap::new(),
+            content_bytes: 0,
+            bundle: Export::default(),
+        }
+    }
+
+    /// Adds a file or a folder. The error says why all of it is unusable.
+    pub fn add_path(&mut self, path: &Path) -> Result<(), String> {
+        let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
+        if path.is_dir() {
+            let part = self.read_files(&mut FolderFiles::list(path)?, Grouping::ExportOnly)?;
+            return self.merge(&name, part);
+        }
+        let file = File::open(path).map_err(|error| error.to_string())?;
+        self.add_file(&name, &mut BufReader::new(file))
+    }
+
+    /// Adds a file. For a zip file, the caller reserves [`archive::directory_memory_bytes`] first.
+    pub fn add_file(&mut self, name: &str, source: &mut dyn Source) -> Result<(), String> {
+        let mut head = Vec::new();
+        source.take(4).read_to_end(&mut head).map_err(|error| error.to_string())?;
+        if matches!(*head, [b'P', b'K', 3..=7, 4..=8]) || has_extension(name, "zip") {
+            let part =
+                self.read_files(&mut ZippedFiles::new(source)?, Grouping::FoldersWithWarning)?;
+            return self.merge(name, part);
+        }
+        if head.starts_with(&[0x1f, 0x8b]) {
+            return Err("it is compressed with gzip; unpack it first".to_owned());
+        }
+        // A pipe cannot be rewound.
+        let source = &mut head.as_slice().chain(source);
+        let is_dump = has_extension(name, "sql");
+        let part = match self.target.group {
+            Some(group) if !is_dump => self.read_plain(group, name, source)?,
+            _ => match dump::read(source, self.reserve) {
+                Ok(dump) if is_dump || !dump.configs.is_empty() || !dump.tenants.is_empty() => {
+                    rows::to_export(name, dump, self.target.namespace)?
+                }
+                Ok(_) => return Err(NEEDS_GROUP.to_owned()),
+                Err(error) if is_dump => return Err(error.to_string()),
+                Err(error) => return Err(format!("{NEEDS_GROUP}; as SQL, it fails on {error}")),
+            },
+        };
+        self.merge(name, part)
+    }
+
+    /// All that was added. No two entries have the same key.
+    pub fn finish(self) -> Export {
+        let namespaces = BTreeMap::from_iter(self.bundle.namespaces).into_iter().collect();
+        Export { namespaces, ..self.bundle }
+    }
+
+    fn read_files(
+        &mut self,
+        files: &mut dyn FileSet,
+        without_group: Grouping<'a>,
+    ) -> Result<Export, String> {
+        let options = ReadOptions {
+            namespace: self.target.namespace.unwrap_or_default(),
+            grouping: self.target.group.map_or(without_group, Grouping::Single),
+            unlisted: UnlistedFiles::Import,
+        };
+        archive::read_files(files, options, self.reserve).map_err(|error| error.why)
+    }
+
+    fn read_plain(
+        &mut self,
+        group: &str,
+        name: &str,
+        source: &mut dyn Read,
+    ) -> Result<Export, String> {
+        let (mut bytes, limit) = (Vec::new(), limits::CONFIG_CONTENT_BYTES_MAX);
+        while bytes.len() <= limit {
+            match source.take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(|it| it.to_string())? {
+                0 => break,
+                // The buffer doubles, and is then copied into the entry.
+                count => self.require_memory(3 * count)?,
+            }
+        }
+        let content = match bytes.len() > limit {
+            true => Err(format!("too large: limit is {limit} bytes")),
+            false => saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}")),
+        };
+        let entry = content.and_then(|content| {
+            let key = ConfigKey::new(self.target.namespace.unwrap_or_default(), group, name);
+            ImportedAttributes::default().entry(key.map_err(|it| it.to_string())?, content.into())
+        });
+        let mut part = Export::default();
+        match entry {
+            Ok(entry) => part.entries.push(entry),
+            Err(why) => part.invalid.push(format!("{name}: {why}")),
+        }
+        Ok(part)
+    }
+
+    fn merge(&mut self, name: &str, part: Export) -> Result<(), String> {
+        if part.entries.is_empty() && part.invalid.is_empty() && part.namespaces.is_empty() {
+            self.bundle.warnings.push(format!("{name}: it has no entry"));
+        }
+        for entry in part.entries {
+            if self.target.group.is_some_and(|it| it != entry.key().group()) {
+                return Err(
+                    "it names the groups of its entries, so choose none (omit --group)".into()
+                );
+            }
+            let key = entry.key().to_string();
+            if let Some(&position) = self.positions.get(&key) {
+                if !self.bundle.entries[position].has_same_value(&entry) {
+                    return Err(format!(
+                        "two files define {key} differently; import them into different namespaces or groups"
+                    ));
+                }
+                continue;
+            }
+            self.require_memory(2 * (size_of::<ConfigEntry>() + key.len()))?;
+            self.content_bytes += entry.content().len();
+            self.positions.insert(key, self.bundle.entries.len());
+            self.bundle.entries.push(entry);
+        }
+        let (entries, bytes) = (limits::CONFIG_ENTRIES_MAX, limits::CONFIG_TOTAL_BYTES_MAX);
+        if self.bundle.entries.len() > entries || self.content_bytes > bytes {
+            return Err(format!(
+                "the import is too large: limit is {entries} entries and {bytes} bytes"
+            ));
+        }
+        self.bundle.namespaces.extend(part.namespaces);
+        self.bundle.invalid.extend(part.invalid);
+        self.bundle.warnings.extend(part.warnings);
+        Ok(())
+    }
+
+    fn require_memory(&mut self, bytes: usize) -> Result<(), &'static str> {
+        (self.reserve)(bytes).then_some(()).ok_or("there is not enough memory to read it")
+    }
+}
+
+/// The number of entries by namespace and group.
+pub fn group_counts(entries: &[ConfigEntry]) -> BTreeMap<(&str, &str), usize> {
+    let mut counts = BTreeMap::new();
+    for key in entries.iter().map(ConfigEntry::key) {
+        *counts.entry((key.namespace(), key.group())).or_default() += 1;
+    }
+    counts
+}
