@@ -1,6 +1,7 @@
 //! Configuration entries as operators manage them: `rollcall config`, backups and the admin API.
 
 mod backup;
+mod console;
 mod gray;
 mod history;
 mod import;

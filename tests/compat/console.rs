@@ -1,5 +1,7 @@
 //! The console in a real browser.
 
+mod transfers;
+
 use rollcall_tests::browser::Browser;
 use rollcall_tests::config_store;
 use rollcall_tests::grpc::NacosGrpcClient;

@@ -1,6 +1,7 @@
 //! Drives a browser in a child process, for tests of the console.
 
 use std::io::{BufRead, BufReader, Lines, Write};
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use serde_json::{Value as Json, json};
@@ -40,6 +41,21 @@ impl Browser {
     /// Selects the option with this value in the list with this label.
     pub fn choose(&mut self, label: &str, value: &str) {
         self.execute(json!({ "do": "choose", "text": label, "value": value }));
+    }
+
+    /// Selects the checkbox with this label.
+    pub fn check(&mut self, label: &str) {
+        self.execute(json!({ "do": "check", "text": label }));
+    }
+
+    /// Chooses files in the field with this label.
+    pub fn attach(&mut self, label: &str, paths: &[PathBuf]) {
+        self.execute(json!({ "do": "attach", "text": label, "paths": paths }));
+    }
+
+    /// Clicks a link, and saves its file in `directory` under the name that the server suggests.
+    pub fn download(&mut self, text: &str, directory: &Path) {
+        self.execute(json!({ "do": "download", "text": text, "path": directory }));
     }
 
     /// Clicks the first link or button with this text.

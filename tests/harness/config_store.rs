@@ -103,8 +103,13 @@ impl LongPoll {
 
 /// Downloads a zip file. `query` selects its format and its entries.
 pub fn export(server: SocketAddr, query: &str, headers: &str) -> Vec<u8> {
+    download(server, &format!("{V1}?{query}"), headers)
+}
+
+/// Downloads a file that need not be text.
+pub fn download(server: SocketAddr, path: &str, headers: &str) -> Vec<u8> {
     // HTTP/1.0 has no chunks.
-    let request = format!("GET {V1}?{query} HTTP/1.0\r\nHost: {server}\r\n{headers}\r\n");
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n{headers}\r\n");
     let mut bytes = Vec::new();
     http::begin(server, request.as_bytes()).read_to_end(&mut bytes).expect("a response");
     assert!(bytes.starts_with(b"HTTP/1.0 200"), "{}", String::from_utf8_lossy(&bytes));
@@ -114,10 +119,28 @@ pub fn export(server: SocketAddr, query: &str, headers: &str) -> Vec<u8> {
 
 /// Uploads a zip file.
 pub fn import(server: SocketAddr, query: &str, headers: &str, zip: &[u8]) -> Reply {
-    let part = b"--cut\r\nContent-Disposition: form-data; name=file; filename=a.zip\r\n\r\n";
-    let body = [part, zip, b"\r\n--cut--\r\n"].concat();
+    upload(server, &format!("{V1}?import=true&{query}"), headers, "", &[("a.zip", zip)])
+}
+
+/// Posts a multipart form. `fields` is written as `a=1&b=2`, and each file has a name and a content.
+pub fn upload(
+    server: SocketAddr,
+    path: &str,
+    headers: &str,
+    fields: &str,
+    files: &[(&str, &[u8])],
+) -> Reply {
+    let fields = fields.split('&').filter_map(|it| it.split_once('='));
+    let fields = fields.map(|(name, value)| (name.to_owned(), value.as_bytes()));
+    let files = files.iter().map(|&(name, content)| (format!("file; filename={name}"), content));
+    let mut body = Vec::new();
+    for (name, value) in fields.chain(files) {
+        let head = format!("--cut\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
+        body.extend([head.as_bytes(), value, b"\r\n"].concat());
+    }
+    body.extend(b"--cut--\r\n");
     let head = format!(
-        "POST {V1}?import=true&{query} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n{headers}\
+        "POST {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n{headers}\
          Content-Type: multipart/form-data; boundary=cut\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );

@@ -20,6 +20,12 @@ pub const CONFIG_TURN_WAIT: Duration = Duration::from_secs(5);
 pub const CONFIG_ANALYSIS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the content that the console shows, edits and checks. In a form, a byte may take six.
 pub const CONSOLE_CONFIG_BYTES_MAX: usize = 2 << 20;
+/// Maximum number of entries that the console imports at once. The control executor checks them without a pause.
+pub const CONSOLE_IMPORT_ENTRIES_MAX: usize = 10_000;
+/// Maximum number of rows in each list of the preview of an import or a copy.
+pub const CONSOLE_PREVIEW_ROWS_MAX: usize = 500;
+/// Maximum number of entries whose diff such a preview shows.
+pub const CONSOLE_PREVIEW_DIFFS_MAX: usize = 10;
 /// Maximum number of lines that the console matches between two texts. Each takes about 100 bytes.
 pub const CONSOLE_COMPARED_LINES_MAX: usize = 100_000;
 /// Maximum number of lines of a diff that the console shows.

@@ -8,3 +8,4 @@ pub mod feed;
 pub mod import_report;
 mod imported_entry;
 pub mod kind;
+pub mod transfer;

@@ -65,7 +65,7 @@ pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet, Outlets};
 pub(crate) use rollcall_core::virtual_connections::ListUpdate;
 pub use stored::StoredInstances;
-pub(crate) use transfers::{no_memory, off_core, off_core_if_large};
+pub(crate) use transfers::{off_core, off_core_if_large};
 pub(crate) use watcher::ListWatcher;
 
 pub(crate) type Table = GatewayTable<Outlets>;

@@ -54,6 +54,19 @@ const commands = {
     await page.getByLabel(command.text).selectOption({ value: command.value });
   },
 
+  async check(command) {
+    await page.getByLabel(command.text).check();
+  },
+
+  async attach(command) {
+    await page.getByLabel(command.text).setInputFiles(command.paths);
+  },
+
+  async download(command) {
+    const [download] = await Promise.all([page.waitForEvent('download'), commands.click(command)]);
+    await download.saveAs(path.join(command.path, download.suggestedFilename()));
+  },
+
   async click(command) {
     await page.locator('main a, button', { hasText: command.text }).first().click();
   },

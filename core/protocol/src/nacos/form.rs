@@ -47,6 +47,11 @@ impl Form {
         multipart::file(multipart::boundary(content_type)?, body, name)
     }
 
+    /// The names and contents of all files of a multipart form.
+    pub fn files<'a>(content_type: &[u8], body: &'a [u8]) -> Vec<(&'a str, &'a [u8])> {
+        multipart::boundary(content_type).map(|it| multipart::files(it, body)).unwrap_or_default()
+    }
+
     /// Sets a parameter, replacing any previous value.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {

@@ -20,7 +20,7 @@ pub(super) fn fields<'a>(
 ) -> Result<Vec<(&'a str, &'a str)>, ParameterError> {
     let limit = limits::HTTP_PARAMETERS_MAX;
     let fields = parse(boundary, body).and_then(|parts| {
-        let fields = parts.into_iter().filter(|part| !part.is_file);
+        let fields = parts.into_iter().filter(|part| part.file_name.is_none());
         fields
             .map(|part| Some((part.name, std::str::from_utf8(part.value).ok()?)))
             .collect::<Option<_>>()
@@ -35,12 +35,20 @@ pub(super) fn fields<'a>(
 /// The content of the file with this field name.
 pub(super) fn file<'a>(boundary: &str, body: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let mut parts = parse(boundary, body)?.into_iter();
-    Some(parts.find(|part| part.is_file && part.name == name)?.value)
+    Some(parts.find(|part| part.file_name.is_some() && part.name == name)?.value)
+}
+
+/// The names and contents of all files. For an empty file field, a browser sends a part without a name.
+pub(super) fn files<'a>(boundary: &str, body: &'a [u8]) -> Vec<(&'a str, &'a [u8])> {
+    let parts = parse(boundary, body).into_iter().flatten();
+    parts
+        .filter_map(|part| Some((part.file_name.filter(|it| !it.is_empty())?, part.value)))
+        .collect()
 }
 
 struct FormPart<'a> {
     name: &'a str,
-    is_file: bool,
+    file_name: Option<&'a str>,
     value: &'a [u8],
 }
 
@@ -72,13 +80,18 @@ fn named_part<'a>(head: &'a str, value: &'a [u8]) -> Option<FormPart<'a>> {
         headers.find(|(name, _)| name.eq_ignore_ascii_case("content-disposition"))?;
     Some(FormPart {
         name: attribute(disposition, "name")?,
-        is_file: attribute(disposition, "filename").is_some(),
+        file_name: attribute(disposition, "filename"),
         value,
     })
 }
 
 fn attribute<'a>(attributes: &'a str, name: &str) -> Option<&'a str> {
-    let mut pairs = attributes.split(';').filter_map(|it| it.split_once('='));
+    let mut is_quoted = false;
+    let is_separator = |it: char| {
+        is_quoted ^= it == '"';
+        it == ';' && !is_quoted
+    };
+    let mut pairs = attributes.split(is_separator).filter_map(|it| it.split_once('='));
     let (_, value) = pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?;
     Some(value.trim().trim_matches('"'))
 }
@@ -103,6 +116,15 @@ mod tests {
         assert_eq!(boundary(b"text/plain; boundary=B"), None);
         assert_eq!(fields("B", BODY), Ok(vec![("a", "1\r\n2"), ("b", "")]));
         assert_eq!(["f", "a"].map(|it| file("B", BODY, it)), [Some(&b"\xff"[..]), None]);
+    }
+
+    #[test]
+    fn files_keep_their_whole_names() {
+        let body =
+            b"--B\r\nContent-Disposition: form-data; name=f; filename=\"a;b=c\"\r\n\r\n1\r\n\
+            --B\r\nContent-Disposition: form-data; name=f; filename=\"\"\r\n\r\n\r\n--B--";
+
+        assert_eq!(files("B", body), [("a;b=c", &b"1"[..])]);
     }
 
     #[test]

@@ -82,6 +82,11 @@ impl ListingMemory {
         })
     }
 
+    /// The memory of all large transfers, of which listings are one kind.
+    pub fn transfers(&self) -> &Arc<TransferMemory> {
+        &self.transfers
+    }
+
     /// Begins a listing whose size is not known yet. If it runs alone, it may also use the free part of
     /// the budget, and on a full node as much as half of the budget, so that such a node can be monitored.
     pub fn begin(self: &Arc<Self>) -> ListingReservation {

@@ -12,7 +12,7 @@ use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE, GrayRule};
+use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
@@ -22,6 +22,7 @@ use serde_json::json;
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
+use crate::config_store::export::ExportSelection;
 use crate::config_store::import::{self, ImportAction, ImportReport};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
@@ -158,30 +159,13 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 /// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
 pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
-    let search = ConfigSearch::from_params(&call.params)?;
-    let namespace = Some(search.namespace).filter(|it| !it.is_empty());
-    let [namespace, group] =
-        [namespace.unwrap_or(DEFAULT_NAMESPACE), search.group].map(str::to_owned);
+    let mut selection = ExportSelection::from_params(&call.params, &call.configs)?;
     let is_stale = config_store::may_be_stale(node).await;
-    let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
+    let store = node.meta().configs().clone();
     chunked::respond(async move |out| {
-        let (mut unreadable, mut elsewhere, mut gray) = (0, 0, 0);
         out.raw("{\"configs\":[").await;
-        let records = chunked::write_records(out, &store, |entry| {
-            let key = entry.key();
-            if !(group.is_empty() || key.group() == group) || !rights.may_list(key) {
-                return false;
-            }
-            let (is_here, may_read) = (key.namespace() == namespace, rights.may_read(key));
-            if entry.gray().is_some() {
-                gray += usize::from(is_here);
-                return false;
-            }
-            elsewhere += usize::from(!is_here);
-            unreadable += usize::from(is_here && !may_read);
-            is_here && may_read
-        });
-        records.await;
+        chunked::write_records(out, &store, |entry| selection.takes(entry)).await;
+        let ExportSelection { unreadable, elsewhere, gray, .. } = selection;
         out.raw(&format!(
             "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"gray\":{gray},\"stale\":{is_stale}}}"
         ))

@@ -16,7 +16,7 @@ pub(crate) struct ConfigRights {
     write: Vec<Pattern>,
     creates_namespaces: bool,
     /// Whether lists also show the entries that the caller may not read.
-    pub(super) lists_all: bool,
+    pub(crate) lists_all: bool,
 }
 
 impl ConfigRights {

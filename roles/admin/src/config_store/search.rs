@@ -37,9 +37,7 @@ impl<'a> ConfigSearch<'a> {
     pub(crate) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
         let filter = |name| params.raw(name).unwrap_or_default().trim();
         let after = params.value("after").map(|text| {
-            let mut parts = text.splitn(3, '/');
-            let [namespace, group, data_id] = [(); 3].map(|()| parts.next().unwrap_or_default());
-            ConfigKey::new(namespace, group, data_id).map_err(|_| ApiError::Parameter {
+            parse_key(text).ok_or_else(|| ApiError::Parameter {
                 name: "after",
                 why: "must be the field `next` of the previous page".to_owned(),
             })
@@ -91,6 +89,13 @@ impl<'a> ConfigSearch<'a> {
         let next = None;
         FoundConfigs { entries, next }
     }
+}
+
+/// Parses `NAMESPACE/GROUP/DATA_ID`.
+pub(crate) fn parse_key(text: &str) -> Option<ConfigKey> {
+    let mut parts = text.splitn(3, '/');
+    let [namespace, group, data_id] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    ConfigKey::new(namespace, group, data_id).ok()
 }
 
 /// Lets other tasks run. A yield waits for the node's main loop, which a starting node does not run.

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::figures;
 
 /// With more options than this, the field takes a text.
-const OPTIONS_MAX: usize = 2_000;
+pub(super) const OPTIONS_MAX: usize = 2_000;
 
 /// One option.
 pub(super) struct Choice<'a> {
@@ -16,10 +16,30 @@ pub(super) struct Choice<'a> {
 }
 
 pub(super) fn choice(label: &str, name: &str, selected: &str, choices: &[Choice<'_>]) -> Markup {
+    field(label, name, selected, choices, &html! { option value="" { "All" } })
+}
+
+/// Like [`choice`], without the option for all values.
+pub(super) fn required_choice(
+    label: &str,
+    name: &str,
+    selected: &str,
+    choices: &[Choice<'_>],
+) -> Markup {
+    field(label, name, selected, choices, &html! {})
+}
+
+fn field(
+    label: &str,
+    name: &str,
+    selected: &str,
+    choices: &[Choice<'_>],
+    first: &Markup,
+) -> Markup {
     html! { label {
         span { (label) }
         @if choices.len() > OPTIONS_MAX { input name=(name) value=(selected); } @else { select name=(name) {
-            option value="" { "All" }
+            (first)
             @if !selected.is_empty() && choices.iter().all(|it| it.value != selected) { option value=(selected) selected { (selected) } }
             @for it in choices { option value=(it.value) selected[it.value == selected] {
                 (it.label) @if let Some(count) = it.count { " (" (figures::count(count)) ")" }

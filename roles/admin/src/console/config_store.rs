@@ -1,22 +1,33 @@
 //! The pages that list, show and delete configuration entries.
 
+mod background;
+mod batch;
 mod comparison;
+pub(crate) mod copy;
 mod draft;
 pub(crate) mod editor;
+pub(crate) mod export;
 pub(crate) mod gray;
+pub(crate) mod import;
 pub(crate) mod listeners;
+pub(crate) mod namespace_list;
 mod textarea;
 pub(crate) mod versions;
 
+use std::sync::Arc;
+
+use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::http::HttpResponse;
 
 use super::namespaces::Namespace;
-use super::{PageContext, figures, link, parts, paths, redirect};
+use super::{
+    PageContext, account_menu, figures, html_response, layout, link, parts, paths, redirect,
+};
 use crate::api::ApiCall;
 use crate::config_store;
 use crate::config_store::search::ConfigSearch;
@@ -53,11 +64,8 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     let namespaces = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
     Ok(html! {
         h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
-        @if context.value("done").is_some() { (parts::done_notice(0)) }
-        @if context.configs.has_any(Permission::ReadConfig) { p.controls {
-            a href=(paths::CONFIG_HISTORY) { "Recent changes" }
-            a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
-        } }
+        @if context.value("done").is_some() { (batch::done_notice(context)) }
+        (list_links(context, &search))
         (gray::in_progress(context))
         form.search role="search" {
             (Namespace::OfConfig.field(context, search.namespace, namespaces))
@@ -70,22 +78,54 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         }
         @if found.entries.is_empty() {
             p.none { @if store.is_empty() { "No configuration entries are stored." } @else { "No entry matches." } }
-        } @else { div.wide { table {
-            thead { tr {
-                th scope="col" { "Name" } th scope="col" { "Group" } th scope="col" { "Namespace" } th scope="col" { "Type" }
-                th.number scope="col" { "Size" } th scope="col" { "Last change" }
-            } }
-            tbody { @for entry in &found.entries { (row(context, entry)) } }
-        } } }
+        } @else { (table(context, &found.entries)) }
         (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
         @if !context.configs.has_any(Permission::WriteConfig) { (permission_notice(context, Permission::WriteConfig)) }
     })
 }
 
+fn list_links(context: &PageContext<'_>, search: &ConfigSearch<'_>) -> Markup {
+    let namespace = ("namespace", search.namespace);
+    // An import form without a namespace leaves the entries of a dump in their own.
+    let target = Some(namespace).filter(|(_, id)| *id != DEFAULT_NAMESPACE);
+    html! { p.controls {
+        @if context.configs.has_any(Permission::ReadConfig) {
+            a href=(paths::CONFIG_HISTORY) { "Recent changes" }
+            a href=(link(paths::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
+        }
+        a href=(paths::NAMESPACES) { "Namespaces" }
+        a href=(link(paths::CONFIGS_IMPORT, target.as_slice())) { "Import…" }
+        a href=(link(paths::CONFIGS_EXPORT, &[namespace, ("group", search.group)])) { "Export…" }
+    } }
+}
+
+/// The entries, in a form that selects those to copy.
+fn table(context: &PageContext<'_>, entries: &[Arc<ConfigEntry>]) -> Markup {
+    html! { form.selection method="post" action=(paths::CONFIGS_COPY_PREVIEW) {
+        div.wide { table {
+            thead { tr {
+                th scope="col" { "Name" } th scope="col" { "Group" } th scope="col" { "Namespace" } th scope="col" { "Type" }
+                th.number scope="col" { "Size" } th scope="col" { "Last change" }
+            } }
+            tbody { @for entry in entries { (row(context, entry)) } }
+        } }
+        @if entries.iter().any(|it| may_copy(context, it.key())) { p.buttons {
+            label.check hidden { input #all type="checkbox"; "Select all on this page" }
+            button { "Copy selected…" }
+        } }
+    } }
+}
+
+fn may_copy(context: &PageContext<'_>, key: &ConfigKey) -> bool {
+    context.configs.may_read(key) && context.configs.has_any(Permission::WriteConfig)
+}
+
 fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
     let key = entry.key();
     html! { tr {
-        th scope="row" { a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
+        th scope="row" {
+            @if may_copy(context, key) { input type="checkbox" name="entry" value=(key) aria-label={ "Select " (key.data_id()) }; }
+            a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
             @for version in context.node.meta().configs().gray_versions(key) { " " (gray::badge(version.gray_name())) } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
@@ -184,6 +224,17 @@ pub(crate) async fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup
             }
         } @else { (permission_notice(context, Permission::WriteConfig)) }
     } })
+}
+
+/// The page that answers a form.
+fn form_response(context: &PageContext<'_>, status: StatusCode, content: &Markup) -> HttpResponse {
+    // The address of a POST is no page to return to after signing in.
+    let who = account_menu(&PageContext { page: paths::CONFIGS, ..*context });
+    html_response(status, layout(TITLE, paths::CONFIGS, &who, content))
+}
+
+fn entry_count(count: usize) -> String {
+    format!("{} {}", figures::count(count as u64), if count == 1 { "entry" } else { "entries" })
 }
 
 fn heading(title: &str) -> Markup {

@@ -3,7 +3,6 @@
 'use strict';
 
 const DRAFT_PREFIX = 'draft ';
-const SUBMIT_TIMEOUT_MS = 90000;
 
 // The browser may refuse storage, or have no room.
 function withStorage(use) {
@@ -19,9 +18,8 @@ function guardEditor(form) {
   const snapshot = () => JSON.stringify(fields());
   const { namespace, group, dataId, release } = fields();
   const name = DRAFT_PREFIX + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
-  const [review, failure, restored] = ['review', 'failure', 'restored'].map(id => document.getElementById(id));
+  const [review, restored] = ['review', 'restored'].map(id => document.getElementById(id));
   let saved = snapshot();
-  let isSending = false;
 
   function fill(json) {
     for (const [field, value] of Object.entries(JSON.parse(json))) {
@@ -40,52 +38,12 @@ function guardEditor(form) {
     });
   }
 
-  function fail(why) {
-    failure.querySelector('span').textContent = why;
-    failure.hidden = false;
-    failure.scrollIntoView({ block: 'nearest' });
+  function onStored(sent) {
+    saved = sent;
+    onEdit();
   }
 
-  async function send(button) {
-    const sent = snapshot();
-    const body = new URLSearchParams(fields());
-    if (button?.name) {
-      body.set(button.name, button.value);
-    }
-    const target = button?.getAttribute('formaction') ?? form.action;
-    const response = await fetch(target, { method: 'POST', body, signal: AbortSignal.timeout(SUBMIT_TIMEOUT_MS) });
-    // A proxy may redirect to its own sign-in page, which confirms nothing.
-    if (response.redirected && new URL(response.url).searchParams.has('done')) {
-      saved = sent;
-      onEdit();
-      location.assign(response.url);
-      return;
-    }
-    const page = new DOMParser().parseFromString(await response.text(), 'text/html');
-    const result = page.getElementById('review');
-    if (result) {
-      review.replaceChildren(...result.childNodes);
-      review.scrollIntoView();
-      if (snapshot() !== sent) {
-        onEdit();
-      }
-    } else if ([401, 403].includes(response.status)) {
-      fail('You are not signed in, or your key may not change this entry.');
-    } else {
-      fail(`The request failed: ${page.querySelector('main p')?.textContent ?? `HTTP ${response.status}`}.`);
-    }
-  }
-
-  form.addEventListener('input', onEdit);
-  form.addEventListener('submit', async event => {
-    event.preventDefault();
-    if (isSending) {
-      return;
-    }
-    form.ariaBusy = isSending = failure.hidden = true;
-    await send(event.submitter).catch(() => fail('The node did not respond.'));
-    form.ariaBusy = isSending = false;
-  });
+  sendInBackground(form, { snapshot, onEdit, onStored });
   restored.querySelector('button').addEventListener('click', () => {
     fill(saved);
     onEdit();

@@ -9,7 +9,7 @@ use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_core::protocol::nacos::tools::{instance_id, namespace_name};
 
 use super::PageContext;
-use super::choice::{Choice, choice};
+use super::choice::{Choice, OPTIONS_MAX, choice, required_choice};
 
 /// How the namespace of a service or a configuration entry is spelled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,12 +50,32 @@ impl Namespace {
         selected: &str,
         used: impl IntoIterator<Item = (&'a str, Option<u64>)>,
     ) -> Markup {
+        self.render_field(context, selected, used.into_iter().collect(), choice)
+    }
+
+    /// Like [`Self::field`], without the option for all namespaces.
+    pub(super) fn required_field<'a>(
+        self,
+        context: &PageContext<'_>,
+        selected: &str,
+        used: impl IntoIterator<Item = (&'a str, Option<u64>)>,
+    ) -> Markup {
+        self.render_field(context, selected, used.into_iter().collect(), required_choice)
+    }
+
+    fn render_field(
+        self,
+        context: &PageContext<'_>,
+        selected: &str,
+        used: BTreeMap<&str, Option<u64>>,
+        render: fn(&str, &str, &str, &[Choice<'_>]) -> Markup,
+    ) -> Markup {
         let (parameter, default) = match self {
             Self::OfService => ("instanceId", instance_id(PUBLIC_NAMESPACE)),
             Self::OfConfig => ("namespace", PUBLIC_NAMESPACE),
         };
         let settings = context.node.meta();
-        let mut counts: BTreeMap<&str, _> = used.into_iter().collect();
+        let mut counts: BTreeMap<&str, _> = used;
         let is_alias = selected == PUBLIC_NAMESPACE && !counts.contains_key(selected);
         let selected = if is_alias { default } else { selected };
         let created = namespaces::all(&settings).map(|(id, _)| id);
@@ -73,15 +93,19 @@ impl Namespace {
         for ambiguous in by_name.filter(|it| it.len() > 1).flatten() {
             ambiguous.label += &format!(" · {}", ambiguous.value);
         }
-        choice("Namespace", parameter, selected, &choices)
+        render("Namespace", parameter, selected, &choices)
     }
 }
 
 /// The options for a text field that takes the id of any namespace.
 pub(super) fn suggestions(context: &PageContext<'_>) -> Markup {
     let settings = context.node.meta();
+    let used = settings.configs().namespaces().filter(|_| context.configs.lists_all);
+    let unnamed =
+        used.filter(|(id, _)| *id != PUBLIC_NAMESPACE && !namespaces::is_created(&settings, id));
     html! {
         option value=(PUBLIC_NAMESPACE) {}
         @for (id, info) in namespaces::all(&settings) { option value=(id) { (info.name) } }
+        @for (id, _) in unnamed.take(OPTIONS_MAX) { option value=(id) {} }
     }
 }

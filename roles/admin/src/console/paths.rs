@@ -7,6 +7,17 @@ pub(crate) const OFFLINE: &str = "/console/instance/offline";
 /// A POST lifts the override.
 pub(crate) const LIFT: &str = "/console/instance/lift";
 pub(crate) const CONFIGS: &str = "/console/configs";
+/// The form for an import. A POST stores its files.
+pub(crate) const CONFIGS_IMPORT: &str = "/console/configs/import";
+pub(crate) const CONFIGS_IMPORT_PREVIEW: &str = "/console/configs/import/preview";
+/// A POST stores the copies.
+pub(crate) const CONFIGS_COPY: &str = "/console/configs/copy";
+pub(crate) const CONFIGS_COPY_PREVIEW: &str = "/console/configs/copy/preview";
+/// The page that describes an export, and links to its download.
+pub(crate) const CONFIGS_EXPORT: &str = "/console/configs/export";
+pub(crate) const CONFIGS_DOWNLOAD: &str = "/console/configs/download";
+/// The list of namespaces. A POST creates one.
+pub(crate) const NAMESPACES: &str = "/console/namespaces";
 pub(crate) const CONFIG: &str = "/console/config";
 /// The form for an entry. A POST saves it.
 pub(crate) const CONFIG_EDIT: &str = "/console/config/edit";

@@ -1,5 +1,6 @@
 //! Memory and threads for requests and responses that are too large for a data core.
 
+use rollcall_base::config_store::transfer::no_memory;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
@@ -17,11 +18,6 @@ impl Gateway {
     ) -> Result<TransferReservation, Refusal> {
         reserve_transfer(&self.transfer_memory, kind, bytes).await.ok_or_else(no_memory)
     }
-}
-
-/// The refusal of a transfer that has waited in vain.
-pub(crate) fn no_memory() -> Refusal {
-    Refusal::new(RefusalKind::Busy, "the memory for large requests and responses is in use; retry")
 }
 
 /// Runs work on a thread of its own. The caller's reservation or permit bounds their number.

@@ -1,5 +1,6 @@
 //! `rollcall config export`: writes one namespace as a zip file in the format of Nacos.
 
+use rollcall_admin::config_store::export::{ExportOmissions, warnings};
 use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_base::config_store::archive::{self, ExportFormat};
 use serde::Deserialize;
@@ -38,18 +39,9 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     let entries = entries.map_err(|why| client.unexpected(&why))?;
     warn_if_stale(export.stale);
     let elsewhere = if args.namespace.is_none() { export.elsewhere } else { 0 };
-    let encrypted = entries.iter().filter(|it| !it.data_key().is_empty()).count();
-    let renamed = archive::renamed_count(entries.iter().map(|it| it.key()));
-    for (count, what) in [
-        (export.unreadable, "entries that are left out because you may not read them"),
-        (elsewhere, "entries in other namespaces, which need their own export with --namespace"),
-        (export.gray, "gray versions, which only a backup holds"),
-        (encrypted, "encrypted entries, whose data keys Nacos does not import"),
-        (renamed, "entries whose names are unsafe as file names, which only Rollcall imports"),
-    ] {
-        if count > 0 {
-            warn(&format!("{what}: {count}"));
-        }
+    let omitted = ExportOmissions { unreadable: export.unreadable, elsewhere, gray: export.gray };
+    for warning in warnings(&Vec::from_iter(&entries), &omitted) {
+        warn(&warning);
     }
     if entries.is_empty() {
         let wanted = ScopedName::entry("", namespace, group);

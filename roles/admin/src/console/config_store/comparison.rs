@@ -6,20 +6,13 @@ mod differences;
 
 use std::sync::Arc;
 
-use futures_channel::oneshot;
 use maud::{Markup, html};
 use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
-use rollcall_io::executor::rt;
 
 use self::differences::differences;
-use crate::config_store::{record, syntax, wait_for_permit};
-use crate::node::LargeResponsePermit;
-
-thread_local! {
-    /// The control executor serves all pages.
-    static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
-}
+use super::background;
+use crate::config_store::{record, syntax};
 
 /// The warnings and the differences.
 pub(super) struct Comparison {
@@ -32,17 +25,8 @@ pub(super) async fn compare(
     old: Option<Arc<ConfigEntry>>,
     new: Option<Arc<ConfigEntry>>,
 ) -> Comparison {
-    let compared = async {
-        let permit = wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await?;
-        let (sender, result) = oneshot::channel();
-        // The task keeps the permit until the thread ends, even if the browser has left.
-        rt::spawn(async move {
-            let comparison = rt::on_thread(move || render(old.as_deref(), new.as_deref())).await;
-            drop((sender.send(comparison), permit));
-        });
-        result.await.ok()?
-    };
-    compared.await.unwrap_or_else(|| Comparison {
+    let compared = background::run(move || render(old.as_deref(), new.as_deref()));
+    compared.await.unwrap_or_else(|_| Comparison {
         markup: html! { p.notice role="alert" { "The node is too busy to compare and check the content. Try again." } },
         has_warning: true,
     })

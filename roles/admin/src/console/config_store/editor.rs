@@ -18,15 +18,14 @@ use super::comparison::compare;
 use super::draft::Draft;
 use super::gray::gray_link;
 use super::{
-    PROTOCOL, TITLE, content, entry_heading, entry_link, heading, permission_notice, textarea,
+    PROTOCOL, content, entry_heading, entry_link, form_response, heading, permission_notice,
+    textarea,
 };
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::config_store::record::{DEFAULT_GROUP, KINDS};
 use crate::config_store::{self, gray};
-use crate::console::{
-    PageContext, SIGN_IN, account_menu, figures, html_response, layout, namespaces, paths, redirect,
-};
+use crate::console::{PageContext, SIGN_IN, figures, namespaces, paths, redirect};
 use crate::settings;
 
 /// `GET /console/config/edit?namespace=&group=&dataId=&gray=&release=`. Without a dataId, it creates an
@@ -218,9 +217,7 @@ fn respond(
     draft: &Draft<'_>,
     review: &Markup,
 ) -> HttpResponse {
-    // The address of a POST is no page to return to after signing in.
-    let who = account_menu(&PageContext { page: paths::CONFIGS, ..*context });
-    html_response(status, layout(TITLE, paths::CONFIGS, &who, &form(context, draft, review)))
+    form_response(context, status, &form(context, draft, review))
 }
 
 fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {

@@ -12,11 +12,13 @@ use super::{Route, administer, get, operate, post_query, set_switches, vital};
 use crate::api::clients::PersistentChange::{Disable, Enable};
 use crate::api::instances::OverrideAction;
 use crate::api::{self, ApiCall, clients};
-use crate::auth::route_policy::ConfigUse::{Show, Write};
+use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
 use crate::console::actions::ConsoleAction::{
     self, DisableClients, EnableClients, PauseMoves, ResumeMoves, ResumePushing, StopPushing,
 };
-use crate::console::config_store::{editor, gray, listeners, versions};
+use crate::console::config_store::{
+    copy, editor, export, gray, import, listeners, namespace_list, versions,
+};
 use crate::console::{
     self, Frame, PageContext, actions, config_store, connections, instances, operators, overview,
     paths, services, timeline,
@@ -26,7 +28,11 @@ use crate::server::{AdminServer, sign_in};
 
 pub(super) fn routes() -> Vec<Route> {
     let pages = pages().into_iter().map(Route::while_starting);
-    pages.chain(forms()).map(|route| route.produces(Produces::Anything)).collect()
+    pages
+        .chain(forms())
+        .chain(transfers())
+        .map(|route| route.produces(Produces::Anything))
+        .collect()
 }
 
 /// The routes that a starting node serves too.
@@ -88,6 +94,25 @@ fn forms() -> Vec<Route> {
         operate(ResumePushing.path(), set_switches(&[Switch::StopPush], false)),
         operate(PauseMoves.path(), set_switches(&[Switch::SlotMoves], false)),
         operate(ResumeMoves.path(), set_switches(&[Switch::SlotMoves], true)),
+    ]
+}
+
+/// Imports, exports, copies and namespaces.
+fn transfers() -> Vec<Route> {
+    vec![
+        page(paths::CONFIGS_IMPORT, Frame::CONFIGS, import::page).configs(Show),
+        post_query(paths::CONFIGS_IMPORT_PREVIEW, rendering(import::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_IMPORT, rendering(import::store)).configs(Write),
+        post_query(paths::CONFIGS_COPY_PREVIEW, rendering(copy::preview))
+            .requires(Administer)
+            .configs(Write),
+        administer(paths::CONFIGS_COPY, rendering(copy::store)).configs(Write),
+        page(paths::CONFIGS_EXPORT, Frame::CONFIGS, export::page).configs(Show),
+        get(paths::CONFIGS_DOWNLOAD, rendering(export::download)).configs(Read),
+        page(paths::NAMESPACES, Frame::CONFIGS, namespace_list::page).configs(Show),
+        administer(paths::NAMESPACES, rendering(namespace_list::create)).configs(Write),
     ]
 }
 

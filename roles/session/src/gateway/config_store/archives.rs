@@ -1,33 +1,24 @@
 //! Exports and imports entries as zip files, each on a thread of its own.
 
-use std::cell::Cell;
-use std::io::{self, Cursor, Write};
+use std::io::Cursor;
 use std::sync::Arc;
-use std::sync::mpsc::{self, SyncSender, TryRecvError};
-use std::time::Duration;
-use std::{mem, thread};
 
 use bytes::Bytes;
 use rollcall_base::config_store::archive::{
     self, ArchiveError, Export, ExportFormat, UnlistedFiles,
 };
+use rollcall_base::config_store::transfer::{ImportMemory, export_body};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config_store::{ImportPlan, ImportPolicy};
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
-use rollcall_core::limits;
+use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
 use rollcall_core::protocol::nacos::Form;
-use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory, TransferReservation};
+use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::rt;
-use rollcall_io::http::{HttpBody, Interrupted};
+use rollcall_io::http::HttpBody;
 
-use crate::gateway::{Gateway, no_memory, off_core};
+use crate::gateway::{Gateway, off_core};
 
-/// How often an export's connection looks for the next piece.
-const PIECE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
-/// The memory of a compressor and of the pieces in flight.
-const EXPORT_BUFFER_BYTES: usize = 1 << 20;
 /// The JSON around one name in the report of an import.
 const REPORT_ITEM_BYTES: usize = 32;
 /// The longest escape in JSON.
@@ -73,26 +64,7 @@ impl Gateway {
         format: ExportFormat,
     ) -> Result<HttpBody, Refusal> {
         let permit = self.configs.archives.acquire(caller.peer.ip()).await?;
-        let bytes = EXPORT_BUFFER_BYTES + entries.len() * limits::CONFIG_ARCHIVED_FILE_BYTES;
-        let memory = self.reserve(TransferKind::Response, bytes).await?;
-        let (sender, pieces) = mpsc::sync_channel(limits::CONFIG_EXPORT_PIECES_MAX);
-        rt::spawn(async move {
-            let _held = (permit, memory);
-            rt::on_thread(move || compress(entries, format, &sender)).await;
-        });
-        let until = Clock::monotonic() + limits::HTTP_RESPONSE_TIMEOUT;
-        let body = HttpBody::produced(async move |mut sink| {
-            while Clock::monotonic() < until {
-                match pieces.try_recv() {
-                    Ok(Some(piece)) => sink.send(piece).await,
-                    Ok(None) => return Ok(()),
-                    Err(TryRecvError::Empty) => rt::sleep(PIECE_CHECK_INTERVAL).await,
-                    Err(TryRecvError::Disconnected) => break,
-                }
-            }
-            Err(Interrupted("the export did not finish; retry".to_owned()))
-        });
-        body.await.map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))
+        export_body(&self.transfer_memory, entries, format, Box::new(permit)).await
     }
 
     /// Stores the entries of a zip file, if the caller may write all of them.
@@ -146,45 +118,6 @@ fn report_memory_bytes(skipped: &[ConfigKey], unrecognized: &[String]) -> usize 
     keys.chain(lines).map(|bytes| 2 * (REPORT_ITEM_BYTES + bytes)).sum()
 }
 
-/// Sends the pieces of a zip file, and then `None` if it is complete.
-fn compress(
-    entries: Vec<Arc<ConfigEntry>>,
-    format: ExportFormat,
-    sender: &SyncSender<Option<Bytes>>,
-) {
-    let is_read = &Cell::new(true);
-    let writer = PieceWriter { sender, is_read, piece: Vec::new() };
-    let entries = entries.into_iter().take_while(|_| is_read.get());
-    if archive::write(writer, entries, format).is_ok() {
-        // The client may be gone.
-        let _ = sender.send(None);
-    }
-}
-
-/// It never fails, because a zip writer that cannot finish prints to standard error.
-struct PieceWriter<'a> {
-    sender: &'a SyncSender<Option<Bytes>>,
-    is_read: &'a Cell<bool>,
-    piece: Vec<u8>,
-}
-
-impl Write for PieceWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(limits::HTTP_CHUNK_BYTES - self.piece.len());
-        self.piece.extend_from_slice(&bytes[..length]);
-        if self.piece.len() == limits::HTTP_CHUNK_BYTES {
-            self.flush()?;
-        }
-        Ok(length)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        let sent = self.sender.send(Some(mem::take(&mut self.piece).into()));
-        self.is_read.set(sent.is_ok());
-        Ok(())
-    }
-}
-
 /// A form without a file is an empty export.
 fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, ImportFailure> {
     let Some(zip) = Form::file(&upload.content_type, &upload.body, "file") else {
@@ -203,44 +136,4 @@ fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, Im
     );
     reserved?;
     export.map_err(ImportFailure::Unusable)
-}
-
-/// The memory of an import, which grows with what it unpacks.
-struct ImportMemory {
-    node: Arc<TransferMemory>,
-    used: usize,
-    steps: Vec<TransferReservation>,
-    waited: Duration,
-}
-
-impl ImportMemory {
-    /// Too large for the reserve of small writes.
-    const STEP_BYTES: usize = 2 * limits::TRANSFER_SMALL_BYTES_MAX;
-
-    fn new(node: Arc<TransferMemory>) -> Self {
-        Self { node, used: 0, steps: Vec::new(), waited: Duration::ZERO }
-    }
-
-    /// Blocks until the node has the memory.
-    fn add(&mut self, bytes: usize) -> Result<(), Refusal> {
-        let limit = self.node.limit() / Self::STEP_BYTES * Self::STEP_BYTES;
-        self.used = self.used.saturating_add(bytes);
-        if self.used > limit {
-            let message = format!(
-                "the unpacked file is too large for this node's memory: limit is {limit} bytes; use `rollcall config import`"
-            );
-            return Err(Refusal::new(RefusalKind::TooLarge, message));
-        }
-        while self.steps.len() * Self::STEP_BYTES < self.used {
-            match self.node.try_reserve(TransferKind::Write, Self::STEP_BYTES) {
-                Some(step) => self.steps.push(step),
-                None if self.waited >= limits::TRANSFER_MEMORY_WAIT => return Err(no_memory()),
-                None => {
-                    thread::sleep(limits::TRANSFER_RETRY_INTERVAL);
-                    self.waited += limits::TRANSFER_RETRY_INTERVAL;
-                }
-            }
-        }
-        Ok(())
-    }
 }

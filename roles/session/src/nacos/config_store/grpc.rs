@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::config_store::transfer::no_memory;
 use rollcall_core::gateway::config_store::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
@@ -12,7 +13,7 @@ use rollcall_core::protocol::nacos::config_store::{ConfigAction, ConfigName, Con
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::gateway::{GrpcClient, no_memory};
+use crate::gateway::GrpcClient;
 
 use super::{CONFLICT, ConfigStoreHandler, NOT_FOUND};
 

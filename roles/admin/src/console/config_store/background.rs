@@ -1,0 +1,29 @@
+//! Runs the slow part of a page on another thread, for one request at a time.
+
+use futures_channel::oneshot;
+use rollcall_base::http::reply::ApiError;
+use rollcall_io::executor::rt;
+
+use crate::config_store::wait_for_permit;
+use crate::node::LargeResponsePermit;
+
+thread_local! {
+    /// The control executor serves all pages.
+    static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
+}
+
+pub(super) async fn run<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let busy =
+        || ApiError::Unavailable { why: "the node is busy with other pages; try again".to_owned() };
+    let permit =
+        wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await.ok_or_else(busy)?;
+    let (sender, result) = oneshot::channel();
+    // The task keeps the permit until the thread ends, even if the browser has left.
+    rt::spawn(async move {
+        let outcome = rt::on_thread(work).await;
+        drop((sender.send(outcome), permit));
+    });
+    result.await.ok().flatten().ok_or_else(busy)
+}

@@ -1,0 +1,182 @@
+//! What an import and a copy share: a preview of the entries, and then storing them.
+//!
+//! The node keeps nothing between the two requests. The browser sends the form again with the checksum of
+//! the preview, and the node stores the entries only if a preview would still be the same.
+
+mod plan;
+mod preview;
+
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_core::protocol::nacos::Form;
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_io::http::HttpResponse;
+
+use self::plan::BatchPlan;
+use super::{PROTOCOL, form_response};
+use crate::api::ApiCall;
+use crate::auth::audit::with_detail;
+use crate::config_store::import::{self, ImportAction};
+use crate::console::{PageContext, SIGN_IN, figures, link, paths, redirect};
+
+/// The values of the field `onConflict`, with their labels.
+const POLICIES: [(&str, &str, ImportAction); 3] = [
+    ("abort", "Store nothing", ImportAction::Abort),
+    ("skip", "Keep the existing entry", ImportAction::Skip),
+    ("overwrite", "Overwrite it", ImportAction::Overwrite),
+];
+/// The parameters that count the entries of a stored batch.
+const OUTCOMES: [(&str, ImportAction); 4] = [
+    ("created", ImportAction::Create),
+    ("overwritten", ImportAction::Overwrite),
+    ("unchanged", ImportAction::Unchanged),
+    ("skipped", ImportAction::Skip),
+];
+
+/// The entries to store, and what else their source has.
+#[derive(Default)]
+pub(super) struct EntryBatch {
+    pub(super) entries: Vec<Arc<ConfigEntry>>,
+    pub(super) namespaces: Vec<(String, NamespaceInfo)>,
+    pub(super) invalid: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The fields of both forms. An empty text is not given.
+pub(super) struct BatchFields {
+    pub(super) namespace: String,
+    pub(super) group: String,
+    pub(super) skips_invalid: bool,
+    on_conflict: ImportAction,
+    /// The checksum of the preview that the user has seen.
+    reviewed: String,
+}
+
+/// What a request does with its batch.
+#[derive(Clone, Copy)]
+pub(super) enum BatchStep {
+    Preview,
+    Store,
+}
+
+/// A form that was sent.
+pub(super) struct BatchForm<'a> {
+    pub(super) context: &'a PageContext<'a>,
+    pub(super) call: &'a ApiCall,
+    pub(super) fields: &'a BatchFields,
+    /// How the label of the button that stores the batch begins.
+    pub(super) verb: &'static str,
+    pub(super) store_path: &'static str,
+    /// Renders the form around a preview or an error.
+    pub(super) render: &'a dyn Fn(&Markup) -> Markup,
+}
+
+impl BatchFields {
+    pub(super) fn of(form: &Form) -> Result<Self, ApiError> {
+        let text = |name: &'static str| match form.raw(name).unwrap_or_default().trim() {
+            text if text.len() <= limits::NAME_BYTES_MAX => Ok(text.to_owned()),
+            _ => Err(ApiError::Parameter { name, why: "is too long".to_owned() }),
+        };
+        let policy = form.raw("onConflict").unwrap_or("abort");
+        let Some((.., on_conflict)) = POLICIES.into_iter().find(|(it, ..)| *it == policy) else {
+            let why = "must be abort, skip or overwrite".to_owned();
+            return Err(ApiError::Parameter { name: "onConflict", why });
+        };
+        Ok(Self {
+            namespace: text("namespace")?,
+            group: text("group")?,
+            skips_invalid: form.raw("skipInvalid") == Some("true"),
+            on_conflict,
+            reviewed: text("reviewed")?,
+        })
+    }
+
+    pub(super) fn conflict_field(&self) -> Markup {
+        html! { label { span { "If an entry exists and differs" } select name="onConflict" {
+            @for (value, label, action) in POLICIES { option value=(value) selected[action == self.on_conflict] { (label) } }
+        } } }
+    }
+}
+
+impl BatchForm<'_> {
+    pub(super) async fn respond(
+        &self,
+        step: BatchStep,
+        batch: Result<EntryBatch, ApiError>,
+    ) -> HttpResponse {
+        let planned = async { BatchPlan::new(self.context, batch?, self.fields).await };
+        let plan = match planned.await {
+            Ok(plan) => plan,
+            Err(error) => return self.refuse("Nothing was stored", &error, &html! {}),
+        };
+        if matches!(step, BatchStep::Preview) {
+            let page = (self.render)(&preview::render(self, &plan).await);
+            return form_response(self.context, StatusCode::OK, &page);
+        }
+        let detail = import::audit_detail(&plan.batch.entries);
+        let response = match plan.check_reviewed(&self.fields.reviewed) {
+            Ok(()) => self.store(plan.batch).await.unwrap_or_else(|error| {
+                self.refuse(
+                    "Some entries may not be stored, and it is safe to try again",
+                    &error,
+                    &html! {},
+                )
+            }),
+            Err(error) => {
+                self.refuse("Nothing was stored", &error, &preview::render(self, &plan).await)
+            }
+        };
+        with_detail(response, detail)
+    }
+
+    /// Stores the batch, and redirects to the list that has its entries.
+    async fn store(&self, batch: EntryBatch) -> Result<HttpResponse, ApiError> {
+        let PageContext { node, configs, .. } = *self.context;
+        let mut namespaces = batch.entries.iter().map(|it| it.key().namespace());
+        let only = namespaces.next().filter(|first| namespaces.all(|it| it == *first));
+        let mut list =
+            link(paths::CONFIGS, &[("namespace", only.unwrap_or_default()), ("done", "true")]);
+        if !batch.namespaces.is_empty() {
+            import::create_namespaces(node, configs, &batch.namespaces).await?;
+        }
+        let editor = self.call.config_editor(node, PROTOCOL);
+        let report = import::store(&editor, batch.entries, self.fields.on_conflict).await?;
+        for (name, action) in OUTCOMES {
+            list +=
+                &format!("&{name}={}", report.actions.iter().filter(|it| **it == action).count());
+        }
+        Ok(redirect(&list))
+    }
+
+    fn refuse(&self, consequence: &str, error: &ApiError, preview: &Markup) -> HttpResponse {
+        let section = html! { p.notice role="alert" { (consequence) ": " (error) "." } (preview) };
+        let response = form_response(self.context, error.status(), &(self.render)(&section));
+        reply::with_result(response, ChangeResult::Refused(error.to_string()))
+    }
+}
+
+/// The end of both forms. `advice` follows the message about a failed request.
+pub(super) fn form_end(review: &Markup, advice: &str) -> Markup {
+    html! {
+        p.buttons { button { "Preview" } a.button.quiet href=(paths::CONFIGS) { "Cancel" } }
+        section #review { (review) }
+        p.notice #failure role="alert" hidden {
+            span {} " " (advice) " If needed, " a href=(SIGN_IN) target="_blank" { "sign in from another tab" } ", and then preview again."
+        }
+    }
+}
+
+/// The confirmation of a change, with the counts of a stored batch.
+pub(super) fn done_notice(context: &PageContext<'_>) -> Markup {
+    let counts = OUTCOMES.into_iter().filter_map(|(name, _)| {
+        let count = context.value(name)?.parse::<u64>().ok().filter(|it| *it > 0)?;
+        Some(format!("{} {name}", figures::count(count)))
+    });
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    html! { p.notice.well role="status" { "Done." @if !counts.is_empty() { " " (counts) "." } } }
+}

@@ -1,0 +1,116 @@
+//! What storing a batch would do, by the checks of `rollcall config import`.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::gateway::config_store::size_warning;
+use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore};
+use rollcall_core::meta::namespaces;
+
+use super::{BatchFields, EntryBatch};
+use crate::auth::config_store_rights::ConfigRights;
+use crate::config_store::import::{self, ImportAction, ImportReport};
+use crate::console::PageContext;
+use crate::settings;
+
+/// A batch that the user may write, compared with the store.
+pub(super) struct BatchPlan {
+    /// Its namespaces are only those to create.
+    pub(super) batch: EntryBatch,
+    /// One for each entry.
+    pub(super) actions: Vec<ImportAction>,
+    /// The store at the time of the comparison.
+    pub(super) store: ConfigStore,
+    /// Why the batch cannot be stored.
+    pub(super) obstacles: Vec<String>,
+    pub(super) checksum: String,
+}
+
+impl BatchPlan {
+    pub(super) async fn new(
+        context: &PageContext<'_>,
+        mut batch: EntryBatch,
+        fields: &BatchFields,
+    ) -> Result<Self, ApiError> {
+        let PageContext { node, configs, .. } = *context;
+        settings::require_current(node).await?;
+        let report = import::check(node, configs, &batch.entries, fields.on_conflict)?;
+        let obstacles = obstacles(&batch, &report, fields);
+        keep_new_namespaces(context, &mut batch)?;
+        let large = batch
+            .entries
+            .iter()
+            .filter_map(|it| Some(format!("{it}: {}", size_warning(it.content())?)));
+        batch.warnings.extend(large);
+        let store = node.meta().configs().clone();
+        let checksum = checksum(&batch, &report.actions, &store, configs);
+        Ok(Self { batch, actions: report.actions, store, obstacles, checksum })
+    }
+
+    /// Checks that the batch can be stored, and that the user has seen this plan.
+    pub(super) fn check_reviewed(&self, checksum: &str) -> Result<(), ApiError> {
+        let why = match self.obstacles.first() {
+            Some(why) => why,
+            None if checksum == self.checksum => return Ok(()),
+            None => "the entries have changed since the preview; check the new one",
+        };
+        Err(ApiError::Conflict { why: why.to_owned() })
+    }
+}
+
+fn keep_new_namespaces(context: &PageContext<'_>, batch: &mut EntryBatch) -> Result<(), ApiError> {
+    if context.configs.may_create_namespaces() {
+        let mut new = import::check_namespaces(context.node, context.configs, &batch.namespaces)?;
+        new.sort();
+        batch.namespaces.retain(|(id, _)| new.binary_search(id).is_ok());
+        return Ok(());
+    }
+    let settings = context.node.meta();
+    let new = batch.namespaces.drain(..).filter(|(id, _)| !namespaces::is_created(&settings, id));
+    batch.warnings.extend(new.map(|(id, _)| {
+        format!("namespace {id} gets no display name, because you may not create namespaces")
+    }));
+    Ok(())
+}
+
+fn obstacles(batch: &EntryBatch, report: &ImportReport, fields: &BatchFields) -> Vec<String> {
+    if batch.entries.is_empty() && batch.namespaces.is_empty() {
+        return vec!["the files have no entry to import".to_owned()];
+    }
+    let mut obstacles = Vec::new();
+    if !batch.invalid.is_empty() && !fields.skips_invalid {
+        obstacles.push("some entries are invalid; correct them, or choose to skip them".to_owned());
+    }
+    if report.actions.contains(&ImportAction::Abort) {
+        obstacles
+            .push("some entries exist and differ; choose to keep or to overwrite them".to_owned());
+    }
+    obstacles.extend(report.lack_of_room());
+    obstacles
+}
+
+/// Covers what is written and what it replaces. It detects changes, and grants nothing.
+fn checksum(
+    batch: &EntryBatch,
+    actions: &[ImportAction],
+    store: &ConfigStore,
+    rights: &ConfigRights,
+) -> String {
+    let mut hasher = DefaultHasher::new();
+    for (entry, &action) in batch.entries.iter().zip(actions) {
+        (entry.key(), value_of(entry), action as u8).hash(&mut hasher);
+        if let Some(old) = store.get(entry.key()).filter(|_| action == ImportAction::Overwrite) {
+            // A short content can be found from a checksum of it.
+            let value = rights.may_read(old.key()).then(|| value_of(old));
+            (old.modified_ms(), value).hash(&mut hasher);
+        }
+    }
+    for (id, info) in &batch.namespaces {
+        (id, &info.name, &info.description).hash(&mut hasher);
+    }
+    format!("{:016x}", hasher.finish())
+}
+
+fn value_of(entry: &ConfigEntry) -> [&str; 6] {
+    [entry.md5(), entry.kind(), entry.app(), entry.description(), entry.tags(), entry.data_key()]
+}

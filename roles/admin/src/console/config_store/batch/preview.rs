@@ -1,0 +1,135 @@
+//! Shows where the entries of a batch would go, and what they would replace.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use rollcall_core::limits::{self, CONSOLE_PREVIEW_ROWS_MAX as ROWS_MAX};
+use rollcall_core::meta::config_store::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_core::meta::namespaces;
+
+use super::BatchForm;
+use super::plan::BatchPlan;
+use crate::config_store::import::ImportAction::{self, Abort, Create, Overwrite, Skip, Unchanged};
+use crate::console::config_store::comparison::compare;
+use crate::console::config_store::entry_count;
+use crate::console::namespaces::Namespace;
+use crate::console::{PageContext, figures};
+
+/// The labels and styles of the actions. Those that need attention are listed first.
+const ACTIONS: [(ImportAction, &str, &str); 5] = [
+    (Abort, "in conflict", "badge lacking"),
+    (Overwrite, "to overwrite", "badge lacking"),
+    (Skip, "to skip", "badge plain"),
+    (Create, "to create", "badge"),
+    (Unchanged, "unchanged", "badge plain"),
+];
+
+/// The preview, with the button that stores the batch if nothing prevents that.
+pub(super) async fn render(form: &BatchForm<'_>, plan: &BatchPlan) -> Markup {
+    let (context, batch) = (form.context, &plan.batch);
+    let count = |action| with_action(plan, action).count();
+    let written = count(Create) + count(Overwrite);
+    let new_namespaces: Vec<_> =
+        batch.namespaces.iter().map(|(id, info)| format!("{} (id {id})", info.name)).collect();
+    let differences = differences(context, plan).await;
+    html! { div.reviewed {
+        h2 { "Preview" }
+        p.facts.totals { @for (action, label, _) in ACTIONS { @if count(action) > 0 {
+            span { b { (figures::count(count(action) as u64)) } " " (label) }
+        } } }
+        @for why in &plan.obstacles { p.notice role="alert" { "This cannot be stored: " (why) "." } }
+        (list("warnings", "Invalid entries", &batch.invalid))
+        (list("warnings", "Warnings", &batch.warnings))
+        (list("remarks", "Namespaces to create", &new_namespaces))
+        (list("remarks", "Destination", &destinations(context, plan)))
+        @if !batch.entries.is_empty() { (table(context, plan)) }
+        (differences)
+        @if plan.obstacles.is_empty() {
+            @if written == 0 && new_namespaces.is_empty() { p.none { "There is nothing to change." } } @else { p.buttons {
+                button.grave[count(Overwrite) > 0] name="reviewed" value=(plan.checksum) formaction=(form.store_path) {
+                    @if written == 0 { "Create namespaces" } @else { (form.verb) " " (entry_count(written)) }
+                }
+            } }
+        }
+    } }
+}
+
+fn with_action(plan: &BatchPlan, action: ImportAction) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+    let planned = plan.batch.entries.iter().zip(&plan.actions);
+    planned.filter(move |(_, it)| **it == action).map(|(entry, _)| entry)
+}
+
+fn list(class: &str, title: &str, lines: &[String]) -> Markup {
+    html! { @if !lines.is_empty() { section class=(class) {
+        h3 { (title) }
+        ul { @for line in lines.iter().take(ROWS_MAX) { li { (line) } } }
+        (omission_notice(lines.len()))
+    } } }
+}
+
+fn omission_notice(rows: usize) -> Markup {
+    html! { @if rows > ROWS_MAX { p.soft { "Showing " (ROWS_MAX) " of " (figures::count(rows as u64)) "." } } }
+}
+
+/// One line for each group. It points out an unknown namespace, which may be a display name or a typing error.
+fn destinations(context: &PageContext<'_>, plan: &BatchPlan) -> Vec<String> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for key in plan.batch.entries.iter().map(|it| it.key()) {
+        *counts.entry((key.namespace(), key.group())).or_default() += 1;
+    }
+    let lines = counts.into_iter().map(|((id, group), count)| {
+        let is_known = id == DEFAULT_NAMESPACE
+            || plan.store.has_namespace(id)
+            || namespaces::is_created(&context.node.meta(), id)
+            || plan.batch.namespaces.iter().any(|(it, _)| it == id);
+        let remark = if is_known { "" } else { " (no namespace has this id yet)" };
+        format!("{} in group {group} of namespace {id}{remark}", entry_count(count))
+    });
+    lines.collect()
+}
+
+fn table(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
+    let rows = ACTIONS.into_iter().flat_map(|(action, label, class)| {
+        with_action(plan, action).map(move |it| (it, label, class))
+    });
+    html! {
+        div.wide { table {
+            thead { tr {
+                th scope="col" { "Name" } th scope="col" { "Group" } th scope="col" { "Namespace" } th scope="col" { "Type" }
+                th.number scope="col" { "Size" } th scope="col" { "Result" }
+            } }
+            tbody { @for (entry, label, class) in rows.take(ROWS_MAX) { tr {
+                th scope="row" { (entry.key().data_id()) }
+                td { (entry.key().group()) }
+                td { (Namespace::OfConfig.show(context, entry.key().namespace())) }
+                td { (entry.kind()) }
+                td.number { (figures::bytes(entry.content().len() as u64)) }
+                td { span class=(class) { (label) } }
+            } } }
+        } }
+        (omission_notice(plan.actions.len()))
+    }
+}
+
+/// The diffs of the first entries that exist and differ, if the user may read them.
+async fn differences(context: &PageContext<'_>, plan: &BatchPlan) -> Markup {
+    let differing: Vec<_> =
+        [Abort, Overwrite].into_iter().flat_map(|it| with_action(plan, it)).collect();
+    let readable = differing.iter().filter(|it| context.configs.may_read(it.key()));
+    let until = context.node.monotonic() + limits::CONFIG_ANALYSIS_TIMEOUT;
+    let mut shown = Vec::new();
+    for &entry in readable.take(limits::CONSOLE_PREVIEW_DIFFS_MAX) {
+        let comparison =
+            compare(plan.store.get(entry.key()).cloned(), Some(Arc::clone(entry))).await;
+        shown.push(html! { details open[differing.len() == 1] { summary { (entry.key()) } (comparison.markup) } });
+        if context.node.monotonic() >= until {
+            break;
+        }
+    }
+    html! { @if !shown.is_empty() {
+        h2 { "Differences from the existing entries" }
+        @for diff in &shown { (diff) }
+        @if shown.len() < differing.len() { p.soft { "Showing " (shown.len()) " of " (figures::count(differing.len() as u64)) "." } }
+    } }
+}

@@ -1,0 +1,123 @@
+//! The form that copies selected entries to another namespace, as an export and an import would.
+
+use std::collections::BTreeSet;
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::meta::config_store::ConfigKey;
+use rollcall_core::protocol::nacos::Form;
+use rollcall_io::http::HttpResponse;
+
+use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end};
+use super::editor::parse_form;
+use super::{background, entry_count, form_response, heading};
+use crate::api::ApiCall;
+use crate::config_store::record::{self, ConfigRecord};
+use crate::console::{PageContext, namespaces, paths};
+use crate::{config_store, settings};
+
+/// `POST /console/configs/copy/preview`. The list sends only the selection, and gets the empty form.
+pub(crate) async fn preview(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    submit(context, call, BatchStep::Preview).await
+}
+
+/// `POST /console/configs/copy`.
+pub(crate) async fn store(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    submit(context, call, BatchStep::Store).await
+}
+
+async fn submit(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    step: BatchStep,
+) -> Result<HttpResponse, ApiError> {
+    let params = parse_form(&call.request)?;
+    let (keys, fields) = (selection(&params)?, BatchFields::of(&Form::new(params.pairs()))?);
+    let render = &|review: &Markup| form(context, &keys, &fields, review);
+    if matches!(step, BatchStep::Preview) && params.raw("namespace").is_none() {
+        return Ok(form_response(context, StatusCode::OK, &render(&html! {})));
+    }
+    let sent = BatchForm {
+        context,
+        call,
+        fields: &fields,
+        verb: "Copy",
+        store_path: paths::CONFIGS_COPY,
+        render,
+    };
+    Ok(sent.respond(step, copies(context, &keys, &fields).await).await)
+}
+
+/// The keys in the fields `entry`.
+fn selection(params: &Params) -> Result<BTreeSet<ConfigKey>, ApiError> {
+    let texts = params.pairs().filter(|(name, _)| *name == "entry");
+    let keys: Option<BTreeSet<_>> =
+        texts.map(|(_, text)| config_store::search::parse_key(text)).collect();
+    keys.filter(|it| !it.is_empty()).ok_or_else(|| ApiError::Invalid {
+        why: "select the entries to copy in the list".to_owned(),
+    })
+}
+
+async fn copies(
+    context: &PageContext<'_>,
+    keys: &BTreeSet<ConfigKey>,
+    fields: &BatchFields,
+) -> Result<EntryBatch, ApiError> {
+    let invalid = |why| ApiError::Invalid { why };
+    if fields.namespace.is_empty() {
+        return Err(ApiError::missing("namespace"));
+    }
+    record::key(&fields.namespace, &fields.group, "any").map_err(invalid)?;
+    keys.iter().try_for_each(|key| context.configs.check_read(key))?;
+    settings::require_current(context.node).await?;
+    let (mut records, mut warnings) = (Vec::new(), Vec::new());
+    for key in keys {
+        let source = config_store::find(context.node, key)?;
+        records.push(ConfigRecord {
+            namespace: fields.namespace.clone(),
+            group: if fields.group.is_empty() { key.group() } else { &fields.group }.to_owned(),
+            created_ms: None,
+            modified_ms: None,
+            ..ConfigRecord::of(&source)
+        });
+        if context.node.meta().configs().gray_versions(key).next().is_some() {
+            warnings.push(format!("{key}: its gray versions are not copied"));
+        }
+    }
+    // The copies share the contents, but compute their MD5s.
+    let now_ms = context.now_ms;
+    let entries = background::run(move || record::to_entries(&records, now_ms)).await?;
+    Ok(EntryBatch { entries: entries.map_err(invalid)?, warnings, ..EntryBatch::default() })
+}
+
+fn form(
+    context: &PageContext<'_>,
+    keys: &BTreeSet<ConfigKey>,
+    fields: &BatchFields,
+    review: &Markup,
+) -> Markup {
+    html! {
+        (heading(&format!("Copy {}", entry_count(keys.len()))))
+        form.batch method="post" action={ (paths::CONFIGS_COPY_PREVIEW) "#review" } autocomplete="off" {
+            ul.selected { @for key in keys { li {
+                input type="hidden" name="entry" value=(key);
+                span.soft { (namespaces::Namespace::OfConfig.show(context, key.namespace())) " / " (key.group()) " / " } (key.data_id())
+            } } }
+            datalist #namespaces { (namespaces::suggestions(context)) }
+            div.fields {
+                label { span { "To namespace id" } input name="namespace" list="namespaces" value=(fields.namespace) required; }
+                label { span { "To group" } input name="group" value=(fields.group) placeholder="The same group"; }
+                (fields.conflict_field())
+            }
+            (form_end(review, ""))
+        }
+    }
+}

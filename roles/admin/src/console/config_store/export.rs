@@ -1,0 +1,116 @@
+//! The page that exports a namespace, and its zip file, which is that of `rollcall config export`.
+
+use std::sync::Arc;
+
+use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
+use maud::{Markup, html};
+use rollcall_base::config_store::archive::ExportFormat;
+use rollcall_base::config_store::transfer::export_body;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_core::auth::Permission;
+use rollcall_core::meta::config_store::ConfigEntry;
+use rollcall_io::http::HttpResponse;
+
+use super::{background, entry_count, heading, permission_notice};
+use crate::api::ApiCall;
+use crate::config_store::export::{self, ExportOmissions, ExportSelection};
+use crate::config_store::{may_be_stale, wait_for_permit};
+use crate::console::namespaces::Namespace;
+use crate::console::{PageContext, link, paths, with_security_headers};
+use crate::node::LargeResponsePermit;
+
+const HEADING: &str = "Export entries";
+
+thread_local! {
+    /// A download has a thread for as long as its reader takes, so it does not use the permit of the pages.
+    static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
+}
+
+/// What the file holds at one moment.
+struct SelectedExport {
+    selection: ExportSelection,
+    entries: Vec<Arc<ConfigEntry>>,
+    warnings: Vec<String>,
+}
+
+/// `/console/configs/export?namespace=&group=`.
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    if !context.configs.has_any(Permission::ReadConfig) {
+        return Ok(
+            html! { (heading(HEADING)) (permission_notice(context, Permission::ReadConfig)) },
+        );
+    }
+    let SelectedExport { selection, entries, warnings } = select(context).await?;
+    let ExportSelection { namespace, group, .. } = &selection;
+    let store = context.node.meta().configs().clone();
+    let used = store.namespaces().map(|(id, count)| (id, Some(count as u64)));
+    Ok(html! {
+        (heading(HEADING))
+        p { "An export is a zip file of one namespace, which Rollcall and Nacos can import." }
+        form.search.export {
+            (Namespace::OfConfig.required_field(context, namespace, used))
+            label { span { "Group" } input name="group" value=(group) placeholder="All"; }
+            button { "Select" }
+        }
+        div.reviewed {
+            p.subject {
+                b { (entry_count(entries.len())) }
+                span.soft { " in " @if !group.is_empty() { "group " (group) " of " } "namespace " (Namespace::OfConfig.show(context, namespace)) }
+            }
+            @for warning in &warnings { p.notice { "Warning: " (warning) "." } }
+            @if !entries.is_empty() { p.buttons {
+                a.button href=(link(paths::CONFIGS_DOWNLOAD, &[("namespace", namespace), ("group", group)])) { "Download" }
+            } }
+        }
+    })
+}
+
+/// `/console/configs/download?namespace=&group=`.
+pub(crate) async fn download(
+    context: &PageContext<'_>,
+    _: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let Some(permit) = wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await else {
+        return Err(ApiError::Unavailable {
+            why: "another export is in progress; try again".to_owned(),
+        });
+    };
+    let SelectedExport { selection, entries, .. } = select(context).await?;
+    if entries.is_empty() {
+        return Err(ApiError::NoSuchItem {
+            why: "there is no entry to export that you may read".to_owned(),
+        });
+    }
+    let memory = Arc::clone(context.node.facts().listings.transfers());
+    let body = export_body(&memory, entries, ExportFormat::V2, Box::new(permit)).await?;
+    let mut response = reply::typed_body("application/zip", body);
+    let name =
+        selection.namespace.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+    let disposition = HeaderValue::try_from(format!("attachment; filename=config-{name}.zip"));
+    response.headers_mut().extend(disposition.ok().map(|it| (CONTENT_DISPOSITION, it)));
+    Ok(with_security_headers(response, "no-store"))
+}
+
+async fn select(context: &PageContext<'_>) -> Result<SelectedExport, ApiError> {
+    let mut selection = ExportSelection::from_params(context.params, context.configs)?;
+    let is_stale = may_be_stale(context.node).await;
+    let store = context.node.meta().configs().clone();
+    background::run(move || {
+        let entries: Vec<_> =
+            store.iter_with_gray().filter(|it| selection.takes(it)).cloned().collect();
+        let omitted = ExportOmissions {
+            unreadable: selection.unreadable,
+            elsewhere: 0,
+            gray: selection.gray,
+        };
+        let mut warnings =
+            export::warnings(&Vec::from_iter(entries.iter().map(Arc::as_ref)), &omitted);
+        if is_stale {
+            warnings.push(
+                "this node cannot reach a majority, so it may lack the latest changes".to_owned(),
+            );
+        }
+        SelectedExport { selection, entries, warnings }
+    })
+    .await
+}

@@ -1,0 +1,155 @@
+//! The form that imports files, with the readers of `rollcall config import`.
+
+use std::io::Cursor;
+use std::sync::Arc;
+
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use maud::{Markup, html};
+use rollcall_base::config_store::archive::{self, Export};
+use rollcall_base::config_store::bundle::{BundleReader, ImportTarget};
+use rollcall_base::config_store::transfer::ImportMemory;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::Permission;
+use rollcall_core::limits;
+use rollcall_core::protocol::nacos::Form;
+use rollcall_io::http::HttpResponse;
+
+use super::batch::{BatchFields, BatchForm, BatchStep, EntryBatch, form_end};
+use super::{background, heading, permission_notice};
+use crate::api::ApiCall;
+use crate::config_store::record;
+use crate::console::{PageContext, figures, namespaces, paths};
+
+const HEADING: &str = "Import entries";
+/// The rest of a request is for the fields and the names of the files.
+const FILES_BYTES_MAX: usize = limits::CONFIG_REQUEST_BYTES_MAX - (1 << 20);
+/// The other parts of a form are for the fields.
+const FILES_MAX: usize = limits::HTTP_PARAMETERS_MAX - 100;
+
+/// `GET /console/configs/import?namespace=`.
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    if !context.configs.has_any(Permission::WriteConfig) {
+        return Ok(
+            html! { (heading(HEADING)) (permission_notice(context, Permission::WriteConfig)) },
+        );
+    }
+    Ok(form(context, &BatchFields::of(&Form::new(context.params.pairs()))?, &html! {}))
+}
+
+/// `POST /console/configs/import/preview`.
+pub(crate) async fn preview(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    submit(context, call, BatchStep::Preview).await
+}
+
+/// `POST /console/configs/import`.
+pub(crate) async fn store(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    submit(context, call, BatchStep::Store).await
+}
+
+async fn submit(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+    step: BatchStep,
+) -> Result<HttpResponse, ApiError> {
+    let content_type = call.request.head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let content_type = content_type.unwrap_or_default().to_vec();
+    let (body, now_ms) = (call.request.body.clone(), context.now_ms);
+    let mut memory = ImportMemory::new(Arc::clone(context.node.facts().listings.transfers()));
+    let upload = background::run(move || {
+        // The parser's error may quote a part of the body.
+        let form = Form::of_request(None, Some(&content_type), &body);
+        let form = form.map_err(|_| ApiError::Body { why: "is not a valid form".to_owned() })?;
+        let fields = BatchFields::of(&form)?;
+        let export = read(&Form::files(&content_type, &body), &fields, &mut memory);
+        Ok::<_, ApiError>((fields, export.and_then(|it| to_batch(it, now_ms)), memory))
+    });
+    let (fields, batch, _memory) = upload.await??;
+    let sent = BatchForm {
+        context,
+        call,
+        fields: &fields,
+        verb: "Import",
+        store_path: paths::CONFIGS_IMPORT,
+        render: &|review| form(context, &fields, review),
+    };
+    Ok(sent.respond(step, batch).await)
+}
+
+fn read(
+    files: &[(&str, &[u8])],
+    fields: &BatchFields,
+    memory: &mut ImportMemory,
+) -> Result<Export, ApiError> {
+    let invalid = |why| ApiError::Invalid { why };
+    if files.is_empty() {
+        return Err(invalid("choose the files to import".to_owned()));
+    }
+    record::key(&fields.namespace, &fields.group, "any").map_err(invalid)?;
+    files.iter().try_for_each(|(_, bytes)| memory.add(archive::directory_memory_bytes(bytes)))?;
+    let [namespace, group] =
+        [&fields.namespace, &fields.group].map(|it| (!it.is_empty()).then_some(it.as_str()));
+    let mut reserved = Ok(());
+    let mut reserve = |bytes| {
+        if reserved.is_ok() {
+            reserved = memory.add(bytes);
+        }
+        reserved.is_ok()
+    };
+    let mut reader = BundleReader::new(ImportTarget { namespace, group }, &mut reserve);
+    let added = files.iter().try_for_each(|&(name, bytes)| {
+        let added = reader.add_file(name, &mut Cursor::new(bytes));
+        added.map_err(|why| invalid(format!("cannot import {name:.256}: {why}")))
+    });
+    let export = reader.finish();
+    reserved?;
+    added.map(|()| export)
+}
+
+fn to_batch(export: Export, now_ms: u64) -> Result<EntryBatch, ApiError> {
+    let Export { entries, invalid, warnings, namespaces } = export;
+    for (what, count, limit) in [
+        ("entries", entries.len(), limits::CONSOLE_IMPORT_ENTRIES_MAX),
+        ("namespaces", namespaces.len(), limits::CONSOLE_PREVIEW_ROWS_MAX),
+    ] {
+        if count > limit {
+            let why = format!(
+                "the files have {count} {what}, and the console imports up to {limit}; use `rollcall config import`"
+            );
+            return Err(ApiError::Invalid { why });
+        }
+    }
+    let entries = entries.into_iter().map(|it| Arc::new(it.with_times(now_ms, now_ms))).collect();
+    Ok(EntryBatch { entries, namespaces, invalid, warnings })
+}
+
+fn form(context: &PageContext<'_>, fields: &BatchFields, review: &Markup) -> Markup {
+    let too_large = format!(
+        "The console takes up to {FILES_MAX} files with {} in total. Use rollcall config import.",
+        figures::bytes(FILES_BYTES_MAX as u64)
+    );
+    html! {
+        (heading(HEADING))
+        p { "Choose a Nacos export, a SQL dump of a Nacos database, a zipped folder or plain files. Plain files need a group." }
+        form.batch method="post" enctype="multipart/form-data" action={ (paths::CONFIGS_IMPORT_PREVIEW) "#review" } autocomplete="off" {
+            label { span { "Files" }
+                input type="file" name="file" multiple required data-count-max=(FILES_MAX) data-bytes-max=(FILES_BYTES_MAX) data-too-large=(too_large);
+            }
+            noscript { p.soft { "After the preview, choose the same files again." } }
+            datalist #namespaces { (namespaces::suggestions(context)) }
+            div.fields {
+                label { span { "Namespace id" } input name="namespace" list="namespaces" value=(fields.namespace) placeholder="As in the dump, or public"; }
+                label { span { "Group" } input name="group" list="groups" value=(fields.group) placeholder="As in the export or dump"; }
+                (fields.conflict_field())
+            }
+            datalist #groups { option value=(record::DEFAULT_GROUP) {} }
+            label.check { input type="checkbox" name="skipInvalid" value="true" checked[fields.skips_invalid]; "Skip invalid entries" }
+            (form_end(review, "If you have edited a file, choose it again."))
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The page that lists the namespaces of configuration entries, and creates a namespace.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
+use rollcall_core::auth::Permission;
+use rollcall_core::limits;
+use rollcall_core::meta::config_store::DEFAULT_NAMESPACE;
+use rollcall_core::meta::namespaces;
+use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
+use rollcall_io::host;
+use rollcall_io::http::HttpResponse;
+
+use super::editor::parse_form;
+use super::{form_response, heading, permission_notice};
+use crate::api::ApiCall;
+use crate::auth::audit::with_detail;
+use crate::config_store::import;
+use crate::console::{PageContext, figures, link, parts, paths, redirect};
+
+/// `GET /console/namespaces?after=`.
+pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
+    let settings = context.node.meta();
+    let (store, rows) = (settings.configs(), limits::CONSOLE_ROWS_MAX);
+    let after = context.params.raw("after").unwrap_or_default();
+    let used = store.namespaces().map(|(id, _)| id).filter(|id| *id > after).take(rows + 1);
+    let mut listed: BTreeMap<_, _> =
+        used.chain([DEFAULT_NAMESPACE]).map(|id| (id, NamespaceInfo::default())).collect();
+    listed.extend(namespaces::all(&settings));
+    listed.retain(|id, _| *id > after);
+    let last = listed.keys().nth(rows - 1).filter(|_| listed.len() > rows);
+    let next = last.map(|id| link(paths::NAMESPACES, &[("after", id)]));
+    html! {
+        (heading("Namespaces"))
+        @if let Some(id) = context.params.raw("created").filter(|id| namespaces::is_created(&settings, id)) {
+            p.notice.well role="status" { "Done. Clients select the namespace by its id, " code { (id) } "." }
+        }
+        div.wide { table {
+            thead { tr { th scope="col" { "Name" } th scope="col" { "Id" } th scope="col" { "Description" } th.number scope="col" { "Entries" } } }
+            tbody { @for (id, info) in listed.iter().take(rows) { tr {
+                th scope="row" { a href=(link(paths::CONFIGS, &[("namespace", id)])) { @if info.name.trim().is_empty() { (id) } @else { (info.name) } } }
+                td { code { (id) } }
+                td.metadata { (info.description.as_deref().unwrap_or_default()) }
+                td.number data-before="Entries:" { (figures::count(store.count_in(id) as u64)) }
+            } } }
+        } }
+        (parts::pagination(!after.is_empty(), paths::NAMESPACES.to_owned(), next))
+        h2 { "New namespace" }
+        @if context.configs.may_create_namespaces() { (form(&Params::default())) }
+        @else if context.user.is_signed_in { p.soft { "To create a namespace, your access key needs " code { "--may administer" } "." } }
+        @else { (permission_notice(context, Permission::WriteConfig)) }
+    }
+}
+
+/// `POST /console/namespaces` with the form fields `name`, `id` and `description`.
+pub(crate) async fn create(
+    context: &PageContext<'_>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let fields = parse_form(&call.request)?;
+    Ok(match store(context, &fields).await {
+        Ok(id) => with_detail(
+            redirect(&link(paths::NAMESPACES, &[("created", &id)])),
+            format!("namespaceId={id}"),
+        ),
+        Err(error) => {
+            let page = html! {
+                (heading("New namespace"))
+                p.notice role="alert" { "Creating the namespace failed: " (error) "." }
+                (form(&fields))
+            };
+            let response = form_response(context, error.status(), &page);
+            reply::with_result(response, ChangeResult::Refused(error.to_string()))
+        }
+    })
+}
+
+/// Returns the id of the new namespace.
+async fn store(context: &PageContext<'_>, fields: &Params) -> Result<String, ApiError> {
+    let invalid = |why| ApiError::Invalid { why };
+    let text = |name| fields.raw(name).unwrap_or_default().trim();
+    let description = Some(text("description")).filter(|it| !it.is_empty());
+    let info = NamespaceInfo::new(text("name"), description).map_err(invalid)?;
+    let id = new_id(text("id"), host::random_bytes()).map_err(invalid)?;
+    let why = format!("namespace {id} already exists");
+    let mut created =
+        import::create_namespaces(context.node, context.configs, &[(id, info)]).await?;
+    created.pop().ok_or(ApiError::Conflict { why })
+}
+
+fn form(fields: &Params) -> Markup {
+    html! { form method="post" action=(paths::NAMESPACES) autocomplete="off" {
+        p { "Clients select a namespace by its id, so enter the one that your applications are configured with." }
+        div.fields {
+            label { span { "Display name" } input name="name" value=[fields.raw("name")] required; }
+            label { span { "Namespace id" } input name="id" value=[fields.raw("id")] placeholder="A random UUID"; }
+            label { span { "Description" } input name="description" value=[fields.raw("description")]; }
+        }
+        p.buttons { button { "Create namespace" } }
+    } }
+}
