@@ -6,6 +6,9 @@ use std::ops::Range;
 pub(super) const FIELDS_MAX: usize = 9;
 /// The field of the primary key.
 pub(super) const ID: usize = 0;
+/// The usual tables of a dump. Another name may be a misspelling of an imported table.
+pub(super) const NACOS_TABLES: &str = "config_info tenant_info his_config_info config_info_aggr \
+    group_capacity tenant_capacity users roles permissions";
 
 pub(super) struct TableSchema {
     pub(super) name: &'static str,

@@ -132,7 +132,8 @@ impl<'a> Script<'a> {
                 self.warn("gray versions are not imported");
             }
             "config_tags_relation" => self.warn("the tags of entries are not imported"),
-            _ => {}
+            table if schema::NACOS_TABLES.split(' ').any(|it| it == table) => {}
+            _ => self.warn("the rows of unknown tables, such as this one, are not imported"),
         }
         match self.find(name)? {
             Some(table) => self.change(table).insert(on_duplicate),
@@ -197,6 +198,9 @@ impl<'a> Script<'a> {
         if self.lexer.accept("database schema")? {
             self.lexer.accept_all("if exists")?;
             let database = self.lexer.name()?;
+            if self.tables.iter().any(|it| it.database.is_empty() && !it.rows().is_empty()) {
+                return Err("this may drop the rows above; name their database with USE".into());
+            }
             for table in self.tables.iter_mut().filter(|it| it.database == database) {
                 table.reset(&mut self.lexer.budget);
             }

@@ -98,6 +98,24 @@ fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
 }
 
 #[test]
+fn a_dropped_database_may_be_the_one_that_the_script_does_not_name() {
+    assert!(outcome("$I ('a', 'G', '1'); DROP DATABASE nacos").contains("with USE"));
+}
+
+#[test]
+fn the_first_of_each_kind_of_statement_without_effect_is_reported() {
+    let script = "INSERT INTO users VALUES (1);
+        INSERT INTO config_ifno VALUES (1);
+        INSERT INTO config_info_beta VALUES (1);
+        INSERT INTO config_info_gray VALUES (1);
+        UPDATE config_info SET content = 'a'";
+
+    let dump = read(&mut script.as_bytes(), &mut |_| true).expect("a script");
+
+    assert!(dump.warnings.iter().map(|it| it.line).eq([2, 3, 5]));
+}
+
+#[test]
 fn a_short_script_cannot_take_much_memory_or_stack() {
     let doubling = "SET @a = 'x';".to_owned() + &"SET @a = CONCAT(@a, @a);".repeat(40);
     let nested = "SET @a = ".to_owned() + &"CONCAT(".repeat(10_000);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::support::tables::Seed;
-
 use zip::ZipArchive;
 
 use super::*;
