@@ -42,7 +42,10 @@ const OTHER_STATEMENTS: [&str; 5] = [
 /// Reads the input as a script, and as the choices for a valid one.
 pub fn sql_dump(bytes: &[u8]) {
     if let Err(error) = read(bytes) {
-        assert!((1..=bytes.split(|it| *it == b'\n').count()).contains(&error.line), "{error}");
+        assert!(
+            (1..=bytes.split(|it| b"\r\n".contains(it)).count()).contains(&error.line),
+            "{error}"
+        );
     }
     valid_script(bytes);
 }

@@ -22,12 +22,23 @@ pub(super) struct ScriptInput<'a> {
     position: usize,
     is_exhausted: bool,
     pub(super) line: usize,
+    /// The last byte of a line: LF, or CR in a file that has only those.
+    pub(super) line_break: u8,
 }
 
 impl<'a> ScriptInput<'a> {
     pub(super) fn new(source: &'a mut dyn Read) -> Self {
         let (encoding, surrogate, buffer) = (None, None, Vec::new());
-        Self { source, encoding, surrogate, buffer, position: 0, is_exhausted: false, line: 1 }
+        Self {
+            source,
+            encoding,
+            surrogate,
+            buffer,
+            position: 0,
+            is_exhausted: false,
+            line: 1,
+            line_break: b'\n',
+        }
     }
 
     /// The next bytes: at least [`LOOKAHEAD_BYTES`], unless the script ends before.
@@ -42,7 +53,7 @@ impl<'a> ScriptInput<'a> {
     pub(super) fn consume(&mut self, count: usize) -> &[u8] {
         let bytes = &self.buffer[self.position..self.position + count];
         self.position += count;
-        self.line += bytes.iter().filter(|it| **it == b'\n').count();
+        self.line += bytes.iter().filter(|it| **it == self.line_break).count();
         bytes
     }
 

@@ -106,6 +106,10 @@ impl<'a> Lexer<'a> {
     pub(super) fn expected(&self, what: &str) -> String {
         match self.token {
             SqlToken::EndOfFile => format!("expected {what}, but the file ends"),
+            SqlToken::Word if !self.text.is_ascii() => {
+                format!("expected {what}, but found a letter, space or quote that is not ASCII")
+            }
+            SqlToken::Symbol(..b' ') => format!("expected {what}, but found a control character"),
             _ => format!("expected {what}"),
         }
     }
@@ -210,6 +214,10 @@ impl<'a> Lexer<'a> {
         loop {
             self.line = self.input.line;
             let count = match self.input.peek()? {
+                [b'\r', next, ..] if self.line == 1 && is_in_line(*next) => {
+                    self.input.line_break = b'\r';
+                    1
+                }
                 [b' ' | b'\t'..=b'\r', ..] => 1,
                 // Files that were joined have several byte order marks.
                 [0xef, 0xbb, 0xbf, ..] => 3,
@@ -264,6 +272,7 @@ impl<'a> Lexer<'a> {
     }
 
     fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> Result<(), String> {
+        let has_cr_lines = self.input.line_break == b'\r';
         self.input.consume(1);
         loop {
             let next = self.input.peek()?;
@@ -273,6 +282,7 @@ impl<'a> Lexer<'a> {
                 [first, ..] if first == quote => break,
                 // The client reads lines, so a checkout on Windows stores the same text.
                 [b'\r', b'\n', ..] => (2, b'\n'),
+                [b'\r', ..] if has_cr_lines => (1, b'\n'),
                 [b'\\', b'\r', b'\n', ..] if has_escapes => (3, b'\n'),
                 [b'\\', b'%' | b'_', ..] => (1, b'\\'),
                 [b'\\', escaped, ..] if has_escapes => (2, unescape(escaped)),

@@ -105,7 +105,7 @@ impl<'a> Script<'a> {
             }
             "commit" | "rollback" => self.is_in_transaction = false,
             _ if self.lexer.is_at_end() || self.lexer.is(unrelated::FIRST_WORDS) => {}
-            _ => return Err("expected a supported statement of MySQL".into()),
+            _ => return Err(self.lexer.expected("a supported statement of MySQL")),
         }
         unrelated::skip(&mut self.lexer, &mut self.variables)
     }

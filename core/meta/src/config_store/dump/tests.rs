@@ -29,6 +29,16 @@ fn a_literal_has_the_value_that_mysql_stores() {
 }
 
 #[test]
+fn every_kind_of_line_break_gives_the_same_text_and_line() {
+    for line_break in ["\n", "\r\n", "\r"] {
+        let script = "-- note\n$I ('a', 'G', '1\n2');\n".replace('\n', line_break);
+
+        assert_eq!(outcome(&script), "a=1\n2");
+        assert!(outcome(&(script + "nonsense")).starts_with("line 4: "));
+    }
+}
+
+#[test]
 fn later_statements_change_the_rows() {
     for (statements, rows) in [
         ("UPDATE config_info SET content = REPLACE(content, '1', 'x') WHERE id = 1", "a=x b=2"),
@@ -87,6 +97,7 @@ fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
         ("SET autocommit = 0; $I ('b', 'G', '2'); ROLLBACK", "ROLLBACK"),
         ("USE other; DROP TABLE config_info", "a second database"),
         ("SET NAMES latin1; $I ('b', 'G', 'é')", "character set"),
+        ("INSERT\u{a0}INTO config_info VALUES (1)", "not ASCII"),
         ("source other.sql", "expected a supported statement"),
         ("/* secret", "does not end"),
     ] {
