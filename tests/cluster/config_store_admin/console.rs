@@ -99,7 +99,7 @@ fn an_import_stores_only_what_was_previewed() {
 
     assert!(admin.succeeds("config history b --group G", b"").contains("console"));
     let is_audited = |line: &String| {
-        line.contains(IMPORT) && line.contains("public/G/b") && line.contains("applied=true")
+        line.contains(IMPORT) && line.contains("public/G/b") && line.contains("\"applied\":true")
     };
     eventually("the import is logged", || node.log().iter().any(is_audited));
     assert!(!node.log().concat().contains("hunter2"));

@@ -118,7 +118,11 @@ impl BatchForm<'_> {
             let page = (self.render)(&preview::render(self, &plan).await);
             return form_response(self.context, StatusCode::OK, &page);
         }
-        let detail = import::audit_detail(&plan.batch.entries);
+        let mut detail = import::audit_detail(&plan.batch.entries);
+        if !plan.batch.namespaces.is_empty() {
+            let ids: Vec<_> = plan.batch.namespaces.iter().map(|(id, _)| id.as_str()).collect();
+            detail = format!("namespaces={} {detail}", ids.join(","));
+        }
         let response = match plan.check_reviewed(&self.fields.reviewed) {
             Ok(()) => self.store(plan.batch).await.unwrap_or_else(|error| {
                 self.refuse(

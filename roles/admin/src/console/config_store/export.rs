@@ -50,7 +50,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         form.search.export {
             (Namespace::OfConfig.required_field(context, namespace, used))
             label { span { "Group" } input name="group" value=(group) placeholder="All"; }
-            button { "Select" }
+            button { "Preview" }
         }
         div.reviewed {
             p.subject {

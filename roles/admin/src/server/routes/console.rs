@@ -110,7 +110,9 @@ fn transfers() -> Vec<Route> {
             .configs(Write),
         administer(paths::CONFIGS_COPY, rendering(copy::store)).configs(Write),
         page(paths::CONFIGS_EXPORT, Frame::CONFIGS, export::page).configs(Show),
-        get(paths::CONFIGS_DOWNLOAD, rendering(export::download)).configs(Read),
+        get(paths::CONFIGS_DOWNLOAD, rendering(export::download))
+            .requires(Administer)
+            .configs(Read),
         page(paths::NAMESPACES, Frame::CONFIGS, namespace_list::page).configs(Show),
         administer(paths::NAMESPACES, rendering(namespace_list::create)).configs(Write),
     ]
