@@ -74,7 +74,9 @@ fn a_change_right_after_the_subscribe_response_is_pushed_again() {
 
     let mut changed =
         std::iter::from_fn(|| client.next_push()).filter(|it| it["hosts"] != json!([]));
-    let first = changed.next().expect("the change");
+    let mut first = changed.next().expect("the change");
     assert_eq!(first["hosts"][0]["port"], 80);
-    assert_eq!(changed.next(), Some(first));
+    let mut repeat = changed.next().expect("the repeat");
+    assert!(repeat["lastRefTime"].take().as_u64() >= first["lastRefTime"].take().as_u64());
+    assert_eq!(repeat, first);
 }
