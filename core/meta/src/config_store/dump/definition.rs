@@ -15,7 +15,7 @@ const STATEMENT_WORDS: &str =
 pub(super) struct DefinitionParser<'p, 'a> {
     lexer: &'p mut Lexer<'a>,
     table: &'p mut SqlTable,
-    /// Whether the first collation, which is that of the key, ignores case.
+    /// Whether the first collation of a key column, or else that of the table, ignores case.
     ignores_case: Option<bool>,
 }
 
@@ -71,6 +71,7 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
     fn column(&mut self) -> Result<(), String> {
         let name = self.lexer.name()?;
         let field = self.table.schema.field(&name);
+        let is_in_key = field.is_some_and(|it| self.table.schema.unique.contains(&it));
         let previous = self.table.position(&name).ok();
         self.table.columns.retain(|it| *it != name);
         let (mut position, mut default) = (previous.unwrap_or(self.table.columns.len()), None);
@@ -81,6 +82,8 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
                 default = value.ok_or("the default of an imported column must be a string")?;
             } else if field.is_some() && self.lexer.is("as") {
                 return Err("an imported column cannot be generated".into());
+            } else if !is_in_key && self.lexer.accept("collate")? {
+                self.lexer.skip_item()?;
             } else if self.lexer.accept("first")? {
                 position = 0;
             } else if self.lexer.accept("after")? {

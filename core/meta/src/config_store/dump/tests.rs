@@ -73,6 +73,15 @@ fn the_definition_gives_the_order_the_defaults_and_the_collation() {
 }
 
 #[test]
+fn the_collation_of_another_column_does_not_merge_keys() {
+    let script = "CREATE TABLE config_info (id int, data_id text, group_id text,
+            content text COLLATE utf8mb4_general_ci) COLLATE = utf8_bin;
+        $I ('a', 'G', '1'), ('A', 'G', '2')";
+
+    assert_eq!(outcome(script), "a=1 A=2");
+}
+
+#[test]
 fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
     for (statement, why) in [
         ("$I ('b', 'G')", "2 values for 3 columns"),
