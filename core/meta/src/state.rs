@@ -29,6 +29,9 @@ pub use admission::OversizedSetting;
 pub use memory::InstanceMemory;
 pub use quota::{Quota, StorageFull};
 
+/// The version with which nodes store the first user. An operator's change takes its version from the clock.
+pub(crate) const FIRST_USER_VERSION: i64 = 1;
+
 /// All admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaState {

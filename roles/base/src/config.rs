@@ -31,6 +31,7 @@ mod nacos_image;
 mod network_list;
 mod node;
 mod overrides;
+pub mod password_text;
 mod peer_list;
 pub mod redaction;
 mod secret;

@@ -1,5 +1,8 @@
 //! Prepares the text that commands, the console and the log show to people.
 
 pub mod near_matches;
-pub mod password_text;
 pub mod printable;
+
+// The old path of an internal module.
+#[doc(hidden)]
+pub use crate::config::password_text;

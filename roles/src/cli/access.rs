@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_base::http::time::utc;
-use rollcall_base::text::password_text::likely_mistakes;
 use rollcall_core::encoding::saved_text;
 use serde::Deserialize;
 use serde_json::json;

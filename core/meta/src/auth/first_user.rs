@@ -4,12 +4,9 @@
 //! removal. Any number of nodes may therefore propose it, at any time.
 
 use super::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, Pattern, STORE_GROUP};
+use crate::state::FIRST_USER_VERSION;
 use crate::{MetaCommand, MetaState};
 use rollcall_cluster::link::Secret;
-use rollcall_protocol::model::names::DataInfoId;
-
-/// An operator's change takes its version from the clock.
-const VERSION: i64 = 1;
 
 /// Whether the user must be created: it has never existed, and no other key can log in.
 pub fn is_due(settings: &MetaState, name: &str) -> bool {
@@ -23,26 +20,11 @@ pub fn command(root: &Secret, name: &str, hash: PasswordHash) -> MetaCommand {
     let mut key = AccessKey::new(all(), all(), AdminRole::Administer, 0).with_config(all(), all());
     key.password_hash = Some(hash);
     key.identify_password(root, None, 0);
-    MetaCommand::Put { data_info_id: AccessKey::id(name), version: VERSION, value: key.value() }
-}
-
-/// Whether this id holds a first user that no operator has changed.
-pub(crate) fn is_unchanged(settings: &MetaState, id: &DataInfoId) -> bool {
-    AccessKey::is_key_id(id) && settings.provided(id).is_some_and(|it| it.version == VERSION)
-}
-
-/// The commands that repeat in `into` how operators have changed or removed its first user in `from`.
-pub(crate) fn changes_to_import(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
-    let users = into.values_in(STORE_GROUP).filter(|(id, _)| is_unchanged(into, id));
-    let changes = users.filter_map(|(id, _)| {
-        let changed = from.provided(id).filter(|it| it.version > VERSION)?;
-        let (data_info_id, version) = (id.clone(), changed.version);
-        Some(match changed.value.clone() {
-            Some(value) => MetaCommand::Put { data_info_id, version, value },
-            None => MetaCommand::Remove { data_info_id, version },
-        })
-    });
-    changes.collect()
+    MetaCommand::Put {
+        data_info_id: AccessKey::id(name),
+        version: FIRST_USER_VERSION,
+        value: key.value(),
+    }
 }
 
 #[cfg(test)]

@@ -10,11 +10,12 @@
 use super::Turn;
 use super::event::{Action, Notice};
 use super::proposals::{Proposals, Purpose};
-use crate::auth::first_user;
 use crate::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
 use crate::cluster_settings::{importer_id, is_record};
 use crate::config_store::ConfigRefusal;
+use crate::state::{FIRST_USER_VERSION, Quota};
 use crate::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_protocol::model::names::DataInfoId;
 
 #[derive(Debug)]
 pub(super) struct SettingsImport {
@@ -154,7 +155,7 @@ fn is_temporary(refusal: &ClusterRefusal) -> bool {
 fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
     let mut commands = from.commands_to_import(into);
     commands.retain(|command| !command.value_id().is_some_and(is_record));
-    commands.extend(first_user::changes_to_import(from, into));
+    commands.extend(first_user_changes(from, into));
     commands
 }
 
@@ -162,7 +163,7 @@ fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 /// not count, because a new cluster creates it by itself.
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
     let values = part.all_provided();
-    let mut values = values.filter(|(id, _)| !is_record(id) && !first_user::is_unchanged(part, id));
+    let mut values = values.filter(|(id, _)| !is_record(id) && !is_unchanged_first_user(part, id));
     let mut entries = part.configs().iter_with_gray();
     values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
         && entries.all(|entry| {
@@ -171,8 +172,28 @@ fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
         })
         && lacking(part, whole)
             .iter()
-            .filter(|it| !it.value_id().is_some_and(|id| first_user::is_unchanged(part, id)))
+            .filter(|it| !it.value_id().is_some_and(|id| is_unchanged_first_user(part, id)))
             .all(|it| matches!(it, MetaCommand::Upgrade(_) | MetaCommand::UseRecords(_)))
+}
+
+/// Whether this id holds a first user that no operator has changed.
+fn is_unchanged_first_user(settings: &MetaState, id: &DataInfoId) -> bool {
+    Quota::of(id) == Quota::Keys
+        && settings.provided(id).is_some_and(|it| it.version == FIRST_USER_VERSION)
+}
+
+/// The commands that repeat in `into` how operators have changed or removed its first user in `from`.
+fn first_user_changes(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
+    let users = into.all_provided().filter(|(id, _)| is_unchanged_first_user(into, id));
+    let changes = users.filter_map(|(id, _)| {
+        let changed = from.provided(id).filter(|it| it.version > FIRST_USER_VERSION)?;
+        let (data_info_id, version) = (id.clone(), changed.version);
+        Some(match changed.value.clone() {
+            Some(value) => MetaCommand::Put { data_info_id, version, value },
+            None => MetaCommand::Remove { data_info_id, version },
+        })
+    });
+    changes.collect()
 }
 
 #[cfg(test)]

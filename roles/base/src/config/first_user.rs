@@ -7,9 +7,9 @@ use rollcall_core::limits;
 use serde::Serialize;
 
 use super::masked::MaskedString;
+use super::password_text::{check_password, likely_mistakes};
 use super::secret::{Source, source};
 use super::settings::{RawSettings, read_text};
-use crate::text::password_text::{check_password, likely_mistakes};
 
 /// The administrator of Nacos.
 const DEFAULT_NAME: &str = "nacos";

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use rollcall_base::text::password_text::likely_mistakes;
+use rollcall_base::config::password_text::likely_mistakes;
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use ureq::http::{Response, Uri};

@@ -1,9 +1,9 @@
 //! Reads the names, secrets and times of requests that change keys. No error quotes a secret.
 
 use rollcall_base::auth::passwords::{hash_password, matches_hash};
+use rollcall_base::config::password_text::check_password;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_base::text::password_text::check_password;
 use rollcall_core::auth::{PasswordHash, password_salt};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
