@@ -2,13 +2,18 @@
 
 use super::sdks::{GO, connect};
 use super::*;
+use crate::meta::{MetaState, time_scale};
+use crate::protocol::nacos::ref_time::TimeScale;
 use crate::protocol::nacos::sdk::SdkVersion;
+use crate::session::Event;
 
 const JAVA: Sdk = Sdk::Java(SdkVersion(3, 2));
 
 /// A node with an unchanged service, and the time of a later list from another registry.
 fn quiet_node() -> (Node, u64) {
     let mut node = Node::new();
+    let scale = time_scale::command(&MetaState::default(), TimeScale::Milliseconds);
+    node.engine.enqueue(Event::Meta(scale));
     node.provider("x");
     node.run(2_000);
     let held_ms = node.engine.now().wall_ms;
