@@ -302,6 +302,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 self.repeat_pushes(id);
                 self.check_liveness(id);
             }
+            self.check_unconfirmed();
             self.close_for_reregistration();
         }
     }

@@ -16,9 +16,17 @@ pub(crate) struct ListTimes {
     sent_ms: u64,
     /// Its next list gets the current time, if that list is known to be current.
     pub(crate) needs_current_time: bool,
+    /// Its lists are known to come from the owner.
+    pub(crate) is_confirmed: bool,
+    /// The number of the barrier that is repeated until then.
+    pub(crate) barrier: u32,
 }
 
 impl ListTimes {
+    pub(crate) fn has_list(&self) -> bool {
+        self.encoded_ms > 0
+    }
+
     /// The time to send for a list with this encoded time. An older list must not overtake a newer one.
     #[inline]
     pub(crate) fn on_list(&mut self, encoded_ms: u64) -> u64 {
@@ -45,13 +53,15 @@ impl ListTimes {
 pub(crate) struct ListClock {
     /// What the wall clock lacks to agree with the other nodes.
     pub(crate) correction_ms: i64,
+    /// Another session node sends every list with its own time.
+    pub(crate) has_older_peers: bool,
     /// The latest reading that did not follow a step back.
     highest: Now,
 }
 
 impl ListClock {
     pub(crate) fn new(now: Now) -> Self {
-        Self { correction_ms: 0, highest: now }
+        Self { correction_ms: 0, has_older_peers: false, highest: now }
     }
 
     /// The time on a node with peers.

@@ -137,6 +137,8 @@ pub struct ListLookup {
 pub enum BarrierResult {
     /// The lowest version that a read may return.
     Floor(DatumVersion),
+    /// The same, but the list may be a replica's copy or the last known one.
+    UnconfirmedFloor(DatumVersion),
     /// That version of a long list has arrived. No push announces it, so the read must ask for it.
     ListReady,
     /// The result of a lookup. Without a list, the client must subscribe to get one.

@@ -4,11 +4,12 @@
 //! goes ahead of the subscription, and gives the lowest version that includes what this node has
 //! acknowledged. A list that comes too early is skipped, and asked for again.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::gateway::list_times::ListTimes;
 use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind, answers};
 use crate::limits;
 use crate::machine::Instant;
@@ -20,7 +21,7 @@ use crate::session::Event;
 use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
 use crate::support::tables::{Seed, SeededMap};
 
-use super::connection::SubscriptionId;
+use super::connection::{Connections, SubscriptionId};
 use super::liveness::not_ready;
 use super::requests::Outcome;
 use super::{ClientKind, GatewayHost, GatewayTable, Reply};
@@ -54,6 +55,8 @@ pub(super) struct ListCalls<C> {
     calls: SeededMap<u32, ListCall<C>>,
     /// When the accepted calls are checked next.
     checks: VecDeque<(Instant, u32)>,
+    /// The subscribe calls that have ended without the owner's confirmation.
+    unconfirmed: BTreeMap<u32, ListCall<C>>,
 }
 
 struct ListCall<C> {
@@ -74,9 +77,19 @@ struct ListCall<C> {
     fallback: Option<Fallback>,
 }
 
+impl<C> ListCall<C> {
+    /// The times of the subscription, if this is a subscribe call.
+    fn times<'a, P>(&self, connections: &'a mut Connections<P>) -> Option<&'a mut ListTimes> {
+        if self.kind != ListCallKind::Subscribe {
+            return None;
+        }
+        connections.get_mut(self.connection)?.grants.times_mut(self.grant.service(), &self.name)
+    }
+}
+
 impl<C> ListCalls<C> {
     pub(super) fn new(seed: Seed) -> Self {
-        Self { calls: seed.map(), checks: VecDeque::new() }
+        Self { calls: seed.map(), checks: VecDeque::new(), unconfirmed: BTreeMap::new() }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -163,7 +176,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             return self.respond(call, Err(Refusal::new(RefusalKind::Busy, message)));
         }
         let number = self.next_number();
-        self.connections.send(id, barrier(number, grant, &format, kind, None));
+        self.connections.send(id, Event::Barrier(barrier(number, grant, &format, kind, None)));
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
             return self.respond(call, Err(reason.into()));
         }
@@ -204,19 +217,64 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Returns false if there is no such call.
-    pub(super) fn set_floor(&mut self, number: u32, version: DatumVersion) -> bool {
+    pub(super) fn set_floor(
+        &mut self,
+        number: u32,
+        version: DatumVersion,
+        is_confirmed: bool,
+    ) -> bool {
         // This node's own version proves nothing then. The call asks again at its next check.
         if self.may_be_deposed() {
             return self.lists.calls.contains_key(&number);
+        }
+        if is_confirmed {
+            self.resume_unconfirmed(number, version);
         }
         let Some(call) = self.lists.calls.get_mut(&number) else {
             return false;
         };
         call.floor = Some(call.floor.map_or(version, |it| it.min(version)));
+        if let Some(times) = call.times(&mut self.connections) {
+            times.is_confirmed = is_confirmed && call.floor == Some(version);
+        }
         if call.skipped >= call.floor {
             self.ask_again(number);
         }
         true
+    }
+
+    /// Repeats the barriers of the subscriptions that still lack the owner's confirmation.
+    pub(super) fn check_unconfirmed(&mut self) {
+        self.lists.unconfirmed.retain(|&number, call| {
+            let times = call.times(&mut self.connections);
+            let is_waiting = times.is_some_and(|it| !it.is_confirmed && it.barrier == number);
+            if is_waiting {
+                self.barriers.push(barrier(number, &call.grant, &call.format, call.kind, None));
+            }
+            is_waiting
+        });
+    }
+
+    /// Has the confirmed list pushed, because the client may have discarded the unconfirmed one.
+    fn resume_unconfirmed(&mut self, number: u32, version: DatumVersion) {
+        let Some(call) = self.lists.unconfirmed.remove(&number) else {
+            return;
+        };
+        let Some(times) = call.times(&mut self.connections) else {
+            return;
+        };
+        times.is_confirmed = true;
+        if times.has_list()
+            && !self.list_clock.has_older_peers
+            && let Some(connection) = self.connections.open_mut(call.connection)
+        {
+            let accepted_at = self.now.monotonic;
+            connection.calls.insert(((call.grant.service().clone(), call.name.clone()), number));
+            self.lists
+                .calls
+                .insert(number, ListCall { skipped: Some(version), accepted_at, ..call });
+            self.lists.check_later(accepted_at, number);
+        }
     }
 
     pub(super) fn ask_again(&mut self, number: u32) {
@@ -334,6 +392,9 @@ impl<H: GatewayHost> GatewayTable<H> {
             if waited >= limits::READ_BARRIER_TIMEOUT {
                 // The owner is out of reach, and the last known list is the best there is.
                 call.floor = Some(DatumVersion::new(0));
+                if let Some(times) = call.times(&mut self.connections) {
+                    times.is_confirmed = false;
+                }
             } else {
                 call.fallback = match call.fallback {
                     None => {
@@ -343,7 +404,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 };
                 // The request for the version may be lost, or a new owner may have a lower one.
                 let barrier = barrier(number, &call.grant, &call.format, call.kind, call.fallback);
-                self.connections.send(call.connection, barrier);
+                self.connections.send(call.connection, Event::Barrier(barrier));
             }
             // A client that is behind with its pushes gets only first lists.
             self.ask_again(number);
@@ -387,9 +448,18 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     fn end_list_call(&mut self, number: u32) -> Option<ListCall<H::Call>> {
-        let ListCalls { calls, checks } = &mut self.lists;
+        let ListCalls { calls, checks, unconfirmed } = &mut self.lists;
         let call = calls.remove(&number)?;
         while checks.pop_front_if(|(_, it)| !calls.contains_key(it)).is_some() {}
+        if let Some(times) = call.times(&mut self.connections).filter(|it| !it.is_confirmed) {
+            times.barrier = number;
+            let (grant, name, format) =
+                (call.grant.clone(), call.name.clone(), call.format.clone());
+            let ended =
+                ListCall { call: None, grant, name, format, floor: None, fallback: None, ..call };
+            // Bounded by the subscriptions, and the calls since the last check.
+            unconfirmed.insert(number, ended);
+        }
         let service = call.grant.service();
         if let Some(connection) = self.connections.get_mut(call.connection) {
             connection.calls.remove(&((service.clone(), call.name.clone()), number));
@@ -420,17 +490,17 @@ fn barrier(
     format: &ListFormat,
     kind: ListCallKind,
     fallback: Option<Fallback>,
-) -> Event {
+) -> Barrier {
     let projection = match format {
         ListFormat::Json => Projection::Json,
         ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
     };
     let is_long_poll = kind == ListCallKind::Watch { is_long_poll: true };
-    Event::Barrier(Barrier {
+    Barrier {
         number,
         service: grant.service().clone(),
         kind: BarrierKind::Read(ListRead { projection, is_long_poll, fallback }),
-    })
+    }
 }
 
 fn too_large() -> Refusal {

@@ -1,7 +1,7 @@
 //! Decides which lists reach a gRPC client with a later `lastRefTime` than their own.
 //!
 //! Only a list that follows its owner gets the current time. An unknown service must not empty the
-//! client's list, and a node that is cut off may have an older list than the client.
+//! client's list, and a replica's copy or the last known list may be older than the client's.
 
 use bytes::Bytes;
 
@@ -20,6 +20,11 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// Sets what this node's wall clock lacks to agree with the other nodes.
     pub fn set_clock_correction(&mut self, correction_ms: i64) {
         self.list_clock.correction_ms = correction_ms;
+    }
+
+    /// Stops or resumes the use of the current time. It would go back for a client that moves to an older node.
+    pub(crate) fn set_older_peers(&mut self, has_older_peers: bool) {
+        self.list_clock.has_older_peers = has_older_peers;
     }
 
     /// Takes a reading of the wall clock. Even an idle core needs a recent one when that clock is set back.
@@ -52,6 +57,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let encoded_ms = TimeScale::Milliseconds.ref_time(list.version);
         let mut sent_ms = times.on_list(encoded_ms);
         if times.needs_current_time
+            && times.is_confirmed
             && let Some(now_ms) = self.current_time_for(list.version)
         {
             let times = self.times_of(id, service, name)?;
@@ -91,6 +97,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         let now_ms = is_refresh.then(|| self.current_time_for(version)).flatten().unwrap_or(0);
         let name = may_subscribe.then(|| self.subscription_name(id, &filter.clusters));
         let sent = match name.and_then(|it| self.times_of(id, service, &it)) {
+            Some(times) if !times.is_confirmed => times.on_list(encoded),
             Some(times) => {
                 let next_ms = now_ms.min(times.on_list(encoded) + 1);
                 times.raise(encoded, floor.max(next_ms))
@@ -104,7 +111,11 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// The current time, if a list with this version may have it.
     fn current_time_for(&mut self, version: DatumVersion) -> Option<u64> {
         version.issued_ms()?;
-        if version.is_degraded() || self.condition.is_cut_off || self.may_be_deposed() {
+        if version.is_degraded()
+            || self.list_clock.has_older_peers
+            || self.condition.is_cut_off
+            || self.may_be_deposed()
+        {
             return None;
         }
         let has_peers = self.homes().peers().next().is_some();

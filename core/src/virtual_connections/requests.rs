@@ -44,12 +44,13 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Handles the result of a barrier. The driver passes those of a turn before its other effects.
     pub fn on_barrier(&mut self, number: u32, result: BarrierResult) {
-        let version = match result {
-            BarrierResult::Floor(version) => version,
+        let (version, is_confirmed) = match result {
+            BarrierResult::Floor(version) => (version, true),
+            BarrierResult::UnconfirmedFloor(version) => (version, false),
             BarrierResult::ListReady => return self.ask_again(number),
             BarrierResult::LookedUp(list) => return self.on_looked_up(number, list),
         };
-        if !self.set_floor(number, version)
+        if !self.set_floor(number, version, is_confirmed)
             && let Some(Pending::Call(call, reply)) = self.pending.remove(&number)
         {
             self.respond(call, Ok(reply));

@@ -172,6 +172,14 @@ impl Interests {
         watched.is_some_and(|watched| watched.is_awaiting_owner)
     }
 
+    /// Whether the owner has yet to confirm the view, or is so late that a copy may become the view
+    /// before a read asks again.
+    pub(super) fn is_unconfirmed(&self, now: Instant, data_info_id: &DataInfoId) -> bool {
+        let is_late = |at| now.since(at) >= limits::COPY_REQUEST_AFTER / 2;
+        let watched = self.watched.get(data_info_id).filter(|it| it.is_awaiting_owner);
+        watched.is_some_and(|it| it.view.is_some() || it.first_asked_at.is_some_and(is_late))
+    }
+
     /// The list that subscribers get: the overlay, or else the view.
     pub(super) fn shown(&self, data_info_id: &DataInfoId) -> Option<&DatumView> {
         self.watched.get(data_info_id)?.shown()
@@ -445,6 +453,7 @@ impl Interests {
             lists.into_iter().flatten().map(|it| it.version).max().unwrap_or(DatumVersion::UNKNOWN);
         if !watched.is_awaiting_owner {
             watched.is_awaiting_owner = true;
+            watched.first_asked_at.get_or_insert(now);
             // Bounded by the watched services: each has at most one pending request.
             self.unanswered.push_back((now + limits::RESEND_AFTER, data_info_id.clone()));
         }

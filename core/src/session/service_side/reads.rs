@@ -112,7 +112,10 @@ impl ServiceHandler<'_> {
             BarrierKind::Lookup(lookup) => {
                 let written =
                     self.side.reads.written_version(now, &service).filter(|_| follows_owner);
-                let list = written.and_then(|it| {
+                // A refresh from the cache gets a later time.
+                let is_refused =
+                    lookup.is_refresh && self.side.interests.is_unconfirmed(now, &service);
+                let list = written.filter(|_| !is_refused).and_then(|it| {
                     let floor = self.floor(&service, Some(it));
                     self.side.interests.look_up(now, core, &service, &lookup.projection, floor)
                 });
@@ -196,7 +199,12 @@ impl ServiceHandler<'_> {
             let waiting = WaitingRead { core, number, floor };
             self.side.interests.on_read(self.now.monotonic, service, &read, waiting);
         }
-        let result = BarrierResult::Floor(floor);
+        let is_unconfirmed = self.side.degraded.slots.contains(service)
+            || self.side.interests.is_unconfirmed(self.now.monotonic, service);
+        let result = match is_unconfirmed {
+            true => BarrierResult::UnconfirmedFloor(floor),
+            false => BarrierResult::Floor(floor),
+        };
         self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
     }
 }

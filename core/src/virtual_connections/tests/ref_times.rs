@@ -3,6 +3,7 @@
 use super::sdks::{GO, connect};
 use super::*;
 use crate::meta::{MetaState, time_scale};
+use crate::model::version::DatumVersion;
 use crate::protocol::nacos::ref_time::TimeScale;
 use crate::protocol::nacos::sdk::SdkVersion;
 use crate::session::Event;
@@ -96,4 +97,50 @@ fn go_replaces_the_list_of_a_cache_file_by_refreshing_it() {
     }
 
     assert!(node.ref_times[1] > held_ms);
+}
+
+#[test]
+fn the_last_known_list_keeps_its_time_until_the_owner_confirms_it() {
+    for sdk in [GO, Sdk::Python, Sdk::Rust] {
+        let (mut node, held_ms) = quiet_node();
+        node.loses_barriers = true;
+
+        let (id, seen) = subscribe(&mut node, sdk, "a");
+        node.table.query(id, &read("a"), all(), "refresh");
+        node.run(3_000);
+        assert_eq!(seen, ["a [x]", "push [x]"]);
+        assert!(node.ref_times.iter().all(|&it| it < held_ms), "{:?}", node.ref_times);
+
+        node.loses_barriers = false;
+        assert_eq!(node.run(4_000), ["push [x]"]);
+        assert!(node.ref_times.last() > Some(&held_ms));
+    }
+}
+
+#[test]
+fn the_copy_of_a_replica_keeps_its_time() {
+    let (mut node, held_ms) = quiet_node();
+    node.loses_barriers = true;
+    let id = connect(&mut node, GO);
+
+    node.table.subscribe(id, &read("a"), all(), "a");
+    let floor = BarrierResult::UnconfirmedFloor(DatumVersion::UNKNOWN);
+    node.table.on_barrier(node.table.last_number, floor);
+
+    assert_eq!(node.run(100), ["a [x]"]);
+    assert_eq!(node.run(4_000), ["push [x]"]);
+    assert!(node.ref_times.iter().all(|&it| it < held_ms), "{:?}", node.ref_times);
+}
+
+#[test]
+fn a_first_list_keeps_its_time_while_a_peer_runs_an_older_release() {
+    let (mut node, held_ms) = quiet_node();
+    for (release, is_raised) in [("0.6.0+1a", false), ("0.7.0+1a", true), ("0.10.1", true)] {
+        node.table.set_older_peers(!ref_time::dates_first_lists(release));
+
+        subscribe(&mut node, GO, "a");
+
+        let raised: Vec<_> = node.ref_times.drain(..).map(|it| it > held_ms).collect();
+        assert_eq!(raised, [is_raised; 2], "{release}");
+    }
 }

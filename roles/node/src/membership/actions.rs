@@ -8,6 +8,7 @@ use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::meta::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
+use rollcall_core::protocol::nacos::ref_time;
 use rollcall_core::worker::{ClusterTopology, ToCore};
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
@@ -133,6 +134,8 @@ impl ClusterMember {
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
             grace: machine.grace(),
+            has_older_sessions: others()
+                .any(|it| it.roles.session && !ref_time::dates_first_lists(it.release())),
             is_saved: machine.serves_saved_data(),
             table,
         });

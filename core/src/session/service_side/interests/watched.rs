@@ -44,6 +44,8 @@ pub(super) struct WatchedService {
     pub(super) renewal: ListRenewal,
     /// A request to the owner is unanswered.
     pub(super) is_awaiting_owner: bool,
+    /// When the owner was first asked.
+    pub(super) first_asked_at: Option<Instant>,
     /// When the entry expires, if it has no subscribers.
     pub(super) expires_at: Option<Instant>,
 }
@@ -132,6 +134,7 @@ impl WatchedService {
             ref_times: RefTimes::new(),
             renewal: ListRenewal { above: DatumVersion::MAX, registered_by_ms: 0 },
             is_awaiting_owner: false,
+            first_asked_at: None,
             expires_at: None,
         }
     }
