@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::cluster::clock_skew::{ClockReading, ClockSkew, skewed_nodes};
+use rollcall_core::cluster::clock_skew::{ClockReading, ClockSkew, skews_from_reference};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::worker::ToCore;
 use rollcall_io::clock::Clock;
@@ -41,8 +41,8 @@ impl ClusterMember {
                 });
             }
             rt::sleep(READ_INTERVAL).await;
-            skews = skewed_nodes(&readings.take()).collect();
-            // In a tie, the other node adopts the leader's time.
+            skews = skews_from_reference(&readings.take(), self.me().id);
+            // In a tie, the other nodes adopt the leader's time.
             let own = skews.get(&self.me().id).filter(|it| !skews.contains_key(&it.peer));
             self.correct_clock(own.copied());
         }
