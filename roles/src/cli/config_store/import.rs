@@ -6,7 +6,7 @@ use rollcall_admin::config_store::record::{self, ConfigRecord};
 use rollcall_base::config_store::archive::Export;
 use rollcall_base::config_store::bundle::{BundleReader, ImportTarget, group_counts};
 
-use super::upload;
+use super::upload::{self, NamespaceOutcome};
 use crate::cli::args::ImportArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
@@ -87,12 +87,16 @@ fn create_namespaces(
     let verb = if is_dry_run { "Would create" } else { "Created" };
     let mut lines = Vec::new();
     for (id, info) in &bundle.namespaces {
-        match upload::create_namespace(client, id, info, is_dry_run) {
-            Ok(true) => lines.push(format!("{verb} namespace {id} ({})", info.name)),
-            Ok(false) => {}
-            Err(error) if bundle.entries.is_empty() => return Err(error.into()),
+        match upload::create_namespace(client, id, info, is_dry_run)? {
+            NamespaceOutcome::Created => {
+                lines.push(format!("{verb} namespace {id} ({})", info.name))
+            }
+            NamespaceOutcome::Exists => {}
+            NamespaceOutcome::NotAllowed(error) if bundle.entries.is_empty() => {
+                return Err(error.into());
+            }
             // Entries need no created namespace, and the caller may only have the right to write them.
-            Err(error) => {
+            NamespaceOutcome::NotAllowed(error) => {
                 warn(&format!(
                     "the display names of namespaces from {id} on are not imported: {error}"
                 ));
@@ -103,8 +107,12 @@ fn create_namespaces(
     Ok(Output::lines(lines))
 }
 
+fn has_one_namespace(records: &[ConfigRecord]) -> bool {
+    records.windows(2).all(|it| it[0].namespace == it[1].namespace)
+}
+
 fn plan_table(records: Vec<ConfigRecord>, plan: ImportReport) -> Output {
-    let has_one_namespace = records.windows(2).all(|it| it[0].namespace == it[1].namespace);
+    let has_one_namespace = has_one_namespace(&records);
     let rows = records.into_iter().zip(plan.actions);
     let rows =
         rows.map(|(it, action)| [outcome(action).to_owned(), it.namespace, it.group, it.data_id]);
@@ -117,11 +125,15 @@ fn plan_table(records: Vec<ConfigRecord>, plan: ImportReport) -> Output {
 
 /// Why the plan cannot be carried out, one line each.
 fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
+    let has_one_namespace = has_one_namespace(records);
     let conflicts = records
         .iter()
         .zip(&plan.actions)
         .filter(|(_, action)| **action == ImportAction::Abort)
-        .map(|(it, _)| format!("{}/{}/{}: exists and differs", it.namespace, it.group, it.data_id));
+        .map(|(it, _)| match has_one_namespace {
+            true => format!("{}/{}: exists and differs", it.group, it.data_id),
+            false => format!("{}/{}/{}: exists and differs", it.namespace, it.group, it.data_id),
+        });
     let mut lines: Vec<_> = conflicts.collect();
     if !lines.is_empty() {
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
@@ -160,6 +172,16 @@ fn outcome(action: ImportAction) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_conflict_names_its_namespace_only_if_there_are_several() {
+        let plan =
+            ImportReport { actions: vec![ImportAction::Abort; 2], ..ImportReport::default() };
+        let of = |it| ConfigRecord::new(&record::key(it, "G", "a").expect("a key"), "x".into());
+
+        assert_eq!(obstacles(&[of("dev")], &plan)[0], "G/a: exists and differs");
+        assert_eq!(obstacles(&[of("dev"), of("test")], &plan)[0], "dev/G/a: exists and differs");
+    }
 
     #[test]
     fn an_import_must_fit_in_the_store_as_a_whole() {
