@@ -99,6 +99,10 @@ impl ConditionParser<'_, '_> {
     }
 
     fn equality(&mut self, field: usize) -> Result<RowCondition, String> {
+        // Beside a number, a hexadecimal literal is not text.
+        if field == ID && (self.lexer.is("x") || self.lexer.text.starts_with(b"0x")) {
+            return Err(UNSUPPORTED.into());
+        }
         let expression = Expression::parse(self.lexer)?;
         let value = expression.compute(&|it| self.variables.resolve(it), &mut self.lexer.budget)?;
         let Some(text) = value.ok_or(UNSUPPORTED)? else {
@@ -106,10 +110,10 @@ impl ConditionParser<'_, '_> {
         };
         self.lexer.budget.add_value(text.len())?;
         self.lexer.budget.work(text.len())?;
-        let text = match expression {
-            _ if field == ID => text.parse::<u64>().map_err(|_| UNSUPPORTED)?.to_string(),
+        let text = match field {
+            ID => text.parse::<u64>().map_err(|_| UNSUPPORTED)?.to_string(),
             // MySQL would convert the column to a number.
-            Expression::Integer(_) => return Err(UNSUPPORTED.into()),
+            _ if self.variables.may_be_number(&expression) => return Err(UNSUPPORTED.into()),
             _ => self.table.comparable(&text).into_owned(),
         };
         Ok(RowCondition::Equals(field, text))

@@ -18,13 +18,18 @@ const WRITING_WORDS: &str = "insert into update delete truncate drop alter creat
 
 /// Consumes the rest of the statement.
 pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Result<(), String> {
-    let (is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
+    let (mut is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
     lexer.is_skimming = true;
     while !lexer.is_at_end() {
         if lexer.is(READING_WORDS) || is_query && lexer.is("from join") {
             (is_reading, may_assign) = (true, false);
         } else if lexer.is(WRITING_WORDS) {
             (is_reading, may_assign) = (false, true);
+            is_query &= !lexer.is("delete");
+        } else if lexer.accept("replace")? {
+            // It is also the name of a function.
+            is_reading &= lexer.is("(");
+            continue;
         } else if lexer.accept("@")? {
             if matches!(lexer.token, SqlToken::Word | SqlToken::Name) {
                 let name = lexer.name()?;

@@ -15,7 +15,12 @@ const POSTGRES_SETTING: &str = "@@standard_conforming_strings";
 
 /// The variables whose values are known. A setting that is not known has its default.
 #[derive(Default)]
-pub(super) struct SqlVariables(BTreeMap<String, SqlValue>);
+pub(super) struct SqlVariables(BTreeMap<String, SqlVariable>);
+
+struct SqlVariable {
+    value: SqlValue,
+    may_be_number: bool,
+}
 
 impl SqlVariables {
     pub(super) fn resolve(&self, expression: &Expression) -> Option<SqlValue> {
@@ -23,7 +28,20 @@ impl SqlVariables {
             return None;
         };
         // Scripts append to the mode, whose default has no effect here.
-        self.0.get(name).cloned().or_else(|| (name == SQL_MODE).then(|| Some("".into())))
+        self.0
+            .get(name)
+            .map(|it| it.value.clone())
+            .or_else(|| (name == SQL_MODE).then(|| Some("".into())))
+    }
+
+    /// Whether MySQL may take a value for a number. The types of its settings are not known.
+    pub(super) fn may_be_number(&self, expression: &Expression) -> bool {
+        match expression {
+            Expression::Variable(name) => {
+                name.starts_with("@@") || self.0.get(name).is_some_and(|it| it.may_be_number)
+            }
+            other => matches!(other, Expression::Integer(_)),
+        }
     }
 
     pub(super) fn forget(&mut self, name: &str) {
@@ -31,7 +49,7 @@ impl SqlVariables {
     }
 
     pub(super) fn has_autocommit(&self) -> bool {
-        let value = self.0.get(AUTOCOMMIT).and_then(Option::as_deref);
+        let value = self.0.get(AUTOCOMMIT).and_then(|it| it.value.as_deref());
         !matches!(value, Some("0" | "off" | "false"))
     }
 
@@ -43,7 +61,9 @@ impl SqlVariables {
             if !lexer.accept_all(": =")? && !is_charset {
                 return Ok(());
             }
-            let value = match Expression::parse(lexer)? {
+            let expression = Expression::parse(lexer)?;
+            let may_be_number = self.may_be_number(&expression);
+            let value = match expression {
                 Expression::Column(word) if name.starts_with("@@") => Some(Some(word.into())),
                 other => other.compute(&|it| self.resolve(it), &mut lexer.budget)?,
             };
@@ -51,7 +71,7 @@ impl SqlVariables {
                 lexer.skip_item()?;
             }
             let is_complete = lexer.is_at_end() || lexer.is(",");
-            self.assign(name, value.filter(|_| is_complete), lexer)?;
+            self.assign(name, value.filter(|_| is_complete), may_be_number, lexer)?;
             if !lexer.accept(",")? {
                 return Ok(());
             }
@@ -62,6 +82,7 @@ impl SqlVariables {
         &mut self,
         name: String,
         value: Option<SqlValue>,
+        may_be_number: bool,
         lexer: &mut Lexer<'_>,
     ) -> Result<(), String> {
         let text = value.as_ref().and_then(Option::as_deref).unwrap_or_default();
@@ -83,11 +104,11 @@ impl SqlVariables {
             2 * VALUE_OVERHEAD_BYTES + name.len() + it.as_deref().map_or(0, str::len)
         };
         if let Some(previous) = self.0.remove(&name) {
-            lexer.budget.release(bytes(&previous));
+            lexer.budget.release(bytes(&previous.value));
         }
         if let Some(value) = value {
             lexer.budget.keep(bytes(&value))?;
-            self.0.insert(name, value);
+            self.0.insert(name, SqlVariable { value, may_be_number });
         }
         Ok(())
     }
