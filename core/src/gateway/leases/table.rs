@@ -111,6 +111,7 @@ impl LeaseTable {
         }
         // The cluster has gone on without this node, so its copies may lack changes that the owners have.
         if self.homes.incarnation().is_some_and(|it| homes.incarnation() != Some(it)) {
+            self.timers.removed_at = now;
             let copies = self.store.iter().filter(|(_, lease)| lease.is_copy());
             for key in Vec::from_iter(copies.map(|(key, _)| Arc::clone(key))) {
                 self.store.remove(&key);

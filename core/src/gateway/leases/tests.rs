@@ -415,6 +415,24 @@ fn a_rejoin_does_not_revive_an_instance_that_died_while_the_node_was_cut_off() {
 }
 
 #[test]
+fn a_lease_that_ran_out_behind_a_partition_has_moved_if_the_cluster_removed_its_node() {
+    for (rejoins, cause) in [(1, Cause::Moved), (0, Cause::HeartbeatTimeout)] {
+        let mut node = TestCluster::new(1);
+        node.send(1, register(ADDRESS));
+        node.send(1, put("one", 60));
+        node.broadcast(|_| LeaseEvent::CutOff(true));
+        node.wait(50_000);
+
+        node.members.iter_mut().for_each(|it| it.incarnation.0 += rejoins);
+        node.announce_members();
+        node.broadcast(|_| LeaseEvent::CutOff(false));
+        node.wait(30_000);
+
+        assert_eq!(node.removals, [cause, Cause::HeartbeatTimeout]);
+    }
+}
+
+#[test]
 fn a_node_that_is_cut_off_breaks_a_series_of_registrations_and_accepts_the_retry() {
     let mut node = TestCluster::new(1);
     node.broadcast(|_| LeaseEvent::CutOff(true));

@@ -5,7 +5,7 @@ use crate::history::Cause;
 use crate::limits::ClientTimes;
 use crate::machine::Instant;
 
-use super::{Effects, LeaseTable};
+use super::{Effects, Lease, LeaseTable};
 
 /// What may have kept renewals from this core.
 #[derive(Debug, Default)]
@@ -20,9 +20,17 @@ pub(in crate::gateway::leases) struct LeaseTimers {
     pub(super) outage_ended_at: Instant,
     /// When a node to which renewals may have gone was last lost. It can be this one.
     pub(super) peer_lost_at: Instant,
+    /// When this node last learned that the cluster had removed it.
+    pub(super) removed_at: Instant,
 }
 
 impl LeaseTimers {
+    /// Whether a lease ran out here during a partition in which the other nodes took it over. Its end must not
+    /// change a degraded list, which another core may still serve.
+    fn was_taken_over(&self, lease: &Lease) -> bool {
+        lease.renewed_at < self.removed_at && lease.deadline() <= self.healed_at
+    }
+
     /// The loss of a node must not revive a lease that has only outlasted its deadline behind a partition.
     fn was_running_at_loss(&self, deadline: Instant) -> bool {
         self.peer_lost_at <= if self.is_cut_off { deadline } else { self.expiry(deadline) }
@@ -83,7 +91,7 @@ impl LeaseTable {
             {
                 // An isolated node hands no lease over, but passes its renewals on to the home.
                 let is_at_home = is_isolated && lease.is_misplaced();
-                return Step::Remove(if is_at_home {
+                return Step::Remove(if is_at_home || self.timers.was_taken_over(lease) {
                     Cause::Moved
                 } else {
                     Cause::HeartbeatTimeout
