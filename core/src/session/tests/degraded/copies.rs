@@ -3,9 +3,12 @@
 use super::cluster::Client;
 use super::*;
 use crate::cluster::slots::{SlotFollower, TableVersion};
+use crate::engine::tests::fixture::run_engine;
 use crate::model::names::NodeId;
 use crate::session::Event;
-use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
+use crate::session::core_message::{
+    Barrier, BarrierKind, BarrierResult, Fallback, ListRead, Projection,
+};
 use crate::session::tests::node::service;
 
 /// `B` owns a list with one publisher. `C` is the first replica, and `A` may follow.
@@ -22,10 +25,14 @@ fn published(has_follower: bool) -> (TestCluster, Client) {
     (cluster, provider)
 }
 
-fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
+fn barrier(fallback: Option<Fallback>) -> Event {
     let kind =
         BarrierKind::Read(ListRead { projection: Projection::Json, is_long_poll: false, fallback });
-    cluster.send(node, Event::Barrier(Barrier { number: 1, service: service("s"), kind }));
+    Event::Barrier(Barrier { number: 1, service: service("s"), kind })
+}
+
+fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
+    cluster.send(node, barrier(fallback));
 }
 
 #[test]
@@ -117,4 +124,28 @@ fn a_node_without_the_list_takes_the_copy_of_a_replica_that_it_reaches() {
 
     assert_eq!(cluster.list(subscriber), ["local", "remote"]);
     assert_eq!(cluster.history(subscriber).len(), 1, "no list lacks the local provider");
+}
+
+#[test]
+fn no_read_is_confirmed_while_the_list_may_be_a_copy() {
+    let is_confirmed = |cluster: &mut TestCluster| {
+        let engine = cluster.nodes.engine(A);
+        engine.enqueue(barrier(None));
+        run_engine(engine);
+        let (_, result) = engine.output.barriers.pop().expect("a result");
+        matches!(result, BarrierResult::Floor(_))
+    };
+    let (mut cluster, _) = published(false);
+    assert!(is_confirmed(&mut cluster));
+    cluster.cut(B);
+    let reader = cluster.subscribe(A);
+    cluster.advance(crate::limits::READ_BARRIER_TIMEOUT);
+
+    assert!(!is_confirmed(&mut cluster));
+    read(&mut cluster, A, Some(Fallback::FirstReplica));
+    assert_eq!(cluster.list(reader), ["p"]);
+    assert!(!is_confirmed(&mut cluster));
+
+    cluster.reconnect(B);
+    assert!(is_confirmed(&mut cluster));
 }
