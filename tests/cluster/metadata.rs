@@ -268,6 +268,7 @@ fn the_nacos_port_links_to_the_console_under_a_host_name_that_it_accepts() {
         let expected = format!("http://{host}:{}/console", console.port());
         assert_eq!(location(path, &format!("Host: {host}:8848\r\n")), expected);
     }
+    assert_eq!(http::exchange(at, "GET / HTTP/1.0\r\nHost: [::1]\"><b>\r\n\r\n").status, 400);
     for host in ["nacos:8848", "project_nacos_1"] {
         assert_eq!(location("/nacos/index.html", &format!("Host: {host}\r\n")), fallback);
     }

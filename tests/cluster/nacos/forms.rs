@@ -76,7 +76,7 @@ fn the_api_is_served_only_under_its_context_path() {
         assert_eq!(get(&format!("{prefix}{list}")).status, 200);
         assert_eq!(get(&format!("/nacos{list}")).status, 404);
         assert_eq!(get("/v1/services/shop").status, 200);
-        assert_eq!(get(&format!("{prefix}/")).status, 303);
+        assert_eq!(get(&format!("{prefix}/")).status, 200);
         let admin = get(&format!("{prefix}/v2/ns/client/list?a=b"));
         let location = admin.header("location").unwrap_or_default();
         assert!(location.ends_with("/nacos/v2/ns/client/list?a=b"), "{admin:?}");
