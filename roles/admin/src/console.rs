@@ -270,12 +270,7 @@ pub(crate) async fn style(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
 
 /// `/console/live.js`.
 pub(crate) async fn script(_: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
-    let text = concat!(
-        include_str!("console/live.js"),
-        include_str!("console/forms.js"),
-        include_str!("console/editor.js"),
-        include_str!("console/batch.js")
-    );
+    let text = concat!(include_str!("console/live.js"), include_str!("console/forms.js"));
     static_file("text/javascript; charset=utf-8", text)
 }
 

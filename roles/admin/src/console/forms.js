@@ -1,6 +1,8 @@
-// Sends a form in the background and shows its review, so that its text and files stay on the page.
+// The forms for configuration entries. They are sent in the background, so their text and files stay on
+// the page after a review or a failure.
 'use strict';
 
+const DRAFT_PREFIX = 'draft ';
 const SUBMIT_TIMEOUT_MS = 90000;
 
 // `snapshot` returns a value that changes with the fields. `onStored` receives the one that was sent.
@@ -55,3 +57,114 @@ function sendInBackground(form, { snapshot, onEdit, onStored }) {
     form.ariaBusy = isSending = false;
   });
 }
+
+// The browser may refuse storage, or have no room.
+function withStorage(use) {
+  try {
+    return use(sessionStorage);
+  } catch {
+    return null;
+  }
+}
+
+// The tab stores a draft until it is published or discarded.
+function guardEditor(form) {
+  const fields = () => Object.fromEntries(new FormData(form));
+  const snapshot = () => JSON.stringify(fields());
+  const { namespace, group, dataId, release } = fields();
+  const name = DRAFT_PREFIX + (dataId && [namespace, group, dataId].join('/')) + (release ? `/${release}` : '');
+  const [review, restored] = ['review', 'restored'].map(id => document.getElementById(id));
+  let saved = snapshot();
+
+  function fill(json) {
+    for (const [field, value] of Object.entries(JSON.parse(json))) {
+      form.elements[field].value = value;
+    }
+  }
+
+  // A review holds only for the text that it shows.
+  function onEdit() {
+    review.querySelector('.reviewed')?.remove();
+    withStorage(storage => {
+      storage.removeItem(name);
+      if (snapshot() !== saved) {
+        storage.setItem(name, snapshot());
+      }
+    });
+  }
+
+  function onStored(sent) {
+    saved = sent;
+    onEdit();
+  }
+
+  sendInBackground(form, { snapshot, onEdit, onStored });
+  restored.querySelector('button').addEventListener('click', () => {
+    fill(saved);
+    onEdit();
+    review.replaceChildren();
+    restored.hidden = true;
+  });
+  addEventListener('beforeunload', event => {
+    if (snapshot() !== saved) {
+      event.preventDefault();
+    }
+  });
+  // The draft has the MD5 that it is based on, so a change in between still shows as a conflict.
+  const draft = withStorage(storage => storage.getItem(name));
+  if (draft && draft !== saved) {
+    fill(draft);
+    restored.hidden = false;
+  }
+}
+
+// A preview holds only for the fields that it was made of.
+function removePreview() {
+  document.querySelector('.reviewed')?.remove();
+}
+
+function guardBatch(form) {
+  let edits = 0;
+
+  function onEdit() {
+    edits += 1;
+    removePreview();
+  }
+
+  sendInBackground(form, { snapshot: () => edits, onEdit });
+}
+
+// The node closes the connection of a larger upload, and a browser then shows no reason.
+function checkUploadSize({ target: field }) {
+  const { countMax, bytesMax, tooLarge } = field.dataset;
+  const bytes = [...field.files].reduce((sum, file) => sum + file.size, 0);
+  field.setCustomValidity(field.files.length > Number(countMax) || bytes > Number(bytesMax) ? tooLarge : '');
+  field.reportValidity();
+}
+
+function trackSelection(all) {
+  const boxes = [...all.form.querySelectorAll('[name=entry]')];
+
+  function show() {
+    const count = boxes.filter(box => box.checked).length;
+    all.checked = count === boxes.length;
+    all.indeterminate = count > 0 && !all.checked;
+    all.form.querySelector('button').disabled = count === 0;
+  }
+
+  all.parentElement.hidden = false;
+  all.addEventListener('change', () => boxes.forEach(box => { box.checked = all.checked; }));
+  all.form.addEventListener('change', show);
+  // The browser restores the selection when the user comes back.
+  addEventListener('pageshow', show);
+}
+
+document.querySelectorAll('form.batch').forEach(guardBatch);
+document.querySelectorAll('form.selection #all').forEach(trackSelection);
+document.querySelector('form.batch [type=file]')?.addEventListener('change', checkUploadSize);
+document.querySelector('form.export')?.addEventListener('input', removePreview);
+document.querySelectorAll('form.editor').forEach(guardEditor);
+// Drafts may hold passwords.
+document.querySelector('form[action$="/sign-out"]')?.addEventListener('submit', () => withStorage(storage => {
+  Object.keys(storage).filter(name => name.startsWith(DRAFT_PREFIX)).forEach(name => storage.removeItem(name));
+}));
