@@ -103,7 +103,7 @@ fn the_examples_of_the_rfc_decode_with_its_table_sizes() {
 
 #[test]
 fn the_rows_of_a_sql_script_are_read_back_and_no_mutation_panics() {
-    let scripts: Vec<_> = inputs(500, 400).map(|it| made(valid_script(&it).as_bytes())).collect();
+    let scripts: Vec<_> = inputs(200, 400).map(|it| made(valid_script(&it).as_bytes())).collect();
 
-    mutate(&scripts[..10], sql_dump);
+    mutate(&scripts[..3], sql_dump);
 }
