@@ -13,7 +13,8 @@ const PUBLISH_HEADING: &str = "## The path of a publish";
 /// The most files that the table under that heading may name.
 const PUBLISH_FILES_MAX: usize = 12;
 /// The only pages that may speak of other releases.
-const RELEASE_PAGES: [&str; 2] = ["docs/operations/upgrades.md", "docs/architecture/formats.md"];
+const RELEASE_PAGES: [&str; 3] =
+    ["docs/operations/upgrades.md", "docs/architecture/formats.md", "docs/CHANGELOG.md"];
 /// Folders that build tools and running nodes create. They are not part of the repository.
 const GENERATED: [&str; 6] =
     ["target", "node_modules", "corpus", "artifacts", "rollcall.data", ".git"];
@@ -364,7 +365,7 @@ fn every_page_under_docs_is_reachable_from_the_readme() {
 }
 
 #[test]
-fn only_the_pages_on_upgrades_and_formats_speak_of_other_releases() {
+fn only_the_changelog_and_the_pages_on_upgrades_and_formats_speak_of_other_releases() {
     let mut faults = Vec::new();
     for path in Manual::read().pages.keys() {
         if (path == README || path.starts_with("docs/")) && !RELEASE_PAGES.contains(&path.as_str())
