@@ -37,12 +37,7 @@ fn every_layout_of_an_export_is_imported() {
 
         let report = operator.succeeds(&format!("config import INPUT {namespace}"), &zip);
 
-        let created = format!(
-            "NAMESPACE  GROUP          ENTRIES\n\
-             n{number}         DEFAULT_GROUP  1\n\
-             n{number}         G              1\n\
-             Imported into namespace n{number}: 2 created\n"
-        );
+        let created = format!("Imported into namespace n{number}: 2 created\n");
         assert_eq!(report, created);
         let entry = operator.json(&format!("config get a.b.yml --group G --json {namespace}"));
         assert_eq!(entry["content"], AWKWARD);
@@ -126,8 +121,10 @@ fn the_files_of_a_project_are_imported_into_the_given_group() {
     let plain = format!("{folder}/admin/a.yaml {folder}/shop/b.json");
 
     for (paths, group) in [(&*folder, "F"), (&*plain, "P"), ("INPUT", "Z")] {
-        operator.succeeds(&format!("config import {paths} --group {group}"), &zipped(&files));
+        let report =
+            operator.succeeds(&format!("config import {paths} --group {group}"), &zipped(&files));
 
+        assert!(report.contains(&format!("\npublic     {group}      2\n")), "{report}");
         let names = ["a.yaml", "b.json"].map(|it| format!("{group}/{it}"));
         assert_eq!(operator.names(&format!("--group {group}")), names);
         let entry = operator.json(&format!("config get a.yaml --group {group} --json"));

@@ -39,6 +39,7 @@ pub struct BundleReader<'a> {
     /// The position of each key among the entries.
     positions: BTreeMap<String, usize>,
     content_bytes: usize,
+    has_zip_file: bool,
     bundle: Export,
 }
 
@@ -50,6 +51,7 @@ impl<'a> BundleReader<'a> {
             reserve,
             positions: BTreeMap::new(),
             content_bytes: 0,
+            has_zip_file: false,
             bundle: Export::default(),
         }
     }
@@ -70,6 +72,7 @@ impl<'a> BundleReader<'a> {
         let mut head = Vec::new();
         source.take(4).read_to_end(&mut head).map_err(|error| error.to_string())?;
         if matches!(*head, [b'P', b'K', 3..=7, 4..=8]) || has_extension(name, "zip") {
+            self.has_zip_file = true;
             let part =
                 self.read_files(&mut ZippedFiles::new(source)?, Grouping::FoldersWithWarning)?;
             return self.merge(name, part);
@@ -92,6 +95,11 @@ impl<'a> BundleReader<'a> {
             },
         };
         self.merge(name, part)
+    }
+
+    /// Whether a zip file was added.
+    pub fn has_zip_file(&self) -> bool {
+        self.has_zip_file
     }
 
     /// All that was added. No two entries have the same key.

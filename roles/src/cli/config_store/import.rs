@@ -15,7 +15,7 @@ use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
 pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {
-    let bundle = read(args)?;
+    let (bundle, is_single_export) = read(args)?;
     let records = bundle.entries.iter().map(|entry| ConfigRecord {
         created_ms: None,
         modified_ms: None,
@@ -43,14 +43,18 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     }
     let report = upload::store(client, &records, args.on_conflict)?;
     let summary = format!("Imported into {target}: {}", counts(&report, bundle.invalid.len()));
+    // Scripts rely on this line being the whole output for an export.
+    if is_single_export {
+        return Ok(Output::line(summary));
+    }
     let rows = groups.into_iter().map(|((namespace, group), count)| {
         [namespace.to_owned(), group.to_owned(), count.to_string()]
     });
     Ok(created.then(table(["NAMESPACE", "GROUP", "ENTRIES"], rows)).then(Output::line(summary)))
 }
 
-/// Reads all files, and reports what is left out.
-fn read(args: &ImportArgs) -> Result<Export, Error> {
+/// Reads all files, and reports what is left out. Also returns whether they are a single export.
+fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
     let (namespace, group) = (args.namespace.as_deref(), args.group.as_deref());
     let any_key = record::key(namespace.unwrap_or_default(), group.unwrap_or_default(), "any");
     let any_key = any_key.map_err(Error::input)?;
@@ -64,6 +68,7 @@ fn read(args: &ImportArgs) -> Result<Export, Error> {
         let unusable = |why| Error::input(format!("cannot import {}: {why}", path.display()));
         reader.add_path(path).map_err(unusable)?;
     }
+    let is_single_export = reader.has_zip_file() && args.files.len() == 1 && group.is_none();
     let mut bundle = reader.finish();
     bundle.warnings.iter().for_each(|warning| warn(warning));
     let refusal = if bundle.entries.is_empty() && bundle.namespaces.is_empty() {
@@ -72,7 +77,7 @@ fn read(args: &ImportArgs) -> Result<Export, Error> {
         "nothing was imported; use --skip-invalid to import the other entries"
     } else {
         bundle.invalid.iter().for_each(|why| warn(&format!("skipped {why}")));
-        return Ok(bundle);
+        return Ok((bundle, is_single_export));
     };
     bundle.invalid.push(refusal.to_owned());
     Err(Error::Input(bundle.invalid))
