@@ -9,7 +9,7 @@ use crate::limits;
 const CONSTRAINT_WORDS: &str = "primary unique key index constraint fulltext foreign check";
 /// Within a definition, these words add rows, or begin a statement after a missing semicolon.
 const STATEMENT_WORDS: &str =
-    "select insert replace update delete truncate drop create alter rename";
+    "select insert replace update delete truncate drop create alter rename source execute";
 
 /// Parses what follows the name of the table.
 pub(super) struct DefinitionParser<'p, 'a> {

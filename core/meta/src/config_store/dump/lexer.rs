@@ -194,6 +194,7 @@ impl<'a> Lexer<'a> {
             [quote @ (b'\'' | b'"' | b'`'), ..] => {
                 let is_name = quote == b'`' || quote == b'"' && self.mode.has_ansi_quotes;
                 self.read_quoted(quote, !is_name && !self.mode.has_plain_backslashes)?;
+                self.check_closing_quote()?;
                 if is_name { SqlToken::Name } else { SqlToken::Text }
             }
             [b'\\', ..] => {
@@ -299,6 +300,19 @@ impl<'a> Lexer<'a> {
             }
         }
         self.input.consume(1);
+        Ok(())
+    }
+
+    /// After a stray quote in a skipped statement, the next statements would pass for a string.
+    /// That string spans lines, and ends where the text of a real one begins.
+    fn check_closing_quote(&mut self) -> Result<(), String> {
+        if !self.is_skimming || self.input.line == self.line {
+            return Ok(());
+        }
+        let next = self.input.peek()?;
+        if next.first().is_some_and(|it| is_in_word(*it)) && !next.starts_with(&self.delimiter) {
+            return Err("the string that begins here runs into other text; check its quotes".into());
+        }
         Ok(())
     }
 

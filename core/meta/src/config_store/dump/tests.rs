@@ -53,6 +53,8 @@ fn later_statements_change_the_rows() {
         ("DROP TABLE IF EXISTS users, config_info", ""),
         ("SET @n = 1, @d = 'b'; DELETE FROM config_info WHERE id = @n OR data_id = @d", ""),
         ("INSERT INTO old SELECT REPLACE(content, '1', '2') FROM config_info", "a=1 b=2"),
+        ("UPDATE users SET source = 'x\ny' WHERE a AND source = users.source", "a=1 b=2"),
+        ("CHANGE REPLICATION SOURCE TO SOURCE_LOG_POS = 4; GRANT EXECUTE ON a TO b", "a=1 b=2"),
         ("DROP DATABASE `n-1`", ""),
         ("/*!40000 DELETE FROM `n-1`.config_info */", ""),
         ("INSERT INTO old SELECT * FROM config_info; LOCK TABLES config_info WRITE", "a=1 b=2"),
@@ -115,6 +117,11 @@ fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
         ("SET NAMES latin1; $I ('b', 'G', 'é')", "character set"),
         ("INSERT\u{a0}INTO config_info VALUES (1)", "not ASCII"),
         ("source other.sql", "expected a supported statement"),
+        ("INSERT INTO users VALUES (1) source other.sql", "SOURCE is not supported"),
+        ("SET NAMES utf8 source /other", "SOURCE is not supported"),
+        ("COMMIT EXECUTE IMMEDIATE 'secret'", "EXECUTE is not supported"),
+        ("CREATE TABLE tenant_info (id int) source other.sql", "expected the end"),
+        ("INSERT users VALUE ('it's');\n$I ('b', 'G', '2');\nDO ('it's')", "check its quotes"),
         ("/* secret", "does not end"),
     ] {
         let error = outcome(&format!("USE n; $I ('a', 'G', '1\r\n');\n{statement}"));

@@ -15,12 +15,24 @@ pub(super) const FIRST_WORDS: &str = "select show describe desc explain lock unl
 const READING_WORDS: &str = "select show describe desc explain lock flush analyze optimize check \
     repair on like references database schema add modify column set where";
 const WRITING_WORDS: &str = "insert into update delete truncate drop alter create rename join";
+/// These words run unseen statements, but are also valid as names.
+const INDIRECT_WORDS: &str = "source execute";
+/// No statement ends with one of these, or with a word of the first two lists.
+const CONTINUING_TOKENS: &str = ", . = < > + - * / ; from table exists as and or not by to key index \
+    change after distinct case when then else if declare grant revoke replication";
 
 /// Consumes the rest of the statement.
 pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Result<(), String> {
     let (mut is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
+    let mut may_be_complete = true;
     lexer.is_skimming = true;
     while !lexer.is_at_end() {
+        if may_be_complete && lexer.is(INDIRECT_WORDS) {
+            let word = lexer.word().to_ascii_uppercase();
+            return Err(format!("{word} is not supported; if this is a name, put it in backticks"));
+        }
+        may_be_complete =
+            ![CONTINUING_TOKENS, READING_WORDS, WRITING_WORDS].into_iter().any(|it| lexer.is(it));
         if lexer.is(READING_WORDS) || is_query && lexer.is("from join") {
             (is_reading, may_assign) = (true, false);
         } else if lexer.is(WRITING_WORDS) {
