@@ -36,12 +36,15 @@ impl TableChange<'_, '_> {
             on_duplicate = OnDuplicate::Update(self.assignments()?);
         }
         self.lexer.require_end()?;
+        let mut unused_ids = 0;
         for row in rows {
             // An error names the line of its row.
             self.lexer.line = row.line;
             self.lexer.budget.release(pending_bytes(&row));
-            self.insert_row(row, &on_duplicate)?;
+            unused_ids += self.insert_row(row, &on_duplicate)?;
         }
+        // InnoDB reserves an id for each row, and discards those that the statement leaves over.
+        self.table.next_id = self.table.next_id.saturating_add(unused_ids);
         Ok(())
     }
 
@@ -124,17 +127,23 @@ impl TableChange<'_, '_> {
         self.lexer.budget.keep(pending_bytes(&row)).map(|()| row)
     }
 
-    fn insert_row(&mut self, mut row: SqlRow, on_duplicate: &OnDuplicate) -> Result<(), String> {
+    /// Returns how many generated ids it leaves to the next row: one for a duplicate, or none.
+    fn insert_row(&mut self, mut row: SqlRow, on_duplicate: &OnDuplicate) -> Result<u64, String> {
+        let next_id = self.table.next_id;
         self.table.assign_id(&mut row)?;
+        // Storing the row takes its id.
+        let generated = std::mem::replace(&mut self.table.next_id, next_id) - next_id;
         while let Some(id) = self.table.conflict(&row)? {
             match on_duplicate {
                 OnDuplicate::Fail => break,
-                OnDuplicate::Ignore => return Ok(()),
+                OnDuplicate::Ignore => return Ok(generated),
                 OnDuplicate::Replace => drop(self.table.remove(id, &mut self.lexer.budget)),
-                OnDuplicate::Update(changes) => return self.update_row(id, changes, Some(&row)),
+                OnDuplicate::Update(changes) => {
+                    return self.update_row(id, changes, Some(&row)).map(|()| generated);
+                }
             }
         }
-        self.table.insert(row, &mut self.lexer.budget)
+        self.table.insert(row, &mut self.lexer.budget).map(|()| 0)
     }
 
     fn update_row(

@@ -56,8 +56,14 @@ impl<'p, 'a> DefinitionParser<'p, 'a> {
             {
                 self.options()?;
             } else if has_column {
-                self.lexer.accept_all("column if not exists")?;
-                self.column()?;
+                self.lexer.accept_all("column if")?;
+                let may_exist = self.lexer.accept("not")?;
+                self.lexer.accept("exists")?;
+                let exists = self.table.columns.iter().any(|it| it.as_bytes() == self.lexer.text);
+                match may_exist && exists {
+                    true => self.options()?,
+                    false => self.column()?,
+                }
             } else {
                 return Err("ALTER TABLE can only add or modify columns, keys and options".into());
             }

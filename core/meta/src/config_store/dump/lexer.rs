@@ -38,6 +38,8 @@ pub(super) struct Lexer<'a> {
     pub(super) text: Vec<u8>,
     /// Whether `text` has only the beginning of a long token.
     pub(super) is_skimming: bool,
+    /// Whether skipped parentheses have held a `:=`, which may have changed any variable.
+    pub(super) has_skipped_assignment: bool,
     delimiter: Vec<u8>,
     /// Whether this is within `/*! */`, whose content the server runs.
     is_in_versioned_comment: bool,
@@ -53,6 +55,7 @@ impl<'a> Lexer<'a> {
             line: 1,
             text: Vec::new(),
             is_skimming: false,
+            has_skipped_assignment: false,
             delimiter: b";".to_vec(),
             is_in_versioned_comment: false,
         }
@@ -134,6 +137,7 @@ impl<'a> Lexer<'a> {
         loop {
             match self.token {
                 SqlToken::Symbol(b'(') => depth += 1,
+                SqlToken::Symbol(b':') if depth > 0 => self.has_skipped_assignment = true,
                 SqlToken::Symbol(b')') => depth = depth.checked_sub(1).ok_or("unexpected `)`")?,
                 SqlToken::Delimiter | SqlToken::EndOfFile => return Err(self.expected("`)`")),
                 _ => {}

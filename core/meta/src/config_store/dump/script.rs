@@ -49,6 +49,9 @@ impl<'a> Script<'a> {
             self.lexer.advance().map_err(|why| DumpMessage { line: self.lexer.line, why })?;
             self.statement_line = self.lexer.line;
             self.lexer.budget.temporary_bytes = 0;
+            if std::mem::take(&mut self.lexer.has_skipped_assignment) {
+                self.variables.forget_user_variables();
+            }
             if let Err(mut why) = self.statement() {
                 if self.lexer.line != self.statement_line {
                     why += &format!(" (the statement begins on line {})", self.statement_line);

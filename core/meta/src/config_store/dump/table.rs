@@ -83,7 +83,7 @@ impl SqlTable {
         Ok(same_id.or_else(|| self.ids_by_key.get(&self.key(row)?).copied()))
     }
 
-    /// Gives a row without an id the next one. As in InnoDB, that is used up even if the row is not stored.
+    /// Gives a row without an id the next one.
     pub(super) fn assign_id(&mut self, row: &mut SqlRow) -> Result<u64, String> {
         let mut id = row.id()?;
         if id == 0 {

@@ -55,6 +55,7 @@ fn later_statements_change_the_rows() {
         ("INSERT INTO old SELECT REPLACE(content, '1', '2') FROM config_info", "a=1 b=2"),
         ("UPDATE users SET source = 'x\ny' WHERE a AND source = users.source", "a=1 b=2"),
         ("CHANGE REPLICATION SOURCE TO SOURCE_LOG_POS = 4; GRANT EXECUTE ON a TO b", "a=1 b=2"),
+        ("SET @a = 'x'; SET @a = 'y', @b = @a; $I (@a, 'G', @b)", "a=1 b=2 y=x"),
         ("DROP DATABASE `n-1`", ""),
         ("/*!40000 DELETE FROM `n-1`.config_info */", ""),
         ("INSERT INTO old SELECT * FROM config_info; LOCK TABLES config_info WRITE", "a=1 b=2"),
@@ -67,9 +68,20 @@ fn later_statements_change_the_rows() {
 }
 
 #[test]
+fn a_duplicate_leaves_its_id_to_the_next_row_of_the_statement() {
+    let script = "$I ('a', 'G', '1');
+        $I ('a', 'G', '2'), ('b', 'G', '2') ON DUPLICATE KEY UPDATE content = '3';
+        $I ('c', 'G', '4');
+        UPDATE config_info SET content = 'x' WHERE id IN (2, 4)";
+
+    assert_eq!(outcome(script), "a=3 b=x c=x");
+}
+
+#[test]
 fn the_definition_gives_the_order_the_defaults_and_the_collation() {
     let script = "CREATE TABLE config_info (id int, content text DEFAULT 'x', KEY (id));
         ALTER TABLE config_info ADD COLUMN data_id varchar(9) AFTER id, ADD KEY k (id, data_id);
+        ALTER TABLE config_info ADD COLUMN IF NOT EXISTS content text DEFAULT 'y' FIRST;
         INSERT INTO config_info VALUES (1, 'a', DEFAULT), (2, 'b', '2');
         DELETE FROM config_info WHERE data_id = 'B'";
 
@@ -94,6 +106,8 @@ fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
         ("$I ('b', 'G', '1'),", "the file ends"),
         ("$I ('b', 'G', LOAD_FILE('secret'))", "cannot compute content"),
         ("SET @a = 1; SELECT 2 INTO @a; $I ('b', 'G', @a)", "cannot compute content"),
+        ("SET @a = 1; SELECT (@a := 2); $I ('b', 'G', @a)", "cannot compute content"),
+        ("SET @a = 1, @b = @a; $I ('b', 'G', @b)", "cannot compute content"),
         ("$I ('a', 'G', '2')", "as the row on line 1"),
         ("('b', 'G', '2')", "expected a supported statement"),
         ("INSERT INTO users VALUES (1) $I ('b', 'G', '2')", "`;` is missing"),

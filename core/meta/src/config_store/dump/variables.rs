@@ -48,18 +48,27 @@ impl SqlVariables {
         self.0.remove(name);
     }
 
+    /// Keeps only the settings that change how the script is read.
+    pub(super) fn forget_user_variables(&mut self) {
+        let settings = [SQL_MODE, CHARSET, AUTOCOMMIT].map(|it| self.0.remove_entry(it));
+        self.0 = settings.into_iter().flatten().collect();
+    }
+
     pub(super) fn has_autocommit(&self) -> bool {
         let value = self.0.get(AUTOCOMMIT).and_then(|it| it.value.as_deref());
         !matches!(value, Some("0" | "off" | "false"))
     }
 
     /// Applies the assignments after `SET`, and stops at anything else.
+    ///
+    /// As in MySQL, all values are computed before any is assigned.
     pub(super) fn assign_all(&mut self, lexer: &mut Lexer<'_>) -> Result<(), String> {
+        let mut assignments = Vec::new();
         loop {
             let is_charset = lexer.accept_all("names charset character set")?;
             let name = if is_charset { CHARSET.to_owned() } else { variable_name(lexer)? };
             if !lexer.accept_all(": =")? && !is_charset {
-                return Ok(());
+                break;
             }
             let expression = Expression::parse(lexer)?;
             let may_be_number = self.may_be_number(&expression);
@@ -71,11 +80,16 @@ impl SqlVariables {
                 lexer.skip_item()?;
             }
             let is_complete = lexer.is_at_end() || lexer.is(",");
-            self.assign(name, value.filter(|_| is_complete), may_be_number, lexer)?;
+            lexer.budget.add_value(name.len())?;
+            assignments.push((name, value.filter(|_| is_complete), may_be_number));
             if !lexer.accept(",")? {
-                return Ok(());
+                break;
             }
         }
+        for (name, value, may_be_number) in assignments {
+            self.assign(name, value, may_be_number, lexer)?;
+        }
+        Ok(())
     }
 
     fn assign(
