@@ -43,6 +43,9 @@ impl Expression {
             SqlToken::Text => Self::parse_text(lexer),
             SqlToken::Name => lexer.name().map(Self::Column),
             SqlToken::Word => Self::parse_word(lexer, depth),
+            SqlToken::Symbol(b'@') if lexer.has_skipped_assignment => {
+                variable_name(lexer).map(|_| Self::Unsupported)
+            }
             SqlToken::Symbol(b'@') => variable_name(lexer).map(Self::Variable),
             SqlToken::Symbol(b'(') => lexer.skip_item().map(|()| Self::Unsupported),
             _ => Err(lexer.expected("a value")),

@@ -110,7 +110,10 @@ impl<'a> Script<'a> {
             _ if self.lexer.is_at_end() || self.lexer.is(unrelated::FIRST_WORDS) => {}
             _ => return Err(self.lexer.expected("a supported statement of MySQL")),
         }
-        unrelated::skip(&mut self.lexer, &mut self.variables)
+        if let Some(table) = unrelated::skip(&mut self.lexer, &mut self.variables)? {
+            self.tables[table].has_trigger = true;
+        }
+        Ok(())
     }
 
     fn set(&mut self) -> Result<(), String> {
@@ -139,7 +142,7 @@ impl<'a> Script<'a> {
             _ => self.warn("the rows of unknown tables, such as this one, are not imported"),
         }
         match self.find(name)? {
-            Some(table) => self.change(table).insert(on_duplicate),
+            Some(table) => self.change(table)?.insert(on_duplicate),
             None => Ok(()),
         }
     }
@@ -148,7 +151,7 @@ impl<'a> Script<'a> {
         self.lexer.advance()?;
         self.lexer.accept_all(PRIORITY_WORDS)?;
         if let Some(table) = self.table()?
-            && !self.change(table).update()?
+            && !self.change(table)?.update()?
         {
             self.warn("the UPDATE matches no row of this file, so it has no effect");
         }
@@ -161,7 +164,7 @@ impl<'a> Script<'a> {
         if self.lexer.accept("from")?
             && let Some(table) = self.table()?
         {
-            self.change(table).delete()?;
+            self.change(table)?.delete()?;
         }
         Ok(())
     }
@@ -263,12 +266,15 @@ impl<'a> Script<'a> {
         Ok(Some(position))
     }
 
-    fn change(&mut self, table: usize) -> TableChange<'_, 'a> {
+    fn change(&mut self, table: usize) -> Result<TableChange<'_, 'a>, String> {
+        if self.tables[table].has_trigger {
+            return Err("this change runs a trigger, which is not supported".into());
+        }
         if !self.commits_each_change() {
             self.uncommitted_line.get_or_insert(self.statement_line);
         }
         let table = &mut self.tables[table];
-        TableChange { lexer: &mut self.lexer, table, variables: &self.variables }
+        Ok(TableChange { lexer: &mut self.lexer, table, variables: &self.variables })
     }
 
     fn commits_each_change(&self) -> bool {

@@ -23,6 +23,7 @@ pub(super) struct SqlTable {
     pub(super) database: String,
     /// Whether the script has created it. Otherwise it has the columns of the schema.
     pub(super) is_created: bool,
+    pub(super) has_trigger: bool,
     pub(super) columns: Vec<String>,
     pub(super) defaults: SqlRow,
     pub(super) ignores_case: bool,
@@ -49,6 +50,7 @@ impl SqlTable {
             schema,
             database: String::new(),
             is_created: false,
+            has_trigger: false,
             columns: schema.columns.split(' ').map(str::to_owned).collect(),
             defaults,
             ignores_case: false,

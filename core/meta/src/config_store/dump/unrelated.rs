@@ -21,8 +21,12 @@ const INDIRECT_WORDS: &str = "source execute";
 const CONTINUING_TOKENS: &str = ", . = < > + - * / ; from table exists as and or not by to key index \
     change after distinct case when then else if declare grant revoke replication";
 
-/// Consumes the rest of the statement.
-pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Result<(), String> {
+/// Consumes the rest of the statement. If that creates a trigger on one of the two tables, returns its position.
+pub(super) fn skip(
+    lexer: &mut Lexer<'_>,
+    variables: &mut SqlVariables,
+) -> Result<Option<usize>, String> {
+    let (mut is_trigger, mut table_with_trigger) = (false, None);
     let (mut is_query, mut is_reading, mut may_assign) = (lexer.is("select"), false, false);
     let mut may_be_complete = true;
     lexer.is_skimming = true;
@@ -30,6 +34,10 @@ pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Resul
         if may_be_complete && lexer.is(INDIRECT_WORDS) {
             let word = lexer.word().to_ascii_uppercase();
             return Err(format!("{word} is not supported; if this is a name, put it in backticks"));
+        }
+        is_trigger |= lexer.is("trigger");
+        if is_trigger && lexer.token != SqlToken::Text {
+            table_with_trigger = table_with_trigger.or(schema::position(&lexer.text));
         }
         may_be_complete =
             ![CONTINUING_TOKENS, READING_WORDS, WRITING_WORDS].into_iter().any(|it| lexer.is(it));
@@ -62,5 +70,5 @@ pub(super) fn skip(lexer: &mut Lexer<'_>, variables: &mut SqlVariables) -> Resul
         lexer.skip_item()?;
     }
     lexer.is_skimming = false;
-    Ok(())
+    Ok(table_with_trigger)
 }

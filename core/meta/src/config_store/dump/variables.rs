@@ -70,7 +70,8 @@ impl SqlVariables {
             if !lexer.accept_all(": =")? && !is_charset {
                 break;
             }
-            let expression = Expression::parse(lexer)?;
+            let expression =
+                if name == SQL_MODE { self.parse_mode(lexer)? } else { Expression::parse(lexer)? };
             let may_be_number = self.may_be_number(&expression);
             let value = match expression {
                 Expression::Column(word) if name.starts_with("@@") => Some(Some(word.into())),
@@ -90,6 +91,21 @@ impl SqlVariables {
             self.assign(name, value, may_be_number, lexer)?;
         }
         Ok(())
+    }
+
+    /// The mode decides how strings are read, so it must be known. Scripts often change it in a subquery.
+    fn parse_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, String> {
+        let is_subquery = lexer.accept_all("( select")?;
+        let mode = Expression::parse(lexer)?;
+        if is_subquery {
+            lexer.require(")")?;
+        }
+        if matches!(mode, Expression::Call(..) | Expression::Unsupported)
+            && mode.compute(&|it| self.resolve(it), &mut lexer.budget)?.is_none()
+        {
+            return Err("cannot compute sql_mode".into());
+        }
+        Ok(mode)
     }
 
     fn assign(
