@@ -302,6 +302,11 @@ impl<O: Observer> Engine<O> {
         self.data.set_obstacle(self.now.monotonic, load.is_obstacle());
     }
 
+    /// Sets the peers that have missed a heartbeat. The lists that they own may be out of date here.
+    pub(crate) fn set_silent_peers(&mut self, nodes: Vec<NodeId>) {
+        self.session.set_silent_peers(nodes);
+    }
+
     /// Routes the shard's effects to the session and to the output.
     pub fn route_data_effects(&mut self) {
         if self.data_effects.is_empty() {

@@ -112,6 +112,11 @@ impl Session {
         self.service_side.set_obstacle(now, is_ongoing);
     }
 
+    /// Sets the peers that have missed a heartbeat.
+    pub(crate) fn set_silent_peers(&mut self, nodes: Vec<NodeId>) {
+        self.service_side.set_silent_peers(nodes);
+    }
+
     pub(crate) fn is_cluster_node(&self) -> bool {
         self.context.options.is_cluster_node
     }

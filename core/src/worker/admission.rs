@@ -104,7 +104,9 @@ impl<R> AdmissionDriver<R> {
             .filter(|link| link.silent_for <= limits::ADMISSION_PEER_SILENCE)
             .map(|link| link.node)
             .collect();
-        self.has_silent_peer = sample.peers.iter().any(|it| !active.contains(it));
+        let silent = Vec::from_iter(sample.peers.iter().copied().filter(|it| !active.contains(it)));
+        self.has_silent_peer = !silent.is_empty();
+        host.engine_mut().set_silent_peers(silent);
         let links = sample.silences.clone();
         gateway::on_lease_event(host, LeaseEvent::Probed { links, http_lag: sample.http_lag });
         let load = self.load_signs(host, &sample);

@@ -13,7 +13,7 @@ use crate::cluster::exchange::{ToData, Token};
 use crate::cluster::resync::VisibleList;
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{CoreId, DataInfoId};
+use crate::model::names::{CoreId, DataInfoId, NodeId};
 use crate::model::version::DatumVersion;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ToSocket};
 
@@ -31,6 +31,8 @@ pub(super) struct Reads {
     requests: BTreeMap<Token, VersionRequest>,
     last_token: u64,
     expires_at: Instant,
+    /// The peers that had missed a heartbeat at the last probe.
+    pub(super) silent_peers: Vec<NodeId>,
 }
 
 #[derive(Debug)]
@@ -113,8 +115,7 @@ impl ServiceHandler<'_> {
                 let written =
                     self.side.reads.written_version(now, &service).filter(|_| follows_owner);
                 // A refresh from the cache gets a later time.
-                let is_refused =
-                    lookup.is_refresh && self.side.interests.is_unconfirmed(now, &service);
+                let is_refused = lookup.is_refresh && self.may_be_stale(&service);
                 let list = written.filter(|_| !is_refused).and_then(|it| {
                     let floor = self.floor(&service, Some(it));
                     self.side.interests.look_up(now, core, &service, &lookup.projection, floor)
@@ -186,6 +187,16 @@ impl ServiceHandler<'_> {
         version.unwrap_or(DatumVersion::UNKNOWN)
     }
 
+    /// Whether a client may hold a newer list from another node. A partition silences the owner long
+    /// before this node counts as isolated.
+    fn may_be_stale(&self, service: &DataInfoId) -> bool {
+        let (interests, silent) = (&self.side.interests, &self.side.reads.silent_peers);
+        let cluster = self.side.cluster.as_ref().filter(|_| !silent.is_empty());
+        let owner = cluster.map(|it| it.table.row(it.table.slot_of(service)).owner);
+        owner.is_some_and(|it| silent.contains(&it) && interests.shown(service).is_some())
+            || interests.is_unconfirmed(self.now.monotonic, service)
+    }
+
     fn pass_barrier(
         &mut self,
         core: CoreId,
@@ -199,8 +210,8 @@ impl ServiceHandler<'_> {
             let waiting = WaitingRead { core, number, floor };
             self.side.interests.on_read(self.now.monotonic, service, &read, waiting);
         }
-        let is_unconfirmed = self.side.degraded.slots.contains(service)
-            || self.side.interests.is_unconfirmed(self.now.monotonic, service);
+        let is_unconfirmed =
+            self.side.degraded.slots.contains(service) || self.may_be_stale(service);
         let result = match is_unconfirmed {
             true => BarrierResult::UnconfirmedFloor(floor),
             false => BarrierResult::Floor(floor),

@@ -104,6 +104,10 @@ impl ServiceSide {
         self.registrations.set_obstacle(now, is_ongoing);
     }
 
+    pub(in crate::session) fn set_silent_peers(&mut self, nodes: Vec<NodeId>) {
+        self.reads.silent_peers = nodes;
+    }
+
     pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {
         Some(&self.cluster.as_ref()?.retained)
     }

@@ -126,15 +126,16 @@ fn a_node_without_the_list_takes_the_copy_of_a_replica_that_it_reaches() {
     assert_eq!(cluster.history(subscriber).len(), 1, "no list lacks the local provider");
 }
 
+fn is_confirmed(cluster: &mut TestCluster) -> bool {
+    let engine = cluster.nodes.engine(A);
+    engine.enqueue(barrier(None));
+    run_engine(engine);
+    let (_, result) = engine.output.barriers.pop().expect("a result");
+    matches!(result, BarrierResult::Floor(_))
+}
+
 #[test]
 fn no_read_is_confirmed_while_the_list_may_be_a_copy() {
-    let is_confirmed = |cluster: &mut TestCluster| {
-        let engine = cluster.nodes.engine(A);
-        engine.enqueue(barrier(None));
-        run_engine(engine);
-        let (_, result) = engine.output.barriers.pop().expect("a result");
-        matches!(result, BarrierResult::Floor(_))
-    };
     let (mut cluster, _) = published(false);
     assert!(is_confirmed(&mut cluster));
     cluster.cut(B);
@@ -148,4 +149,19 @@ fn no_read_is_confirmed_while_the_list_may_be_a_copy() {
 
     cluster.reconnect(B);
     assert!(is_confirmed(&mut cluster));
+}
+
+#[test]
+fn no_read_is_confirmed_while_the_owner_is_silent() {
+    let (mut cluster, _) = published(false);
+    assert!(is_confirmed(&mut cluster));
+    let reader = cluster.subscribe(A);
+    cluster.advance(crate::limits::READ_BARRIER_TIMEOUT);
+    assert_eq!(cluster.list(reader), ["p"]);
+
+    for (silent, expected) in [(vec![C], true), (vec![B, C], false), (Vec::new(), true)] {
+        cluster.nodes.engine(A).set_silent_peers(silent);
+
+        assert_eq!(is_confirmed(&mut cluster), expected);
+    }
 }
