@@ -109,7 +109,11 @@ struct ClientThread {
 impl ClientThread {
     fn start(nodes: Vec<Ports>, behavior: Behavior) -> Self {
         let running = Arc::new(());
-        let mut client = Client { running: Arc::downgrade(&running), received: BTreeMap::new() };
+        let mut client = Client {
+            running: Arc::downgrade(&running),
+            received: BTreeMap::new(),
+            instances: BTreeMap::new(),
+        };
         let thread = thread::spawn(move || {
             for &node in nodes.iter().cycle() {
                 behavior(&mut client, node);
@@ -133,6 +137,8 @@ struct Client {
     running: Weak<()>,
     /// The version and the sender of each list, by service.
     received: BTreeMap<String, Vec<(i64, SocketAddr)>>,
+    /// The instances in the last gRPC list, by service.
+    instances: BTreeMap<String, Json>,
 }
 
 impl Client {
@@ -142,6 +148,18 @@ impl Client {
 
     fn record(&mut self, service: &str, version: i64, server: SocketAddr) {
         self.received.entry(service.to_owned()).or_default().push((version, server));
+    }
+
+    /// Skips an unchanged list with an earlier time. A first list has the current time, but not in a
+    /// mixed cluster or while its slot moves. The next change must still exceed the later time.
+    fn record_over_grpc(&mut self, service: &str, list: &Json, server: SocketAddr) -> Option<()> {
+        let time = list["lastRefTime"].as_i64()?;
+        let previous = self.instances.insert(service.to_owned(), list["hosts"].clone());
+        let held = self.received.get(service).and_then(|it| it.last());
+        if previous.as_ref() != Some(&list["hosts"]) || held.is_none_or(|it| it.0 <= time) {
+            self.record(service, time, server);
+        }
+        Some(())
     }
 
     fn change_services(&mut self, node: Ports) -> Option<()> {
@@ -176,12 +194,12 @@ impl Client {
         let mut client = connect_over_grpc(node.grpc)?;
         for service in services() {
             let response = client.subscribe(&service);
-            self.record(&service, response["serviceInfo"]["lastRefTime"].as_i64()?, node.grpc);
+            self.record_over_grpc(&service, &response["serviceInfo"], node.grpc)?;
         }
         while self.is_running() {
             let list = client.next_push()?;
             let service = list["name"].as_str().expect("a name");
-            self.record(service, list["lastRefTime"].as_i64().expect("a time"), node.grpc);
+            self.record_over_grpc(service, &list, node.grpc).expect("a time");
         }
         Some(())
     }
