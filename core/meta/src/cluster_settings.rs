@@ -47,6 +47,7 @@ pub fn is_record(id: &DataInfoId) -> bool {
             || *id == time_scale::id()
             || *id == absent_nodes_id()
             || *id == importer_id()
+            || *id == first_user_id()
             || *id == history_forks_id()
             || *id == nacos_tokens_id())
 }
@@ -54,6 +55,11 @@ pub fn is_record(id: &DataInfoId) -> bool {
 /// The id under which the signing key of Nacos is stored.
 pub fn nacos_tokens_id() -> DataInfoId {
     DataInfoId::new("access.nacos_tokens", "", STORE_GROUP)
+}
+
+/// The id under which a node records that the first user has existed.
+pub(super) fn first_user_id() -> DataInfoId {
+    DataInfoId::new("access.first_user", "", STORE_GROUP)
 }
 
 /// The id under which a node records that it is importing its settings.

@@ -89,11 +89,22 @@ pub(crate) fn create_standalone(
 ) -> Result<(), String> {
     let is_created = is_due(config, state);
     if is_created {
-        let command = command(config)?;
-        state.apply(command.clone()).map_err(|it| it.to_string())?;
-        store.record(&command, state).map_err(|it| it.to_string())?;
+        commit(&command(config)?, store, state)?;
+    }
+    if let Some(record) = missing_record(config, state) {
+        commit(&record, store, state)?;
     }
     log_outcome(config, state, is_created);
+    Ok(())
+}
+
+fn commit(
+    command: &MetaCommand,
+    store: &mut SettingsStore,
+    state: &mut MetaState,
+) -> Result<(), String> {
+    state.apply(command.clone()).map_err(|it| it.to_string())?;
+    store.record(command, state).map_err(|it| it.to_string())?;
     Ok(())
 }
 
@@ -111,12 +122,20 @@ async fn create_in_cluster(node: &dyn AdminNode, config: &Arc<Config>) -> Result
         };
         is_created = settings::update(node, decide).await.map_err(|it| it.to_string())??;
     }
+    let record = missing_record(config, &node.meta());
+    if let Some(record) = record {
+        node.propose(record).await.map_err(|it| it.to_string())?;
+    }
     log_outcome(config, &node.meta(), is_created);
     Ok(())
 }
 
 fn is_due(config: &Config, state: &MetaState) -> bool {
     config.access.first_user.as_ref().is_some_and(|user| first_user::is_due(state, &user.name))
+}
+
+fn missing_record(config: &Config, state: &MetaState) -> Option<MetaCommand> {
+    first_user::missing_record(state, &config.access.first_user.as_ref()?.name)
 }
 
 /// The command that creates the user. It hashes the password, which is slow.

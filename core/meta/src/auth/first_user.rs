@@ -2,8 +2,12 @@
 //!
 //! Its command has the lowest version, so the settings refuse it once they have that key or its
 //! removal. Any number of nodes may therefore propose it, at any time.
+//!
+//! A full store forgets removals, and a cluster imports none from a single node. A separate record
+//! therefore keeps a removed user from being created again.
 
 use super::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, Pattern, STORE_GROUP};
+use crate::cluster_settings::first_user_id;
 use crate::state::FIRST_USER_VERSION;
 use crate::{MetaCommand, MetaState};
 use rollcall_cluster::link::Secret;
@@ -11,6 +15,7 @@ use rollcall_cluster::link::Secret;
 /// Whether the user must be created: it has never existed, and no other key can log in.
 pub fn is_due(settings: &MetaState, name: &str) -> bool {
     settings.provided(&AccessKey::id(name)).is_none()
+        && settings.provided(&first_user_id()).is_none()
         && settings.values_in(STORE_GROUP).all(|(id, _)| id.data_id() == ANONYMOUS)
 }
 
@@ -27,6 +32,14 @@ pub fn command(root: &Secret, name: &str, hash: PasswordHash) -> MetaCommand {
     }
 }
 
+/// The command that records that the user has existed, if that record is missing.
+pub fn missing_record(settings: &MetaState, name: &str) -> Option<MetaCommand> {
+    let data_info_id = first_user_id();
+    let is_missing = settings.provided(&AccessKey::id(name)).is_some()
+        && settings.provided(&data_info_id).is_none();
+    is_missing.then(|| MetaCommand::Put { data_info_id, version: 1, value: "created".into() })
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -36,6 +49,10 @@ pub(crate) mod tests {
         let root = Secret::new(&[root; 32]).expect("a secret");
         let hash = PasswordHash::parse(&format!("$2a$10${}", ".".repeat(53)));
         command(&root, "nacos", hash.expect("a hash"))
+    }
+
+    pub(crate) fn record_user() -> MetaCommand {
+        missing_record(&after(vec![create(b'a')]), "nacos").expect("a missing record")
     }
 
     pub(crate) fn put(name: &str) -> MetaCommand {
@@ -67,6 +84,28 @@ pub(crate) mod tests {
         ] {
             assert_eq!(is_due(&after(commands.clone()), "nacos"), expected, "{commands:?}");
         }
+    }
+
+    #[test]
+    fn the_user_is_recorded_only_after_its_creation_and_once() {
+        for commands in [vec![], vec![put("orders")], vec![create(b'a'), record_user()]] {
+            assert!(missing_record(&after(commands), "nacos").is_none());
+        }
+    }
+
+    #[test]
+    fn the_user_is_not_due_after_its_removal_is_forgotten() {
+        let mut commands = vec![create(b'a'), record_user(), remove("nacos")];
+        for number in 0..crate::limits::PROVIDED_VALUES_MAX {
+            let name = format!("other-{number}");
+            let removal = MetaCommand::Remove { data_info_id: AccessKey::id(&name), version: 9 };
+            commands.extend([put(&name), removal]);
+        }
+
+        let settings = after(commands);
+
+        assert_eq!(settings.provided(&AccessKey::id("nacos")), None);
+        assert!(!is_due(&settings, "nacos"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::Turn;
 use super::event::{Action, Notice};
 use super::proposals::{Proposals, Purpose};
 use crate::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
-use crate::cluster_settings::{importer_id, is_record};
+use crate::cluster_settings::{first_user_id, importer_id, is_record};
 use crate::config_store::ConfigRefusal;
 use crate::state::{FIRST_USER_VERSION, Quota};
 use crate::{MetaCommand, MetaRefusal, MetaState};
@@ -151,10 +151,12 @@ fn is_temporary(refusal: &ClusterRefusal) -> bool {
     )
 }
 
-/// The commands that add to `into` what it lacks of `from`. Each cluster has its own records.
+/// The commands that add to `into` what it lacks of `from`. Each cluster has its own records,
+/// except for that of the first user.
 fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
     let mut commands = from.commands_to_import(into);
-    commands.retain(|command| !command.value_id().is_some_and(is_record));
+    let is_local = |id: &DataInfoId| is_record(id) && *id != first_user_id();
+    commands.retain(|command| !command.value_id().is_some_and(is_local));
     commands.extend(first_user_changes(from, into));
     commands
 }
@@ -162,8 +164,8 @@ fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 /// Whether `whole` has all the settings of `part`, with the same values. An unchanged first user does
 /// not count, because a new cluster creates it by itself.
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
-    let values = part.all_provided();
-    let mut values = values.filter(|(id, _)| !is_record(id) && !is_unchanged_first_user(part, id));
+    let is_automatic = |id: &DataInfoId| is_record(id) || is_unchanged_first_user(part, id);
+    let mut values = part.all_provided().filter(|(id, _)| !is_automatic(id));
     let mut entries = part.configs().iter_with_gray();
     values.all(|(id, stored)| whole.provided(id).is_some_and(|it| it.value == stored.value))
         && entries.all(|entry| {
@@ -172,7 +174,7 @@ fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
         })
         && lacking(part, whole)
             .iter()
-            .filter(|it| !it.value_id().is_some_and(|id| is_unchanged_first_user(part, id)))
+            .filter(|it| !it.value_id().is_some_and(is_automatic))
             .all(|it| matches!(it, MetaCommand::Upgrade(_) | MetaCommand::UseRecords(_)))
 }
 
@@ -200,7 +202,24 @@ fn first_user_changes(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 mod tests {
     use super::*;
     use crate::auth::AccessKey;
-    use crate::auth::first_user::tests::{after, create, put, remove};
+    use crate::auth::first_user::is_due;
+    use crate::auth::first_user::tests::{after, create, put, record_user, remove};
+
+    #[test]
+    fn a_first_user_that_a_single_node_has_removed_stays_removed_in_its_cluster() {
+        let standalone = after(vec![create(b'a'), record_user(), remove("nacos")]);
+        assert!(SettingsImport::new(standalone.clone()).is_pending());
+
+        for mut commands in [vec![], vec![create(b'b'), record_user()]] {
+            let cluster = after(commands.clone());
+            assert!(is_part_of(&cluster, &standalone));
+            commands.extend(lacking(&standalone, &cluster));
+            let imported = after(commands);
+
+            assert!(!AccessKey::any_exists(&imported));
+            assert!(!is_due(&imported, "nacos"));
+        }
+    }
 
     #[test]
     fn the_first_user_of_a_new_cluster_gives_way_to_the_settings_of_a_single_node() {
@@ -215,7 +234,7 @@ mod tests {
             assert!(lacking(&standalone, &imported).is_empty());
         }
         let standalone = after(vec![put("orders")]);
-        assert!(is_part_of(&after(vec![create(b'b')]), &standalone));
+        assert!(is_part_of(&after(vec![create(b'b'), record_user()]), &standalone));
         assert!(!is_part_of(&after(vec![create(b'b'), put("nacos")]), &standalone));
     }
 }
