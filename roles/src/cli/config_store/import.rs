@@ -23,6 +23,8 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     });
     let records: Vec<_> = records.collect();
     let plan = upload::check(client, &records, args.on_conflict)?;
+    // If the node refuses the command, its reason is the only line.
+    bundle.warnings.iter().for_each(|warning| warn(warning));
     let obstacles = obstacles(&records, &plan);
     if !obstacles.is_empty() {
         return Err(StatusError::Explained(obstacles).into());
@@ -53,7 +55,7 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
     Ok(created.then(table(["NAMESPACE", "GROUP", "ENTRIES"], rows)).then(Output::line(summary)))
 }
 
-/// Reads all files, and reports what is left out. Also returns whether they are a single export.
+/// Reads all files, and reports the invalid entries. Also returns whether they are a single export.
 fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
     let (namespace, group) = (args.namespace.as_deref(), args.group.as_deref());
     let any_key = record::key(namespace.unwrap_or_default(), group.unwrap_or_default(), "any");
@@ -70,7 +72,6 @@ fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
     }
     let is_single_export = reader.has_zip_file() && args.files.len() == 1 && group.is_none();
     let mut bundle = reader.finish();
-    bundle.warnings.iter().for_each(|warning| warn(warning));
     let refusal = if bundle.entries.is_empty() && bundle.namespaces.is_empty() {
         "found no entry to import; an export has files GROUP/DATA_ID, a SQL dump has rows of config_info, and other files need --group"
     } else if !bundle.invalid.is_empty() && !args.skip_invalid {
@@ -79,6 +80,7 @@ fn read(args: &ImportArgs) -> Result<(Export, bool), Error> {
         bundle.invalid.iter().for_each(|why| warn(&format!("skipped {why}")));
         return Ok((bundle, is_single_export));
     };
+    bundle.warnings.iter().for_each(|warning| warn(warning));
     bundle.invalid.push(refusal.to_owned());
     Err(Error::Input(bundle.invalid))
 }
