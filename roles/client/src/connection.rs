@@ -80,6 +80,7 @@ impl ServerLink {
     }
 
     /// Whether responses to the server are waiting to be sent.
+    #[cfg(feature = "tokio")]
     pub(crate) fn has_responses(&self) -> bool {
         !self.output.is_empty()
     }
