@@ -8,6 +8,7 @@ use crate::machine::Instant;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, DataInfoId, OwnerTag, RegisterId};
 use crate::model::traffic::ClientTraffic;
+use crate::model::version::DatumVersion;
 use crate::protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
@@ -26,6 +27,10 @@ pub(super) struct PolledSubscription {
     served_at: Instant,
     /// The client has retried a refused poll here, so it reaches no other node.
     is_stranded: bool,
+    /// The last change of its list while this node was cut off.
+    changed: DatumVersion,
+    /// That change was neither pushed nor served.
+    lacks_change: bool,
 }
 
 impl PolledSubscription {
@@ -36,11 +41,12 @@ impl PolledSubscription {
         let is_retry = previous_at > self.served_at
             && now.since(previous_at) < limits::NACOS_POLL_RETRY_WITHIN;
         self.is_stranded = is_cut_off && (self.is_stranded || is_retry);
-        // A client that waits for silent hosts may never retry in time.
-        let is_overdue = now.since(self.served_at) >= limits::CUT_OFF_POLL_DELAY;
+        // A client that waits for silent hosts may never retry in time. An unchanged list could only set it back.
+        let is_overdue =
+            self.lacks_change && now.since(self.served_at) >= limits::CUT_OFF_POLL_DELAY;
         let is_served = !is_cut_off || self.is_stranded || is_overdue;
         if is_served {
-            self.served_at = now;
+            (self.served_at, self.lacks_change) = (now, false);
         }
         is_served
     }
@@ -82,6 +88,8 @@ impl<H: GatewayHost> GatewayTable<H> {
                 polled_at: now,
                 served_at: now,
                 is_stranded: false,
+                changed: DatumVersion::UNKNOWN,
+                lacks_change: false,
             },
         );
         self.begin_list_call(
@@ -100,6 +108,23 @@ impl<H: GatewayHost> GatewayTable<H> {
             |it: &PolledSubscriptions| !it.is_empty() && !it.values().any(|it| it.is_stranded);
         self.condition.is_cut_off
             && self.connections.get(id).is_some_and(|it| may_be_ahead(&it.polled))
+    }
+
+    /// Records a list of a poller that is spared. It `is_withheld` unless it was the response to a first poll.
+    pub(super) fn on_spared_list(
+        &mut self,
+        id: ConnectId,
+        name: &RegisterId,
+        changed: DatumVersion,
+        is_withheld: bool,
+    ) {
+        let poller = self.connections.get_mut(id);
+        if let Some(polled) =
+            poller.and_then(|it| it.polled.values_mut().find(|it| it.name == *name))
+        {
+            polled.lacks_change |= is_withheld && changed > polled.changed;
+            polled.changed = changed;
+        }
     }
 
     /// Ends the subscriptions that were not polled recently, and the poller after the last poll.

@@ -46,18 +46,24 @@ impl<H: GatewayHost> GatewayTable<H> {
                 }));
             }
         }
+        let is_spared = self.spares_poller(id);
         lists.retain(|(json, register_ids, ref_time)| {
             register_ids.retain(|name| {
                 let list = OfferedList { json, ref_time: None, version, changed };
                 // The session may not have handled the end of a subscription or query yet.
                 self.date_list(id, service, name, list).is_some_and(|list| {
                     *ref_time = list.ref_time.or(*ref_time);
-                    self.offer_list(id, (service.clone(), name.clone()), list, is_denied)
+                    let is_pushed =
+                        self.offer_list(id, (service.clone(), name.clone()), list, is_denied);
+                    if is_spared {
+                        self.on_spared_list(id, name, changed, is_pushed);
+                    }
+                    is_pushed
                 })
             });
             !register_ids.is_empty() && (takes_json || !json.is_empty())
         });
-        if lists.is_empty() || self.spares_poller(id) {
+        if lists.is_empty() || is_spared {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
             for (json, register_ids, ref_time) in lists {

@@ -432,6 +432,28 @@ fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_serves_a_poller_that_never_retries_once_for_a_change() {
+    let mut node = Node::new();
+    let provider = node.provider("x");
+    let id = node.table.open(ClientKind::Poller, PEER, PEER).unwrap();
+    let served_in_five_minutes = |node: &mut Node| {
+        let responses = (0..30).flat_map(|_| {
+            node.table.mark_active(provider);
+            node.table.poll(id, &read("a"), all(), "poll");
+            node.run(10_000)
+        });
+        Vec::from_iter(responses.filter(|it| it.starts_with("poll [")))
+    };
+    node.table.set_cut_off(true);
+    assert_eq!(served_in_five_minutes(&mut node), ["poll [x]"]);
+
+    node.table.set_instances(provider, &grant(Permission::Publish, "a"), &[instance("y")], "set");
+
+    assert_eq!(node.run(50), ["set Done"]);
+    assert_eq!(served_in_five_minutes(&mut node), ["poll [y]"]);
+}
+
+#[test]
 fn only_the_repeated_poll_of_an_sdk_is_refused_to_move_its_client() {
     for (udp_port, expected) in [(0, [true, true, true]), (5_000, [true, false, true])] {
         let mut node = Node::new();
