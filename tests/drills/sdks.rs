@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
+use crate::fleet::sdk_sockets::SdkSockets;
 use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, LONG_RECOVERY, Violation, cache_files};
 
 /// Outlasts the usual grace period, so that a provider that has not registered again leaves the lists within its step.
@@ -23,6 +24,9 @@ const DOWNTIME: Duration = Duration::from_secs(12);
 const REMOVAL_AFTER_RESTART: Duration = Duration::from_secs(40 + 15);
 const BOLT_CONNECTIONS: &str = r#"rollcall_connections_by_protocol{protocol="bolt"}"#;
 const BALANCING_TIMEOUT: Duration = Duration::from_secs(150);
+/// A request of the Rust SDK has no timeout. At a frozen node, a listen ends only with the HTTP/2
+/// keepalive (360 s, and 20 s for the answer), and the next one follows 60 s later.
+const RUST_STUCK_LISTEN_MAX: Duration = Duration::from_secs(360 + 20 + 60);
 /// The Rust SDK warns of each service that needs no refresh.
 const QUIET_WARNINGS_MAX: usize = 10;
 /// Some SDKs repeat a denied registration every few seconds, and log each attempt.
@@ -151,10 +155,16 @@ fn freeze_a_node(fleet: &mut Fleet) {
     let bolt_clients = |&index: &usize| nodes[index].metric(BOLT_CONNECTIONS);
     let index = (0..nodes.len()).max_by_key(bolt_clients).expect("a node");
     let pid = nodes[index].pid();
+    let ip = nodes[index].nacos_grpc().ip();
+    if SdkSockets::of(&fleet.applications).is_connected("rust", ip) {
+        fleet.report.note("rust may send a listen to the frozen node");
+        fleet.excuse_listener(ClientKind::NacosRust, RUST_STUCK_LISTEN_MAX);
+    }
     // Java 1.4 repeats a long poll that has timed out at the same node.
     fleet.excuse_listener(ClientKind::Nacos("1.4.8"), LISTENER_LAG_MAX);
     verify_without_node(fleet, index, |node| freeze(node.pid()));
     signal(pid, "CONT");
+    fleet.excuse_listener(ClientKind::NacosRust, Duration::ZERO);
     fleet.excuse_listener(ClientKind::Nacos("1.4.8"), Duration::ZERO);
     fleet.site.wait_until_healthy();
     fleet.verify();

@@ -32,6 +32,11 @@ impl SdkSockets {
         Self(sockets)
     }
 
+    /// Whether an application has a connection to a node.
+    pub(crate) fn is_connected(&self, name: &str, ip: IpAddr) -> bool {
+        self.0.get(name).into_iter().flatten().any(|it| it.server.ip().to_canonical() == ip)
+    }
+
     /// Lets the connections to a node end.
     pub(crate) fn excuse_node(&mut self, ip: IpAddr) {
         for (name, sockets) in &mut self.0 {
