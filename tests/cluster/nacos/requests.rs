@@ -74,6 +74,21 @@ fn a_call_without_the_stream_gets_an_error_that_makes_every_sdk_reconnect() {
 }
 
 #[test]
+fn no_call_waits_for_the_stream_once_the_client_is_told_to_reconnect() {
+    let node = node(1);
+    let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
+    assert_eq!(client.subscribe("shop")["errorCode"], 301);
+
+    // If the health check waited, this setup would make it succeed.
+    client.start_call("HealthCheckRequest", &json!({}));
+    client.open_stream();
+    client.set_up("shop");
+
+    assert_eq!(client.response()["errorCode"], 500);
+    assert_eq!(client.call("HealthCheckRequest", &json!({}))["success"], true);
+}
+
+#[test]
 fn long_names_and_large_batches_are_refused_and_change_nothing() {
     let node = node(1);
     let client = HttpClient::new(&node);

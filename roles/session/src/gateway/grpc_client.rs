@@ -44,6 +44,8 @@ pub struct GrpcClient {
     pub(crate) gray: RefCell<GrayClient>,
     /// Counts it against the limit of its application.
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
+    /// Whether a call has been refused for lack of a setup.
+    pub(crate) is_told_to_reconnect: Cell<bool>,
 }
 
 /// The stream of a unary call that has no response yet.
@@ -145,6 +147,7 @@ impl Gateway {
                 sdk: Cell::default(),
                 gray: RefCell::new(GrayClient::new(peer.ip(), "", "")),
                 app_permit: RefCell::default(),
+                is_told_to_reconnect: Cell::default(),
             });
             table.host.insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
             table.close_if_refused(client.id());

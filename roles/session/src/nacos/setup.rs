@@ -47,13 +47,21 @@ pub(super) fn is_admitted(connection: &GrpcClient) -> bool {
 
 /// Whether the connection is admitted. A client library may send its setup concurrently with its
 /// first call, so a small call waits for that briefly.
+///
+/// The first refusal ends all waiting on the connection. Python closes it 100 ms later, and a call
+/// that is still open then ends the SDK's health checks, config listener or redo for good.
 pub(super) async fn await_admission(connection: &GrpcClient, call_bytes: usize) -> bool {
-    if is_admitted(connection) || call_bytes > limits::NACOS_EARLY_CALL_BYTES_MAX {
-        return is_admitted(connection);
-    }
     let until = Clock::monotonic() + limits::NACOS_STREAM_WAIT;
-    while !is_admitted(connection) && !connection.outbox.is_closed() && Clock::monotonic() < until {
+    while !is_admitted(connection) {
+        if connection.is_told_to_reconnect.get()
+            || connection.outbox.is_closed()
+            || call_bytes > limits::NACOS_EARLY_CALL_BYTES_MAX
+            || Clock::monotonic() >= until
+        {
+            connection.is_told_to_reconnect.set(true);
+            return false;
+        }
         rt::sleep(limits::NACOS_STREAM_WAIT / 10).await;
     }
-    is_admitted(connection)
+    true
 }
