@@ -1,5 +1,5 @@
 //! A full restart from release 0.5.0 keeps all config entries, and nothing but the first gray version
-//! prevents a return to that release.
+//! prevents a return to that release. Gray versions pass between 0.6.0 and this release in both directions.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +9,8 @@ use rollcall_tests::config_store::{self, GROUP, V1};
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::{
-    Cli, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http, previous_release, program, wait_for,
+    Cli, Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, http, previous_release, program,
+    wait_for,
 };
 use serde_json::Value as Json;
 
@@ -150,4 +151,39 @@ fn a_full_restart_from_0_5_0_keeps_all_entries_and_only_a_gray_version_prevents_
         assert_eq!(config(node, &format!("gray get {SHOP}")).ok(), "gray");
         assert_eq!(config_store::get(node, SHOP).body, "stage:back");
     }
+}
+
+#[test]
+fn gray_versions_and_their_backups_pass_whole_to_and_from_0_6_0() {
+    let (previous, current) = (previous_release::binary_0_6(), program::binary());
+    let backup = |node: &Rollcall| http::get(node.addresses.meta, "/api/operators").json();
+    let set = |node: &Rollcall, body: &str| {
+        assert_eq!(http::post(node.addresses.meta, "/api/config/set?dataId=a", body).status, 200);
+    };
+    let switch = |node: &mut Rollcall, binary: &'static Path| {
+        let before = backup(node);
+        assert!(node.stop().success());
+        node.restart_with_binary(binary);
+        let other = Rollcall::with(Options::cores(1).with_binary(binary));
+        http::post(other.addresses.meta, "/api/operators", &before.to_string());
+        assert_eq!(backup(node)["configs"], before["configs"]);
+        assert_eq!(backup(&other)["configs"], before["configs"]);
+    };
+    let mut node = Rollcall::with(Options::cores(1).with_binary(previous));
+    set(&node, r#"{"content":"first","tags":"x"}"#);
+    set(&node, r#"{"content":"beta","betaIps":"10.0.0.1, 10.0.0.0/8"}"#);
+
+    switch(&mut node, current);
+    set(&node, r#"{"content":"tagged","grayTag":"t"}"#);
+    let path = "/api/config/gray/promote?dataId=a&gray=beta";
+    let promoted = http::post(node.addresses.meta, path, "{}");
+    assert!(promoted.status == 200 && promoted.body.contains("is unknown"), "{promoted:?}");
+
+    switch(&mut node, previous);
+    set(&node, r#"{"content":"edited","grayTag":"t"}"#);
+
+    switch(&mut node, current);
+    assert!(config(&node, "gray promote a").result().is_err_and(|it| it.contains("--force")));
+    set(&node, r#"{"content":"first"}"#);
+    config(&node, "gray promote a").ok();
 }

@@ -24,7 +24,9 @@ pub use command::{ConfigBatch, ConfigCommand, ConfigCondition, GrayChange};
 pub use edit::memory_for_new_entries;
 pub use entry::{ConfigAttributes, ConfigEntry, EntryLayout, EntryRecord, KeptAttributes};
 pub use entry_map::ConfigChange;
-pub use gray::{BETA, ClientAddress, GrayClient, GrayRule, InvalidTag};
+pub use gray::{
+    BETA, ClientAddress, GrayClient, GrayRule, InvalidTag, address_list, declared_address_list,
+};
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
 pub use queue::ConfigWriteQueue;
 pub use refusal::{

@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use crate::limits;
 use crate::meta::config_store::{
-    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigStore,
-    DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, KeptAttributes,
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigPart,
+    ConfigStore, DEFAULT_NAMESPACE, GrayChange, GrayClient, GrayRule, KeptAttributes,
+    declared_address_list,
 };
 use crate::model::names::Name;
 use crate::protocol::nacos::config_store::{ConfigName, ConfigPublish, response};
@@ -138,7 +139,11 @@ pub fn put_command(
     let rule = match (publish.beta_addresses.as_str(), publish.gray_tag.as_str()) {
         ("", "") => None,
         ("", tag) => Some(GrayRule::tag(tag)?),
-        (addresses, _) => Some(GrayRule::beta(addresses)?),
+        (addresses, _) => {
+            ConfigPart::BetaAddresses.check(addresses.len())?;
+            let malformed = |why: String| Refusal::new(RefusalKind::Malformed, why);
+            Some(GrayRule::beta(&declared_address_list(addresses).map_err(malformed)?)?)
+        }
     };
     let kind = KINDS.into_iter().find(|it| *it == publish.kind);
     let attributes = ConfigAttributes {

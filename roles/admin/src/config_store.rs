@@ -2,6 +2,7 @@
 //!
 //! Errors and audit details reach the log, so they never repeat an entry's content.
 
+pub(super) mod background;
 pub mod content;
 pub mod diff;
 pub mod export;
@@ -12,6 +13,7 @@ pub(super) mod rollback;
 pub(super) mod search;
 pub(super) mod syntax;
 pub(super) mod versions;
+pub mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -195,6 +197,7 @@ impl ConfigEditor<'_> {
             _ => CHANGED,
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
+        let (put, kept) = gray::with_base(self.node, put, kept).await;
         let conflict = format!("configuration entry {entry} {conflict}");
         let is_changed = self.commit(put, kept, &conflict).await? > 0;
         Ok(StoredEdit { entry, is_changed })

@@ -100,7 +100,7 @@ fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
     let (mut notes, mut path) = (Vec::new(), "/api/configs".to_owned());
     loop {
         let page: VersionRecordPage = job.target.get(&path)?;
-        for row in &page.configs {
+        for row in page.configs.iter().filter(|it| it.gray.is_empty()) {
             let parts @ [namespace, ..] = [&*row.namespace, &*row.group, &*row.data_id];
             let is_unlisted = is_known(&format!("{namespace}/*"))
                 || (namespace == DEFAULT_NAMESPACE && is_known("/*"));

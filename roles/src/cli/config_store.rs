@@ -16,7 +16,6 @@ use rollcall_admin::config_store::gray::NO_SUCH_GRAY;
 use rollcall_admin::config_store::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
 use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
-use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigKey, DEFAULT_NAMESPACE, GrayRule};
 use rollcall_io::clock::Clock;
@@ -44,6 +43,8 @@ struct ParsedContent {
 struct ParsedChange {
     md5: String,
     changed: bool,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// One page of a list.
@@ -64,6 +65,9 @@ struct ParsedEntry {
     app: String,
     bytes: u64,
     modified_ms: u64,
+    /// Empty unless the entry has only gray versions.
+    #[serde(default)]
+    gray: String,
 }
 
 impl ConfigsCommand {
@@ -173,7 +177,6 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
             "Rollcall does not encrypt cipher-* entries; the content is stored as it is, and new content has no data key",
         );
     }
-    size_warning(&content).iter().for_each(|it| warn(it));
     let mut body = json!({
         "content": content, "type": kind, "app": args.app, "description": args.description,
         "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
@@ -190,7 +193,8 @@ fn set(client: &CommandClient, args: &SetArgs, rule: Option<&GrayRule>) -> Resul
         }
     }
     let response = request(client, "POST", "/api/config/set", &key, &request_json(&body))?;
-    let ParsedChange { md5, changed } = client.data(client.confirmed(&response)?)?;
+    let ParsedChange { md5, changed, warnings } = client.data(client.confirmed(&response)?)?;
+    warnings.iter().for_each(|it| warn(it));
     let name = version_name(&key, rule.map_or("", GrayRule::name));
     Ok(Output::line(match changed {
         true => format!("Stored {name} with MD5 {md5}"),
@@ -290,7 +294,10 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
     let now_ms = Clock::now().wall_ms;
     let rows = entries.into_iter().map(|it| {
         let [kind, app] = [it.kind, it.app].map(|it| if it.is_empty() { "-".into() } else { it });
-        let (size, changed) = (it.bytes.to_string(), figures::ago(now_ms, it.modified_ms));
+        let (size, mut changed) = (it.bytes.to_string(), figures::ago(now_ms, it.modified_ms));
+        if !it.gray.is_empty() {
+            changed += &format!(" (gray version {}; no ordinary content)", it.gray);
+        }
         [it.namespace, it.group, it.data_id, kind, size, app, changed]
     });
     let head = ["NAMESPACE", "GROUP", "DATA_ID", "TYPE", "BYTES", "APP", "CHANGED"];

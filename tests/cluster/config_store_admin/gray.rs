@@ -1,6 +1,6 @@
 //! `rollcall config gray` and `listeners`, and gray versions in the history and in backups.
 
-use rollcall_tests::{Options, Rollcall, config_store};
+use rollcall_tests::{Options, Rollcall, config_store, eventually, http};
 
 use super::Operator;
 use super::history::column;
@@ -31,7 +31,7 @@ fn a_gray_release_is_started_compared_widened_promoted_stopped_and_restored() {
     assert_eq!(read(), ["new\n", "tagged", "old\n"]);
     assert_versions_are_shown(operator);
 
-    run("set a later");
+    operator.warns("config set a later", b"", "gray versions beta, tag_canary do not get");
     let outdated = "the ordinary version has changed since the gray version beta was published";
     operator.warns("config gray status a", b"", outdated);
     operator.fails("config gray promote a --beta", b"", 1, &[outdated, "--force"]);
@@ -147,4 +147,37 @@ fn a_restore_that_would_exceed_the_limit_of_gray_versions_changes_nothing() {
     }
 
     assert_eq!(operator.succeeds("config get a", b""), "kept");
+}
+
+#[test]
+fn every_path_parses_addresses_warns_and_protects_a_restored_fix() {
+    const MISSED: &str = "the clients of the gray version beta do not get this change";
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let operator = Operator::of(&node);
+    let admin = |ips: &str| {
+        let headers = format!("Content-Type: application/json\r\nbetaIps: {ips}\r\n");
+        let (path, body) = ("/api/config/set?dataId=a.json", r#"{"content":"3"}"#);
+        http::send(node.addresses.meta, "POST", path, &headers, body).status
+    };
+    let path = format!("{}?dataId=a.json&group=DEFAULT_GROUP", config_store::V1);
+    let nacos = |form: &str| http::post_form(node.nacos(), &path, form).status;
+    let addresses = || operator.json("config gray list --json")["configs"][0]["betaIps"].take();
+    operator.succeeds("config set a.json 1", b"");
+    let backup = operator.succeeds("backup", b"");
+    operator.warns("config set a.json", b"{", "not valid JSON");
+
+    assert_eq!([admin("10.0.0.1:80"), nacos("content=2&betaIps=10.0.0.0/8")], [400; 2]);
+    assert_eq!(nacos("content=broken&betaIps=10.0.0.1,%2010.0.0.2"), 200);
+    assert_eq!(addresses(), "10.0.0.1,10.0.0.2");
+    eventually("the node logs it", || !node.logged("config entry has a syntax error").is_empty());
+    operator.warns("restore INPUT", backup.as_bytes(), MISSED);
+    assert_eq!(admin("10.0.0.3, 10.0.0.4"), 200);
+    assert_eq!(addresses(), "10.0.0.3,10.0.0.4");
+    operator.fails("config gray promote a.json", b"", 1, &["has changed", "--force"]);
+    assert_eq!(operator.succeeds("config get a.json", b""), "1");
+    operator.warns("config rollback a.json 2", b"", MISSED);
+
+    assert_eq!(http::request(node.nacos(), "DELETE", &path, None).status, 200);
+    assert!(operator.succeeds("config list", b"").contains("beta; no ordinary content"));
+    operator.fails("config gray promote a.json", b"", 1, &["has been deleted"]);
 }

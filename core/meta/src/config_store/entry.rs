@@ -1,5 +1,6 @@
 //! One configuration entry.
 
+mod base;
 mod encoding;
 
 use std::fmt;
@@ -157,6 +158,11 @@ impl ConfigEntry {
 
     /// The search labels, separated by commas.
     pub fn tags(&self) -> &str {
+        base::split(&self.record.tags).0
+    }
+
+    /// The search labels with the [base](Self::with_base), which is as secret as an MD5.
+    pub fn stored_tags(&self) -> &str {
         &self.record.tags
     }
 
@@ -267,7 +273,7 @@ impl ConfigEntry {
     pub(super) fn succeed(self: &mut Arc<Self>, previous: &Self, kept: KeptAttributes) {
         let (entry, previous) = (&mut Arc::make_mut(self).record, &previous.record);
         entry.created_ms = previous.created_ms;
-        // The time of a gray version is that of its content, which shows whether the ordinary one is newer.
+        // The time of a gray version is that of its content.
         if entry.gray.is_some() && entry.md5 == previous.md5 {
             entry.modified_ms = previous.modified_ms;
         }

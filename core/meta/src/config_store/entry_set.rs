@@ -1,6 +1,6 @@
 //! All entries and their gray versions, and a client's choice among them.
 //!
-//! Gray versions have their own map, so lists and searches never see them, and a read pays almost
+//! Gray versions have their own map, so clients' searches never see them, and a read pays almost
 //! nothing for them.
 
 use std::sync::Arc;
@@ -59,7 +59,8 @@ impl EntrySet {
     pub(super) fn migrate_to_records(&mut self) {
         self.layout = EntryLayout::Record;
         let stored = self.ordinary.clone();
-        let is_packed = |it: &&Arc<ConfigEntry>| !it.tags().is_empty() || !it.data_key().is_empty();
+        let is_packed =
+            |it: &&Arc<ConfigEntry>| !it.stored_tags().is_empty() || !it.data_key().is_empty();
         for entry in stored.iter_from(Position::default()).filter(is_packed) {
             let mut entry = Arc::clone(entry);
             entry.set_layout(EntryLayout::Record);

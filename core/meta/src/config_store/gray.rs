@@ -3,7 +3,7 @@
 //! A gray version is an entry with a [`GrayRule`], so it is stored, limited and recorded like any other.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -64,8 +64,36 @@ pub struct GrayClient {
 )]
 pub struct InvalidTag;
 
+/// Parses IP addresses that are separated by commas or spaces, and joins them with commas.
+pub fn address_list(text: &str) -> Result<String, String> {
+    parse_list(text, |_| false)
+}
+
+/// Like [`address_list`], but also takes what an SDK can declare in place of a plain IP address: a
+/// name, or an IPv6 address with brackets or a zone.
+pub fn declared_address_list(text: &str) -> Result<String, String> {
+    parse_list(text, |part| {
+        let is_name = part.contains(char::is_alphabetic) && !part.contains([':', '/', '*', ';']);
+        let bare = part.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
+        is_name || bare.parse::<Ipv6Addr>().is_ok()
+    })
+}
+
+fn parse_list(text: &str, is_allowed: fn(&str) -> bool) -> Result<String, String> {
+    ConfigPart::BetaAddresses.check(text.len()).map_err(|it| it.to_string())?;
+    let parts = text.split(|it: char| it == ',' || it.is_whitespace()).filter(|it| !it.is_empty());
+    let addresses: Vec<_> = parts.collect();
+    match addresses.iter().find(|it| it.parse::<IpAddr>().is_err() && !is_allowed(it)) {
+        Some(other) => Err(format!(
+            "{other:?} is not an IP address; a beta takes no host names, ports or ranges"
+        )),
+        None if addresses.is_empty() => Err("a beta needs an address".to_owned()),
+        None => Ok(addresses.join(",")),
+    }
+}
+
 impl GrayRule {
-    /// The rule of a beta. As in Nacos, the text is split at commas, and its parts are not trimmed.
+    /// The rule of a beta. The text is taken as it is stored, so a request must pass [`address_list`] first.
     pub fn beta(addresses: &str) -> Result<Self, ConfigRefusal> {
         ConfigPart::BetaAddresses.check(addresses.len())?;
         Ok(EncodedRule::Beta(addresses.into()).into())
@@ -104,6 +132,14 @@ impl GrayRule {
     /// The different addresses of a beta.
     pub fn addresses(&self) -> &[ClientAddress] {
         &self.addresses
+    }
+
+    /// The first of those that is not an IP address.
+    pub fn first_text(&self) -> Option<&str> {
+        self.addresses.iter().find_map(|it| match it {
+            ClientAddress::Ip(_) => None,
+            ClientAddress::Text(text) => Some(text.as_str()),
+        })
     }
 
     /// This beta with further addresses.

@@ -110,7 +110,7 @@ pub enum ConfigPart {
 
 impl ConfigPart {
     /// Checks the size of this part.
-    pub(super) fn check(self, bytes: usize) -> Result<(), ConfigRefusal> {
+    pub fn check(self, bytes: usize) -> Result<(), ConfigRefusal> {
         let limit = match self {
             Self::Content => limits::CONFIG_CONTENT_BYTES_MAX,
             Self::Key => {

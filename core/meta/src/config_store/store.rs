@@ -110,6 +110,26 @@ impl ConfigStore {
         self.entries.ordinary.iter_from(self.entries.ordinary.seek(|it| it <= key))
     }
 
+    /// Merges into some `ordinary` entries, in key order, the first gray version of each entry that
+    /// has no ordinary one and whose key follows `after`.
+    pub fn merge_gray_only<'a>(
+        &'a self,
+        ordinary: impl Iterator<Item = &'a Arc<ConfigEntry>>,
+        after: Option<&'a ConfigKey>,
+    ) -> impl Iterator<Item = &'a Arc<ConfigEntry>> {
+        let mut last = after;
+        let gray = self.iter_gray().filter(move |&it| {
+            let is_next = last < Some(it.key());
+            last = last.max(Some(it.key()));
+            is_next && self.get(it.key()).is_none()
+        });
+        let (mut ordinary, mut gray) = (ordinary.peekable(), gray.peekable());
+        std::iter::from_fn(move || {
+            let first = gray.next_if(|it| ordinary.peek().is_none_or(|next| it.key() < next.key()));
+            first.or_else(|| ordinary.next())
+        })
+    }
+
     /// Iterates over the entries of a namespace, in key order.
     pub fn iter_namespace<'a>(
         &'a self,

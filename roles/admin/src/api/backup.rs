@@ -20,6 +20,7 @@ use super::{ApiCall, chunked, keys, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
+use crate::config_store::warnings;
 use crate::node::AdminNode;
 use crate::settings;
 
@@ -161,6 +162,7 @@ pub(crate) async fn restore(
     let effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
+    let effects = [effects, warnings::without_syntax(node, &entries)].concat();
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
     let writes = puts.into_iter().map(write).collect();

@@ -10,9 +10,8 @@ use rollcall_base::http::json_stream::JsonStream;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::gateway::Protocol;
-use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
-use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
+use rollcall_core::meta::config_store::{ConfigEntry, GrayRule, address_list};
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_io::http::HttpResponse;
 use serde::de::DeserializeOwned;
@@ -26,7 +25,7 @@ use crate::config_store::export::ExportSelection;
 use crate::config_store::import::{self, ImportAction, ImportReport};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
-use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
+use crate::config_store::{self, ConfigEdit, ConfigEditor, content, warnings};
 use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
@@ -192,7 +191,8 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
     check_key_parameters(call, &["via"])?;
     let key = config_store::key_in(&call.params)?;
     let request: SetRequest = body(call)?;
-    let rule = record::gray_rule(request.beta_ips.as_deref(), request.gray_tag.as_deref());
+    let rule = beta_addresses(call, request.beta_ips.as_deref())
+        .and_then(|it| record::gray_rule(it.as_deref(), request.gray_tag.as_deref()));
     let edit = ConfigEdit {
         gray: rule.map_err(|why| ApiError::Invalid { why })?,
         content: request.content,
@@ -204,11 +204,42 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,
     };
     let stored = editor(node, call)?.put(&key, edit).await?;
-    let warnings = Vec::from_iter(size_warning(stored.entry.content()));
+    let warnings = warnings_of(node, call, std::slice::from_ref(&stored.entry)).await;
     let data =
         json!({ "md5": stored.entry.md5(), "changed": stored.is_changed, "warnings": warnings });
     let detail = format!("bytes={}", stored.entry.content().len());
     Ok(with_detail(success(data), detail))
+}
+
+/// The addresses in the body, or in the header with which Nacos takes them.
+fn beta_addresses(call: &ApiCall, in_body: Option<&str>) -> Result<Option<String>, String> {
+    // An import copies a rule as it is, so that the rule selects the same clients as in Nacos.
+    let parse = |it: &str| if is_from_nacos(call) { Ok(it.to_owned()) } else { address_list(it) };
+    let mut addresses = in_body.map(parse).transpose()?;
+    for header in call.headers().get_all("betaIps") {
+        let listed = address_list(&String::from_utf8_lossy(header.as_bytes()))?;
+        if addresses.as_ref().is_some_and(|it| *it != listed) {
+            return Err("the request has betaIps twice, with different addresses".to_owned());
+        }
+        addresses = Some(listed);
+    }
+    Ok(addresses)
+}
+
+fn is_from_nacos(call: &ApiCall) -> bool {
+    call.params.value("via") == Some(IMPORT_COMMAND)
+}
+
+/// An import from Nacos does not wait for a check of content that is in use already.
+async fn warnings_of(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    entries: &[Arc<ConfigEntry>],
+) -> Vec<String> {
+    match is_from_nacos(call) {
+        true => warnings::without_syntax(node, entries),
+        false => warnings::of(node, entries).await,
+    }
 }
 
 /// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
@@ -257,11 +288,12 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let report = if is_dry_run {
         import::check(node, &call.configs, &entries, on_conflict)?
     } else {
-        let report = import::store(&editor(node, call)?, entries, on_conflict).await?;
+        let report = import::store(&editor(node, call)?, entries.clone(), on_conflict).await?;
         created_namespaces = import::create_namespaces(node, &call.configs, &namespaces).await?;
         report
     };
-    Ok(with_detail(success(ImportReport { created_namespaces, ..report }), detail))
+    let warnings = warnings_of(node, call, &import::taken(&entries, &report)).await;
+    Ok(with_detail(success(ImportReport { created_namespaces, warnings, ..report }), detail))
 }
 
 fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {

@@ -1,6 +1,6 @@
 //! Gray releases for operators: which listeners get which version, and the changes of a gray version.
 
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::http::params::Params;
@@ -13,10 +13,14 @@ use rollcall_core::model::listeners::GrayListeners;
 use rollcall_core::model::names::Name;
 use serde::{Deserialize, Serialize};
 
-use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
+use super::{
+    CHANGED, ConfigEditor, condition, find, find_version, invalid, may_be_stale, warnings,
+};
 use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
+
+pub use rollcall_core::meta::config_store::address_list;
 
 /// How the error for a gray version that does not exist begins.
 pub const NO_SUCH_GRAY: &str = "no gray version";
@@ -58,7 +62,7 @@ pub struct GraySummary {
 
 /// What a promotion may replace.
 pub(crate) enum Replaces {
-    /// Ordinary content that has not changed since the gray version was published.
+    /// The ordinary content that the gray version is based on.
     Unchanged,
     /// The ordinary version that meets this condition.
     Only(ConfigCondition),
@@ -73,7 +77,7 @@ impl GrayStatus {
         let summary = |gray: &ConfigEntry, rule: &GrayRule| {
             let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
             let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
-            let outdated = store.get(key).and_then(|it| outdated_warning(gray, it));
+            let outdated = outdated_warning(gray, store.get(key).map(Arc::as_ref));
             GraySummary {
                 name: rule.name().to_owned(),
                 rule: expression(rule).to_owned(),
@@ -115,25 +119,50 @@ fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners)
         .then(|| format!("{scope}no listener has the address {}{more}", named.join(", ")))
 }
 
-/// A warning if a promotion would undo a later change of the ordinary version.
-pub(crate) fn outdated_warning(gray: &ConfigEntry, ordinary: &ConfigEntry) -> Option<String> {
-    (ordinary.modified_ms() > gray.modified_ms() && ordinary.md5() != gray.md5()).then(|| format!(
-        "the ordinary version has changed since the gray version {} was published, and a promotion replaces its content",
-        gray.gray_name()
+/// Whether a promotion must be forced. A gray version from release 0.6.0 or from Nacos has no base.
+/// Its time can then show a later change, but never rule one out.
+fn is_outdated(gray: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> bool {
+    let started_ms = gray.created_ms().min(gray.modified_ms());
+    let is_later = ordinary.is_some_and(|it| it.modified_ms() > started_ms);
+    gray.is_outdated(ordinary).unwrap_or(is_later)
+}
+
+/// A warning if a promotion would or might undo a change of the ordinary version.
+pub(crate) fn outdated_warning(
+    gray: &ConfigEntry,
+    ordinary: Option<&ConfigEntry>,
+) -> Option<String> {
+    let name = gray.gray_name();
+    if is_outdated(gray, ordinary) {
+        let change = if ordinary.is_some() { "changed" } else { "been deleted" };
+        return Some(format!(
+            "the ordinary version has {change} since the gray version {name} was published, and a promotion replaces its content"
+        ));
+    }
+    gray.is_outdated(ordinary).is_none().then(|| format!(
+        "the content that the gray version {name} is based on is unknown, so its promotion can undo a change of the ordinary content"
     ))
 }
 
-/// Checks IP addresses that a person has typed, and joins them with commas.
-pub fn address_list(text: &str) -> Result<String, String> {
-    let parts = text.split(|it: char| it == ',' || it.is_whitespace()).filter(|it| !it.is_empty());
-    let addresses: Vec<_> = parts.collect();
-    match addresses.iter().find(|it| it.parse::<IpAddr>().is_err()) {
-        Some(other) => Err(format!(
-            "{other:?} is not an IP address; a beta takes no host names, ports or ranges"
-        )),
-        None if addresses.is_empty() => Err("a beta needs an address".to_owned()),
-        None => Ok(addresses.join(",")),
+/// Gives the gray version that a command publishes its base. A restore and a rollback skip this,
+/// because their versions bring their own.
+pub async fn with_base(
+    node: &dyn AdminNode,
+    mut command: ConfigCommand,
+    mut kept: KeptAttributes,
+) -> (ConfigCommand, KeptAttributes) {
+    if let ConfigCommand::Put { entry, .. } = &mut command
+        && entry.gray().is_some()
+    {
+        // A stale replica gives an earlier base, which only makes a promotion ask for confirmation.
+        may_be_stale(node).await;
+        let store = node.meta().configs().clone();
+        let ordinary = store.get(entry.key()).map(Arc::as_ref);
+        let previous = store.find(entry.id()).map(Arc::as_ref);
+        *entry = Arc::new(ConfigEntry::clone(entry).with_base(ordinary, previous, kept.tags));
+        kept.tags = false;
     }
+    (command, kept)
 }
 
 /// The name in the parameter `gray`, if there is one.
@@ -198,30 +227,32 @@ impl ConfigEditor<'_> {
     }
 
     /// Makes the content of a gray version the ordinary content, and removes the gray version, in one write.
+    /// Returns the warnings.
     pub(crate) async fn promote_gray(
         &self,
         key: &ConfigKey,
         name: &str,
         md5: Option<&str>,
         replaces: Replaces,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Vec<String>, ApiError> {
         self.rights.check_write(key)?;
         settings::require_current(self.node).await?;
         let (gray, ordinary) = (find_version(self.node, key, name)?, find(self.node, key).ok());
-        let replaced = match (replaces, &ordinary) {
-            (Replaces::Only(condition), _) => condition,
-            (Replaces::Unchanged, None) => ConfigCondition::Absent,
-            (Replaces::Unchanged, Some(ordinary)) => {
-                if let Some(why) = outdated_warning(&gray, ordinary) {
-                    let why =
-                        format!("{why}; compare them, and pass --force (force=true over HTTP)");
-                    return Err(ApiError::Conflict { why });
-                }
-                ConfigCondition::Md5(ordinary.md5().into())
+        let ordinary = ordinary.as_deref();
+        let (replaced, doubt) = match (replaces, outdated_warning(&gray, ordinary)) {
+            (Replaces::Only(condition), _) => (condition, None),
+            (Replaces::Unchanged, Some(why)) if is_outdated(&gray, ordinary) => {
+                let why = format!("{why}; compare them, and pass --force (force=true over HTTP)");
+                return Err(ApiError::Conflict { why });
+            }
+            (Replaces::Unchanged, doubt) => {
+                (condition(ordinary.map(ConfigEntry::md5), ordinary.is_none())?, doubt)
             }
         };
         let change = GrayChange::Promote { replaced, at_ms: self.node.wall_ms() };
-        self.change_gray(key, name, md5.or(Some(gray.md5())), change).await.map(drop)
+        self.change_gray(key, name, md5.or(Some(gray.md5())), change).await?;
+        let missed = warnings::missed_clients(self.node, &gray.promoted(None, 0));
+        Ok(doubt.into_iter().chain(missed).collect())
     }
 
     async fn change_gray(

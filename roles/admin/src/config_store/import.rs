@@ -62,6 +62,13 @@ pub(crate) async fn store(
     Ok(report)
 }
 
+/// The entries that the store has once the batch is stored.
+pub(crate) fn taken(entries: &[Arc<ConfigEntry>], report: &ImportReport) -> Vec<Arc<ConfigEntry>> {
+    let all = entries.iter().zip(&report.actions);
+    let taken = all.filter(|(_, it)| !matches!(it, ImportAction::Skip | ImportAction::Abort));
+    taken.map(|(entry, _)| Arc::clone(entry)).collect()
+}
+
 /// Checks namespaces without creating them, and returns the ids of those that do not exist.
 pub(crate) fn check_namespaces(
     node: &dyn AdminNode,

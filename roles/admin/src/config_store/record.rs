@@ -34,7 +34,7 @@ pub struct ConfigRecord {
     /// A description for operators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// The search labels, separated by commas.
+    /// The search labels, separated by commas, and the base of a gray version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tags: Option<String>,
     /// The key with which a client has encrypted the content, itself encrypted.
@@ -87,7 +87,7 @@ impl ConfigRecord {
             kind: Some(entry.kind().to_owned()),
             app: unless_empty(entry.app()),
             description: unless_empty(entry.description()),
-            tags: unless_empty(entry.tags()),
+            tags: unless_empty(entry.stored_tags()),
             encrypted_data_key: unless_empty(entry.data_key()),
             beta_ips: entry.gray().and_then(GrayRule::beta_addresses).map(str::to_owned),
             gray_tag: entry.gray().and_then(GrayRule::selected_tag).map(str::to_owned),

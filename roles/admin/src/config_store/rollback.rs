@@ -96,11 +96,11 @@ impl Rollback {
             kind: is_same(ConfigEntry::kind),
             app: is_same(ConfigEntry::app),
             description: is_same(ConfigEntry::description),
-            tags: is_same(ConfigEntry::tags),
+            tags: is_same(ConfigEntry::stored_tags),
             data_key: false,
         };
         let entry = ConfigEntry::clone(&target.entry);
-        // The time of a gray version tells a promotion whether the ordinary content is newer.
+        // The time of a gray version is that of its content.
         let modified_ms = if gray_name.is_empty() { node.wall_ms() } else { entry.modified_ms() };
         let entry = Arc::new(entry.with_times(target.entry.created_ms(), modified_ms));
         let changed = editor.commit(ConfigCommand::Put { entry, expected }, kept, &why).await?;

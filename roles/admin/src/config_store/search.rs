@@ -58,7 +58,8 @@ impl<'a> ConfigSearch<'a> {
                 || key.data_id().to_lowercase().contains(&self.lowercase_named))
     }
 
-    /// The first `limit` matches that the caller may list.
+    /// The first `limit` matches that the caller may list. A gray version stands for an entry that
+    /// has no ordinary one.
     pub(crate) async fn run(
         &self,
         node: &dyn AdminNode,
@@ -71,6 +72,7 @@ impl<'a> ConfigSearch<'a> {
             None if self.namespace.is_empty() => Box::new(store.iter()),
             None => Box::new(store.iter_namespace(self.namespace)),
         };
+        let candidates = store.merge_gray_only(candidates, self.after.as_ref());
         let mut entries: Vec<Arc<ConfigEntry>> = Vec::new();
         for (entry, number) in candidates.zip(1_usize..) {
             if number.is_multiple_of(SLICE_ENTRIES) {

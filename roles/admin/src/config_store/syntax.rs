@@ -23,14 +23,31 @@ enum Finding {
     Unchecked,
 }
 
-/// The warning about an entry's content, if there is one. It blocks.
-pub(crate) fn warning(entry: &ConfigEntry) -> Option<String> {
-    let kind = match entry.kind() {
-        _ if !entry.data_key().is_empty() => return None,
+type Checker = fn(&str) -> Result<(), Finding>;
+
+/// The format of an entry's content. Encrypted content has none.
+fn kind_of(entry: &ConfigEntry) -> &str {
+    match entry.kind() {
+        _ if !entry.data_key().is_empty() => "",
         // SDKs publish with the type `text`, and applications go by the extension.
         "" | "text" | "unset" => inferred_kind(entry.key().data_id()),
         kind => kind,
-    };
+    }
+}
+
+/// Whether there is a check for the format of an entry.
+pub(super) fn has_check(entry: &ConfigEntry) -> bool {
+    checker(kind_of(entry)).is_some()
+}
+
+/// Whether an entry's content is known to have an error. It blocks.
+pub(super) fn is_broken(entry: &ConfigEntry) -> bool {
+    matches!(check(kind_of(entry), entry.content()), Err(Finding::Broken(_)))
+}
+
+/// The warning about an entry's content, if there is one. It blocks.
+pub(crate) fn warning(entry: &ConfigEntry) -> Option<String> {
+    let kind = kind_of(entry);
     let name = kind.to_uppercase();
     Some(match check(kind, entry.content()).err()? {
         Finding::Broken(why) => format!("This is not valid {name}: {why:.MESSAGE_CHARS_MAX$}"),
@@ -40,13 +57,20 @@ pub(crate) fn warning(entry: &ConfigEntry) -> Option<String> {
     })
 }
 
-fn check(kind: &str, text: &str) -> Result<(), Finding> {
-    let check = match kind {
+fn checker(kind: &str) -> Option<Checker> {
+    let check: Checker = match kind {
         "yaml" => yaml::check,
         "json" => check_json,
         "toml" => check_toml,
         "xml" => check_xml,
-        _ => return Ok(()),
+        _ => return None,
+    };
+    Some(check)
+}
+
+fn check(kind: &str, text: &str) -> Result<(), Finding> {
+    let Some(check) = checker(kind) else {
+        return Ok(());
     };
     within(text.len(), limits::CONSOLE_CONFIG_BYTES_MAX)?;
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);

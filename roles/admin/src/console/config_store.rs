@@ -1,6 +1,5 @@
 //! The pages that list, show and delete configuration entries.
 
-mod background;
 mod batch;
 mod comparison;
 pub(crate) mod copy;
@@ -29,8 +28,8 @@ use super::{
     PageContext, account_menu, figures, html_response, layout, link, parts, paths, redirect,
 };
 use crate::api::ApiCall;
-use crate::config_store;
 use crate::config_store::search::ConfigSearch;
+use crate::config_store::{self, background, warnings};
 use crate::node::AdminNode;
 
 /// The title of all these pages.
@@ -124,9 +123,10 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
     let key = entry.key();
     html! { tr {
         th scope="row" {
-            @if may_copy(context, key) { input type="checkbox" name="entry" value=(key) aria-label={ "Select " (key.data_id()) }; }
+            @if may_copy(context, key) && entry.gray().is_none() { input type="checkbox" name="entry" value=(key) aria-label={ "Select " (key.data_id()) }; }
             a href=(entry_link(paths::CONFIG, key)) { (key.data_id()) }
-            @for version in context.node.meta().configs().gray_versions(key) { " " (gray::badge(version.gray_name())) } }
+            @for version in context.node.meta().configs().gray_versions(key) { " " (gray::badge(version.gray_name())) }
+            @if entry.gray().is_some() { " " span.soft { "no ordinary content" } } }
         td { (key.group()) }
         td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.kind()) }
@@ -195,6 +195,12 @@ fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
         } }
         pre.content.theirs[is_theirs] { (textarea::with_guard(&text[..text.floor_char_boundary(limit)])) }
     }
+}
+
+/// Warns if publishing a version would miss some clients.
+fn missed_notice(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
+    let warning = warnings::missed_clients(context.node, entry);
+    html! { @if let Some(warning) = warning { p.notice role="alert" { "Warning: " (warning) "." } } }
 }
 
 fn fact_list(facts: &[(&str, &str)]) -> Markup {

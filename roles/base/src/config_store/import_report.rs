@@ -39,6 +39,9 @@ pub struct ImportReport {
     /// The ids of the namespaces that the batch creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created_namespaces: Vec<String>,
+    /// What the author should check, such as a syntax error.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl ImportReport {

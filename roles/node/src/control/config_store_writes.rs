@@ -1,6 +1,7 @@
 //! Commits clients' changes of configuration entries, and reads their history.
 
 use rollcall_admin::audit::audit_change;
+use rollcall_admin::config_store::{gray, warnings};
 use rollcall_admin::{AdminNode, ProposalError};
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::auth::AccessKey;
@@ -29,11 +30,13 @@ impl Control {
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
         };
-        match self
-            .write_config(ConfigWrite::new(command, author, self.wall_ms()).keeping(kept))
-            .await
-        {
+        let (command, kept) = gray::with_base(self, command, kept).await;
+        let write = ConfigWrite::new(command.clone(), author, self.wall_ms()).keeping(kept);
+        match self.write_config(write).await {
             Ok(outcome) => {
+                if outcome.applied.changed_configs() > 0 {
+                    warnings::log(self, &command);
+                }
                 if let Some((action, params)) = audited
                     && outcome.applied.changed_configs() > 0
                 {

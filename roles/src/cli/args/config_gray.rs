@@ -52,7 +52,7 @@ pub enum GrayCommand {
         /// Fail unless the gray version has this MD5
         #[arg(long, value_name = "MD5", value_parser = md5)]
         if_md5: Option<String>,
-        /// Promote even if the ordinary version has changed since the gray one was published
+        /// Promote even if the ordinary content has changed since the gray release started
         #[arg(long)]
         force: bool,
     },

@@ -122,6 +122,7 @@ fn setting_row(change: SettingChange) -> Row {
 /// The entries that would change. Warns if the store has no room for them.
 fn entry_rows(client: &CommandClient, configs: &[ConfigRecord]) -> Result<Vec<Row>, StatusError> {
     let plan = upload::check(client, configs, OnConflict::Overwrite)?;
+    plan.warnings.iter().for_each(|it| warn(it));
     if let Some(why) = plan.lack_of_room() {
         warn(&format!("the configuration entries do not fit: {why}"));
     }

@@ -73,6 +73,8 @@ struct ParsedRollback {
     md5: String,
     changed: bool,
     #[serde(default)]
+    warnings: Vec<String>,
+    #[serde(default)]
     gray: String,
 }
 
@@ -205,8 +207,9 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
             false => error,
         }
     })?;
-    let ParsedRollback { version, before, md5, changed, gray } =
+    let ParsedRollback { version, before, md5, changed, gray, warnings } =
         client.data(client.confirmed(&response)?)?;
+    warnings.iter().for_each(|it| warn(it));
     let key = version_name(&key, &gray);
     let side = if before { "the state before " } else { "" };
     Ok(Output::line(match changed {

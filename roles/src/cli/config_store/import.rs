@@ -39,6 +39,7 @@ pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, E
         several => format!("namespaces {}", several.join(", ")),
     };
     if args.dry_run {
+        plan.warnings.iter().for_each(|it| warn(it));
         let counts = counts(&plan, bundle.invalid.len());
         let summary = format!("Dry run for {target}: {counts}; nothing was changed");
         return Ok(created.then(plan_table(records, plan)).then(Output::line(summary)));

@@ -3,7 +3,6 @@
 use rollcall_admin::config_store::content::request_json;
 use rollcall_admin::config_store::import::ImportReport;
 use rollcall_admin::config_store::record::ConfigRecord;
-use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use serde_json::json;
@@ -27,20 +26,18 @@ pub(in crate::cli) fn check(
     Ok(total)
 }
 
-/// Stores the records. A failure says how many were stored before it.
+/// Stores the records, and prints the node's warnings. A failure says how many were stored before it.
 pub(in crate::cli) fn store(
     client: &CommandClient,
     records: &[ConfigRecord],
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
-    for record in records {
-        if let Some(why) = size_warning(&record.content) {
-            warn(&format!("{}: {why}", record.data_id));
-        }
-    }
     let mut total = ImportReport::default();
     match send(client, records, &path(on_conflict), &mut total) {
-        Ok(()) => Ok(total),
+        Ok(()) => {
+            total.warnings.iter().for_each(|it| warn(it));
+            Ok(total)
+        }
         Err(error) if total.actions.is_empty() => Err(error),
         Err(error) => Err(error.with_consequence(&format!(
             "only {} of {} configuration entries are done; it is safe to run the command again",
@@ -115,6 +112,7 @@ fn send(
         total.added_memory_bytes =
             total.added_memory_bytes.saturating_add(report.added_memory_bytes);
         total.actions.extend(report.actions);
+        total.warnings.extend(report.warnings);
         total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
     }
     Ok(())

@@ -56,7 +56,7 @@ impl Serialize for ConfigEntry {
             return (key, RECORD_MARKER, record).serialize(serializer);
         }
         let EntryRecord { md5, attributes, created_ms, modified_ms, content, .. } = record;
-        let md5 = match (self.tags(), self.data_key()) {
+        let md5 = match (self.stored_tags(), self.data_key()) {
             ("", "") => md5.clone(),
             (tags, data_key) => format!("{md5}:{}:{tags}{data_key}", tags.len()).into(),
         };

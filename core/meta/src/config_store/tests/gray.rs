@@ -102,6 +102,51 @@ fn the_time_of_a_gray_version_changes_only_with_its_content() {
 }
 
 #[test]
+fn a_gray_version_keeps_its_base_through_edits() {
+    let [bad, fixed] = ["bad", "fixed"].map(|it| Arc::unwrap_or_clone(entry("a", it)));
+    let draft = |content: &str| ConfigEntry::clone(&beta("10.0.0.1", content).entries()[0]);
+
+    let started = draft("1").with_tags("x,y").unwrap().with_base(Some(&bad), None, true);
+    let edited = draft("2").with_base(Some(&fixed), Some(&started), true);
+    let reset = draft("fixed").with_base(Some(&fixed), Some(&edited), false);
+    let merged = draft("3").with_base(Some(&fixed), Some(&reset), true);
+    let alone = draft("1").with_base(None, None, true);
+    let unknown = draft("2").with_base(Some(&bad), Some(&draft("1")), true);
+
+    let outdated =
+        |it: &ConfigEntry| [Some(&bad), Some(&fixed), None].map(|now| it.is_outdated(now));
+    assert_eq!(outdated(&edited), [false, true, true].map(Some));
+    assert_eq!(outdated(&merged), [true, false, true].map(Some));
+    assert_eq!(outdated(&alone), [true, true, false].map(Some));
+    assert_eq!(outdated(&unknown), [None; 3]);
+    assert_eq!([edited.tags(), merged.tags(), alone.promoted(None, 1).tags()], ["x,y", "", ""]);
+}
+
+#[test]
+fn addresses_may_have_spaces_but_no_ports_or_ranges() {
+    for parse in [address_list, declared_address_list] {
+        assert_eq!(parse(" 10.0.0.1, ::1\n10.0.0.2,").unwrap(), "10.0.0.1,::1,10.0.0.2");
+        for text in [" ,", "10.0.0.0/8", "10.0.0.1-9", "10.0.0.*", "10.0.0.1:80", "[::1]:80"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+    for text in ["pod-1", "[::1]", "fe80::1%eth0"] {
+        assert!(address_list(text).is_err() && declared_address_list(text).is_ok(), "{text}");
+    }
+}
+
+#[test]
+fn an_entry_with_only_gray_versions_is_listed_once_in_its_place() {
+    let store = store_with(&[put("0", "1"), put("b", "1"), tagged("t", "t"), beta("::1", "b")]);
+    let after = key("a");
+
+    let all = store.merge_gray_only(store.iter(), None);
+
+    assert!(all.map(|it| it.gray_name()).eq(["", BETA, ""]));
+    assert_eq!(store.merge_gray_only(store.iter_after(&after), Some(&after)).count(), 1);
+}
+
+#[test]
 fn gray_versions_are_limited_like_entries_and_in_number() {
     let tags: Vec<_> = (0..10).map(|it| tagged(&it.to_string(), "t")).collect();
     let mut store = store_with(&tags);

@@ -53,8 +53,12 @@ pub(crate) async fn promote(
     check_change(call, &["gray", "ifMd5", "replacesMd5", "force"])?;
     let (key, name) = (config_store::key_in(&call.params)?, required_name_in(&call.params)?);
     let replaces = Replaces::from_params(&call.params)?;
-    editor(node, call)?.promote_gray(&key, &name, call.params.raw("ifMd5"), replaces).await?;
-    Ok(reply::success())
+    let md5 = call.params.raw("ifMd5");
+    let warnings = editor(node, call)?.promote_gray(&key, &name, md5, replaces).await?;
+    Ok(match warnings.is_empty() {
+        true => reply::success(),
+        false => reply::json(&json!({ "success": true, "message": null, "warnings": warnings })),
+    })
 }
 
 /// `POST /api/config/gray/stop?namespace=&group=&dataId=&gray=&ifMd5=&via=`.

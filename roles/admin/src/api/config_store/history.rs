@@ -74,9 +74,10 @@ pub(crate) async fn roll_back(
     check_no_body(call)?;
     let rollback = Rollback::from_params(&call.params)?;
     let (target, is_changed) = rollback.perform(&editor(node, call)?).await?;
+    let warnings = super::warnings_of(node, call, std::slice::from_ref(&target.entry)).await;
     let data = json!({
         "version": target.id, "before": target.is_before, "md5": target.entry.md5(), "changed": is_changed,
-        "gray": target.entry.gray_name(),
+        "gray": target.entry.gray_name(), "warnings": warnings,
     });
     Ok(with_detail(success(data), format!("to {target}")))
 }

@@ -181,6 +181,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
     let md5 = current.as_ref().map_or("", |it| it.md5());
     // The entry has the draft's content if only the response to a publish was lost.
     let is_conflict = md5 != draft.md5 && md5 != entry.md5();
+    let missed = super::missed_notice(context, &entry);
     let comparison = compare(base, Some(Arc::new(entry))).await;
     let is_risky = is_conflict || !conflicts.is_empty() || comparison.has_warning;
     Ok(html! {
@@ -195,6 +196,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
         }
         div.reviewed {
             h2 { "Changes to publish" }
+            (missed)
             (comparison.markup)
             p.buttons { button.grave[is_risky] name="reviewed" value=(md5) formaction={ (paths::CONFIG_EDIT) "?seen=" (seen) } {
                 @if is_risky { "Publish anyway" } @else { "Publish" }

@@ -156,7 +156,8 @@ pub(crate) async fn confirm_promotion(context: &PageContext<'_>) -> Result<Marku
         return Ok(html! { (heading) (permission_notice(context, Permission::ReadConfig)) });
     }
     let ordinary = config_store::find(context.node, key).ok();
-    let warning = ordinary.as_ref().and_then(|it| outdated_warning(&gray, it));
+    let warning = outdated_warning(&gray, ordinary.as_deref());
+    let missed = super::missed_notice(context, &gray.promoted(None, context.now_ms));
     // The promotion covers only what this page shows.
     let target = format!(
         "{}&ifMd5={}&replacesMd5={}",
@@ -168,6 +169,7 @@ pub(crate) async fn confirm_promotion(context: &PageContext<'_>) -> Result<Marku
     Ok(html! {
         (heading)
         @if let Some(warning) = &warning { p.notice role="alert" { "Warning: " (warning) "." } }
+        (missed)
         p { "This content becomes the ordinary content, and the gray release ends. Both happen in one write." }
         (comparison)
         (confirmation(context, &gray, &target, html! { button.grave[warning.is_some()] { "Promote" } }))

@@ -174,6 +174,7 @@ pub(crate) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
     Ok(html! {
         (entry_heading(context, key, &format!("Roll back to {target}?")))
         @if !gray_name.is_empty() { p.notice { "This changes only the gray release " (gray_name) "." } }
+        (super::missed_notice(context, &target.entry))
         p { "These changes are published as a new version, and listeners are notified at once." }
         (comparison.markup)
         @if context.configs.may_write(key) {

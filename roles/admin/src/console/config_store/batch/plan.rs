@@ -3,13 +3,13 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::gateway::config_store::size_warning;
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigStore};
 use rollcall_core::meta::namespaces;
 
 use super::{BatchFields, EntryBatch};
 use crate::auth::config_store_rights::ConfigRights;
 use crate::config_store::import::{self, ImportAction, ImportReport};
+use crate::config_store::warnings;
 use crate::console::PageContext;
 use crate::settings;
 
@@ -37,13 +37,10 @@ impl BatchPlan {
         let report = import::check(node, configs, &batch.entries, fields.on_conflict)?;
         let obstacles = obstacles(&batch, &report, fields);
         keep_new_namespaces(context, &mut batch)?;
-        let large = batch
-            .entries
-            .iter()
-            .filter_map(|it| Some(format!("{it}: {}", size_warning(it.content())?)));
-        batch.warnings.extend(large);
         let store = node.meta().configs().clone();
         let checksum = checksum(&batch, &report.actions, &store, configs);
+        let taken = import::taken(&batch.entries, &report);
+        batch.warnings.extend(warnings::of(node, &taken).await);
         Ok(Self { batch, actions: report.actions, store, obstacles, checksum })
     }
 

@@ -1,4 +1,4 @@
-//! Runs the slow part of a page on another thread, for one request at a time.
+//! Runs the slow part of a request on another thread, for one request at a time.
 
 use futures_channel::oneshot;
 use rollcall_base::http::reply::ApiError;
@@ -8,11 +8,11 @@ use crate::config_store::wait_for_permit;
 use crate::node::LargeResponsePermit;
 
 thread_local! {
-    /// The control executor serves all pages.
+    /// The control executor serves all these requests.
     static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
 }
 
-pub(super) async fn run<T: Send + 'static>(
+pub(crate) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let busy =
