@@ -60,6 +60,8 @@ pub(super) struct ConfigEdit {
     /// The content is for the gray version with this rule.
     pub(super) gray: Option<GrayRule>,
     pub(super) expected: ConfigCondition,
+    /// See [`ConfigWrite::seen`].
+    pub(super) seen: Option<Arc<ConfigEntry>>,
 }
 
 /// The result of an edit.
@@ -194,12 +196,15 @@ impl ConfigEditor<'_> {
         };
         let conflict = match edit.expected {
             ConfigCondition::Absent => "already exists",
+            _ if edit.seen.is_some() => "was changed or deleted by someone else",
             _ => CHANGED,
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
         let (put, kept) = gray::with_base(self.node, put, kept).await;
         let conflict = format!("configuration entry {entry} {conflict}");
-        let is_changed = self.commit(put, kept, &conflict).await? > 0;
+        let write = ConfigWrite::new(put, self.author.clone(), self.node.wall_ms()).keeping(kept);
+        let is_changed =
+            self.commit_write(ConfigWrite { seen: edit.seen, ..write }, &conflict).await? > 0;
         Ok(StoredEdit { entry, is_changed })
     }
 
@@ -230,7 +235,11 @@ impl ConfigEditor<'_> {
         conflict: &str,
     ) -> Result<usize, ApiError> {
         let write = ConfigWrite::new(command, self.author.clone(), self.node.wall_ms());
-        let why = match split_refusal(self.node.write_config(write.keeping(kept)).await)? {
+        self.commit_write(write.keeping(kept), conflict).await
+    }
+
+    async fn commit_write(&self, write: ConfigWrite, conflict: &str) -> Result<usize, ApiError> {
+        let why = match split_refusal(self.node.write_config(write).await)? {
             Ok(outcome) => return Ok(outcome.applied.changed_configs()),
             Err(MetaRefusal::Config(ConfigRefusal::Conflict)) => conflict.to_owned(),
             Err(refusal) => refusal.to_string(),

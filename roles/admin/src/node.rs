@@ -389,7 +389,7 @@ impl fmt::Display for QueryError {
 
 impl std::error::Error for QueryError {}
 
-/// Why a command is not known to be applied.
+/// Why a command is not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
     /// The meta state refused the command.
@@ -407,6 +407,11 @@ pub enum ProposalError {
     /// The command was not processed in time.
     #[error("{0}")]
     NoResponse(QueryError),
+    /// An edit of a configuration entry was applied, and has replaced an attribute that its author had not seen.
+    #[error(
+        "your edit is stored, but it has replaced an attribute that someone else changed at the same moment; the entry's history has their version"
+    )]
+    ReplacedChange,
 }
 
 impl ProposalError {
@@ -443,6 +448,9 @@ pub(super) fn split_refusal<T>(
         Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
         Err(ProposalError::NotCommitted(why)) => {
             Err(ApiError::Unavailable { why: why.to_string() })
+        }
+        Err(error @ ProposalError::ReplacedChange) => {
+            Err(ApiError::Conflict { why: error.to_string() })
         }
         Err(ProposalError::NoResponse(error)) => Err(error.into()),
     }

@@ -154,6 +154,7 @@ impl AdminSettings {
 
     /// Applies a command that the cluster has committed.
     pub(crate) fn apply_committed(&self, command: MetaCommand) -> CoreReplies {
+        self.config_writer.on_committed(&command, self.state().configs());
         // A command that the cluster's state refused is refused here in the same way.
         if self.state.borrow_mut().apply(command.clone()).is_ok() {
             let unsaved = self.unsaved.take().and_then(|it| it.with(&command));
@@ -383,6 +384,7 @@ impl AdminSettings {
         }
         // A batch is remembered even if it changes no entry.
         if has_changed || command.is_config() {
+            self.config_writer.on_committed(&command, self.state().configs());
             // The result is that on the equal state `after`.
             let _ = self.state.borrow_mut().apply(command.clone());
         }

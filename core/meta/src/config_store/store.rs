@@ -16,6 +16,9 @@ use super::version::{ConfigVersion, HistoryCursor};
 use super::write::{BatchContext, ConfigWrite};
 use crate::limits;
 
+/// The [`ConfigBatch::writer`] that all nodes share for edits. Those of processes are random.
+const EDIT_WRITER: u64 = u64::from_be_bytes(*b"reviewed");
+
 /// All configuration entries. A clone shares their memory, and takes microseconds.
 ///
 /// A method sees only the ordinary versions, unless it mentions gray ones.
@@ -295,6 +298,21 @@ impl ConfigStore {
         Ok(rules.apply(&mut entries, &write.command)?.len())
     }
 
+    /// A batch that has no effect if another edit is applied between this state and the batch.
+    ///
+    /// Edits that start from the same state get the same sequence number, and the store applies each
+    /// number once. Release 0.6.0 does that too, so this needs no condition that it could not read.
+    pub fn edit_batch(&self, command: ConfigCommand) -> ConfigBatch {
+        let last = self.batches.iter().rfind(|it| it.writer == EDIT_WRITER);
+        let sequence = last.map_or(1, |it| it.sequence.saturating_add(1));
+        ConfigBatch { writer: EDIT_WRITER, sequence, is_retry: false, commands: vec![command] }
+    }
+
+    /// Whether the store has applied a batch of this writer with the same number or a higher one.
+    pub fn has_passed(&self, batch: &ConfigBatch) -> bool {
+        self.batches.iter().any(|it| it.writer == batch.writer && it.sequence >= batch.sequence)
+    }
+
     /// The results of a batch that need not be applied, because it changes nothing.
     ///
     /// A retry must be applied, so that its earlier proposal has no effect if that arrives later.
@@ -303,9 +321,7 @@ impl ConfigStore {
         batch: &ConfigBatch,
         context: Option<&BatchContext>,
     ) -> Option<Arc<[ConfigResult]>> {
-        let is_repeated =
-            |it: &AppliedBatch| it.writer == batch.writer && it.sequence >= batch.sequence;
-        if batch.is_retry || self.batches.iter().any(is_repeated) {
+        if batch.is_retry || self.has_passed(batch) {
             return None;
         }
         let results = self.clone().apply_batch(batch, context, &mut drop);

@@ -280,3 +280,27 @@ fn a_snapshot_has_another_layout_only_once_the_store_is_used() {
         assert!(bincode::deserialize::<Option<u8>>(&encoded).is_err());
     }
 }
+
+#[test]
+fn only_the_first_of_two_edits_from_the_same_state_is_applied() {
+    let mut store = ConfigStore::from_iter([entry("a", "x")]);
+    let [first, second] = ["first", "second"].map(|description| {
+        let described = Arc::unwrap_or_clone(entry("a", "x")).with_description(description);
+        let described = Arc::new(described.expect("a short text"));
+        let command = ConfigCommand::Put { entry: described, expected: ConfigCondition::Any };
+        let write = ConfigWrite::new(command, ConfigAuthor::default(), 1);
+        ConfigWrite { seen: Some(entry("a", "x")), ..write }
+    });
+    assert!(!second.undoes_change_in(&store));
+    let batches = [&first, &second].map(|it| store.edit_batch(it.command.clone()));
+
+    for batch in &batches {
+        apply(&mut store, batch);
+    }
+
+    assert_eq!(store.get(&key("a")).map(|it| it.description()), Some("first"));
+    assert_eq!([&first, &second].map(|it| it.undoes_change_in(&store)), [false, true]);
+    let other = second.keeping(KeptAttributes { description: true, ..KeptAttributes::default() });
+    assert!(!other.undoes_change_in(&store));
+    assert!(!store.has_passed(&store.edit_batch(other.command)));
+}

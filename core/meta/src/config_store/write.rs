@@ -1,11 +1,14 @@
 //! A command about configuration entries, with what is known about its request.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::command::ConfigCommand;
-use super::entry::KeptAttributes;
+use super::entry::{ConfigEntry, KeptAttributes};
+use super::gray::GrayRule;
+use super::store::ConfigStore;
 use rollcall_protocol::model::names::Name;
 
 /// Who has made a change.
@@ -37,6 +40,9 @@ pub struct ConfigWrite {
     pub command: ConfigCommand,
     /// Its circumstances.
     pub context: WriteContext,
+    /// The version whose attributes the author has reviewed. A write that has one is an *edit*, and
+    /// is refused if it [undoes a later change](Self::undoes_change_in).
+    pub seen: Option<Arc<ConfigEntry>>,
 }
 
 /// The circumstances of a batch.
@@ -52,7 +58,25 @@ impl ConfigWrite {
     /// A write that sets all attributes.
     pub fn new(command: ConfigCommand, author: ConfigAuthor, at_ms: u64) -> Self {
         let kept = KeptAttributes::default();
-        Self { command, context: WriteContext { author, at_ms, kept } }
+        Self { command, context: WriteContext { author, at_ms, kept }, seen: None }
+    }
+
+    /// Whether the write would replace an attribute that has changed since [`Self::seen`].
+    pub fn undoes_change_in(&self, store: &ConfigStore) -> bool {
+        let (Some(seen), [written]) = (&self.seen, self.command.entries()) else {
+            return false;
+        };
+        let Some(stored) = store.find(written.id()) else {
+            return false;
+        };
+        let undoes =
+            |of: fn(&ConfigEntry) -> &str| of(stored) != of(seen) && of(stored) != of(written);
+        let kept = self.context.kept;
+        (!kept.kind && undoes(ConfigEntry::kind))
+            || (!kept.app && undoes(ConfigEntry::app))
+            || (!kept.description && undoes(ConfigEntry::description))
+            || (!kept.tags && undoes(ConfigEntry::tags))
+            || undoes(beta_addresses)
     }
 
     /// Leaves these attributes of an existing entry as they are.
@@ -61,4 +85,8 @@ impl ConfigWrite {
         self.context.kept = kept;
         self
     }
+}
+
+fn beta_addresses(entry: &ConfigEntry) -> &str {
+    entry.gray().and_then(GrayRule::beta_addresses).unwrap_or_default()
 }

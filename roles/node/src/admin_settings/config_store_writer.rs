@@ -1,7 +1,8 @@
 //! Commits this node's writes of configuration entries.
 //!
 //! Small and large writes have a queue each, because a large one takes long on a slow link. Each queue
-//! commits one batch at a time.
+//! commits one batch at a time. [Edits](ConfigWrite::seen) have a third queue, because each is checked
+//! against the result of the previous one.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,9 +11,10 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_admin::{ConfigStoreFacts, Pending, ProposalError, ProposalOutcome};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::meta::config_store::{
-    BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigWrite, ConfigWriteQueue,
-    HistoryCursor,
+    BatchContext, ConfigBatch, ConfigRefusal, ConfigResult, ConfigStore, ConfigWrite,
+    ConfigWriteQueue, HistoryCursor,
 };
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
@@ -38,12 +40,20 @@ struct WriteQueue {
     is_running: Cell<bool>,
 }
 
+/// The edit that is being committed.
+struct ProposedEdit {
+    batch: ConfigBatch,
+    /// The entries that it was applied to. `None` if another edit has taken its sequence number.
+    applied_to: Option<ConfigStore>,
+}
+
 /// The waiting writes, and the results so far.
 pub(super) struct ConfigWriter {
     /// `[nacos] config_api`.
     is_enabled: bool,
-    /// For small writes, and for large ones.
-    queues: [Rc<WriteQueue>; 2],
+    /// For small writes, for large ones, and for edits.
+    queues: [Rc<WriteQueue>; 3],
+    edit: RefCell<Option<ProposedEdit>>,
     /// Only its counts of writes are set.
     counts: Cell<ConfigStoreFacts>,
 }
@@ -56,7 +66,23 @@ impl ConfigWriter {
                 is_running: Cell::default(),
             })
         };
-        Self { is_enabled, queues: std::array::from_fn(queue), counts: Cell::default() }
+        Self {
+            is_enabled,
+            queues: std::array::from_fn(queue),
+            edit: RefCell::default(),
+            counts: Cell::default(),
+        }
+    }
+
+    /// Must be called before a committed command is applied to `store`.
+    pub(super) fn on_committed(&self, command: &MetaCommand, store: &ConfigStore) {
+        if let Some(edit) = self.edit.borrow_mut().as_mut()
+            && let Some((batch, _)) = command.config_batch()
+            && (batch.writer, &batch.commands) == (edit.batch.writer, &edit.batch.commands)
+            && !store.has_passed(batch)
+        {
+            edit.applied_to = Some(store.clone());
+        }
     }
 
     fn enqueue(&self, queue: &WriteQueue, requester: Requester) {
@@ -89,6 +115,7 @@ impl ConfigWriter {
             Err(ProposalError::Refused(MetaRefusal::Config(ConfigRefusal::Conflict))) => {
                 &mut counts.conflicts
             }
+            Err(ProposalError::ReplacedChange) => &mut counts.changed,
             Err(ProposalError::Refused(_)) => &mut counts.refused,
             Err(_) => &mut counts.failed,
         } += 1;
@@ -153,7 +180,11 @@ impl AdminSettings {
     ) -> Pending<WriteResult> {
         write.command.set_layout(self.state().configs().layout());
         let is_large = write.command.encoded_bytes_max() > limits::COMMAND_PIECE_BYTES;
-        let queue = Rc::clone(&self.config_writer.queues[usize::from(is_large)]);
+        let queue = Rc::clone(match &self.config_writer.queues {
+            [_, _, edits] if write.seen.is_some() => edits,
+            [_, large, _] if is_large => large,
+            [small, _, _] => small,
+        });
         let (reply, result) = oneshot::channel();
         self.config_writer.enqueue(&queue, Requester { write, reply });
         if !queue.is_running.replace(true) {
@@ -183,6 +214,10 @@ impl AdminSettings {
             let Some((batch, mut requesters)) = next else {
                 return queue.is_running.set(false);
             };
+            if requesters.iter().any(|it| it.write.seen.is_some()) {
+                self.commit_edits(requesters, &commit).await;
+                continue;
+            }
             let before = self.state().configs().clone();
             let result = self.commit_batch(batch, &mut requesters, &commit).await;
             // The batch has waited for a leader on behalf of the writes behind it.
@@ -198,6 +233,51 @@ impl AdminSettings {
                 writer.respond(requester, result);
             }
         }
+    }
+
+    async fn commit_edits(&self, requesters: Vec<Requester>, commit: &Commit) {
+        let deadline = Clock::monotonic() + limits::CONFIG_QUEUE_TIMEOUT;
+        for requester in requesters {
+            let before = self.state().configs().clone();
+            let mut result = self.commit_edit(&requester.write, deadline, commit).await;
+            audit(&requester.write, &result, [&before, self.state().configs()]);
+            // Other writes do not take turns with edits, so one can be committed after the check.
+            let applied_to = self.config_writer.edit.take().and_then(|it| it.applied_to);
+            if result.is_ok() && applied_to.is_some_and(|it| requester.write.undoes_change_in(&it))
+            {
+                result = Err(ProposalError::ReplacedChange);
+            }
+            self.config_writer.respond(requester, result);
+        }
+    }
+
+    /// Checks an edit and commits it. It starts over if an edit on another node comes first.
+    async fn commit_edit(
+        &self,
+        write: &ConfigWrite,
+        deadline: Instant,
+        commit: &Commit,
+    ) -> WriteResult {
+        let proposed = &self.config_writer.edit;
+        while Clock::monotonic() < deadline {
+            self.upgrade(commit).await?;
+            if write.undoes_change_in(self.state().configs()) {
+                return outcome_of(Err(ConfigRefusal::Conflict));
+            }
+            let batch = self.state().configs().edit_batch(write.command.clone());
+            proposed.replace(Some(ProposedEdit { batch: batch.clone(), applied_to: None }));
+            let memory_limit = self.config_memory.borrow().limit();
+            let context = BatchContext { writes: vec![write.context.clone()], memory_limit };
+            let outcome = self.commit_recorded(batch.clone(), context, commit).await?;
+            let is_applied = proposed.borrow().as_ref().is_some_and(|it| it.applied_to.is_some());
+            if is_applied || !self.state().configs().has_passed(&batch) {
+                // A change that this replica has not applied may be that of another edit.
+                let result = outcome.applied.config_results().first().cloned();
+                let own = result.filter(|it| is_applied || !matches!(it, Ok(1..)));
+                return own.map_or_else(unknown, outcome_of);
+            }
+        }
+        Err(ProposalError::NotCommitted(NotCommitted::Busy))
     }
 
     /// Commits a batch in the form that all nodes can read. Writes that have no such form are refused,

@@ -129,6 +129,11 @@ impl<'a> Draft<'a> {
         })
     }
 
+    /// Whether publishing writes more than the content. A gray version is written with its rule.
+    pub(super) fn writes_attributes(&self) -> bool {
+        self.is_gray || self.edited().iter().any(Option::is_some)
+    }
+
     /// The names of the edited attributes that someone else has changed since they had the checksums `seen`.
     pub(super) fn conflicts(&self, current: &ConfigEntry, seen: &str) -> Vec<&'static str> {
         let theirs = Draft::of(current).attributes().map(|it| checksum(it.unwrap_or_default()));
@@ -162,6 +167,7 @@ impl<'a> Draft<'a> {
             description: description
                 .map(|it| textarea::restore_line_endings(it, original.description)),
             tags: tags.map(str::to_owned),
+            seen: None,
             data_key: None,
             gray: self.rule(beta_ips.as_deref())?,
             expected: match self.md5 {

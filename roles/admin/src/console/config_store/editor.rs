@@ -115,14 +115,15 @@ async fn publish(
     draft: &Draft<'_>,
 ) -> Result<Arc<ConfigEntry>, ApiError> {
     context.configs.check_write(key)?;
-    // The write's condition covers only the content, so the attributes are compared with this replica.
+    // The form is compared with this replica, and the write fails if the attributes change after that.
     settings::require_current(context.node).await?;
     let [current, base] = stored(context, key, draft)?;
     let seen = call.params.raw("seen").unwrap_or(draft.base);
-    if let Some(name) = current.and_then(|it| draft.conflicts(&it, seen).pop()) {
+    if let Some(name) = current.as_ref().and_then(|it| draft.conflicts(it, seen).pop()) {
         return Err(ApiError::Conflict { why: format!("someone else has changed the {name}") });
     }
-    let edit = draft.edit(base.as_deref())?;
+    let mut edit = draft.edit(base.as_deref())?;
+    edit.seen = current.filter(|_| draft.writes_attributes());
     Ok(call.config_editor(context.node, PROTOCOL).put(key, edit).await?.entry)
 }
 
