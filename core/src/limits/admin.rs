@@ -20,6 +20,8 @@ pub const CONFIG_TURN_WAIT: Duration = Duration::from_secs(5);
 pub const CONFIG_ANALYSIS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the content that the console shows, edits and checks. In a form, a byte may take six.
 pub const CONSOLE_CONFIG_BYTES_MAX: usize = 2 << 20;
+/// Maximum number of fields of a form that the console returns to a user who is not signed in.
+pub const CONSOLE_RETURNED_FIELDS_MAX: usize = 1_000;
 /// Maximum number of entries that the console imports at once. The control executor checks them without a pause.
 pub const CONSOLE_IMPORT_ENTRIES_MAX: usize = 10_000;
 /// Maximum number of rows in each list of the preview of an import or a copy.

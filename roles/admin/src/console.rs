@@ -11,6 +11,7 @@ mod choice;
 mod cluster;
 pub(super) mod config_store;
 pub(super) mod connections;
+pub(super) mod denied_form;
 pub mod figures;
 mod history;
 pub(super) mod instances;

@@ -25,6 +25,7 @@ use rollcall_io::http::{
 use super::api::{self, ApiCall};
 use super::auth::access::{self, AdminGrant};
 use super::auth::audit::AuditLog;
+use super::auth::route_policy::RoutePolicy;
 use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::metrics::{self, ResponseCounts};
@@ -106,10 +107,18 @@ impl AdminServer {
         let urgency = route.policy.urgency;
         let signed_in = self.signed_in(head);
         let with_secret = signed_in.as_ref().unwrap_or(head);
-        let grant =
-            access::check(&self.access, route.policy, with_secret, peer, &self.node.meta())?;
+        let checked =
+            access::check(&self.access, route.policy, with_secret, peer, &self.node.meta());
+        let grant = match checked {
+            Err(error) if console::denied_form::is_returned(&error, head) => {
+                self.on_rejected(role, head, peer, &error);
+                let context = AdmittedRoute { found, grant: Err(error) };
+                return Ok(Admitted::Here { context, urgency: RoutePolicy::READ.urgency });
+            }
+            checked => checked?,
+        };
         reply::check_accept(&head.headers, route.produces)?;
-        let admitted_route = AdmittedRoute { found, grant };
+        let admitted_route = AdmittedRoute { found, grant: Ok(grant) };
         Ok(Admitted::Here { context: admitted_route, urgency })
     }
 
@@ -136,7 +145,11 @@ impl AdminServer {
         admitted_route: AdmittedRoute,
         request: HttpRequest,
     ) -> HttpResponse {
-        let AdmittedRoute { found, mut grant } = admitted_route;
+        let AdmittedRoute { found, grant } = admitted_route;
+        let mut grant = match grant {
+            Ok(grant) => grant,
+            Err(error) => return console::denied_form::page(&error, &request),
+        };
         let RouteMatch { route, capture } = found;
         let query = request.head.uri.query();
         let (params, malformed) =
@@ -266,7 +279,8 @@ pub(super) struct AdminPort {
 /// The route and permissions determined from a request's head.
 pub(super) struct AdmittedRoute {
     found: RouteMatch,
-    grant: AdminGrant,
+    /// An error if the request is a form that is only returned to its user.
+    grant: Result<AdminGrant, ApiError>,
 }
 
 impl HttpService for AdminPort {

@@ -285,3 +285,26 @@ fn failed_sign_ins_are_throttled() {
     assert_eq!(tries[6..], [StatusCode::TOO_MANY_REQUESTS; 2]);
     assert_eq!(sign_in(&admin, TOKEN), None, "also with the right one");
 }
+
+#[test]
+fn a_form_is_returned_with_its_text_when_the_sign_in_has_ended() {
+    let node = empty();
+    let admin = with_token(&node);
+    let form = "dataId=a&md5=&content=%3Cprecious%3E";
+    let port = || {
+        browser(&admin, "rollcall=1.expired.")
+            .with("content-type", "application/x-www-form-urlencoded")
+            .with("content-length", &form.len().to_string())
+    };
+
+    for path in ["/console/config/review", "/console/config/edit?seen=1", "/console/namespaces"] {
+        let page = port().post(path, form);
+
+        assert!(matches!(page.status.as_u16(), 401 | 403), "{}", page.body);
+        assert!(page.body.contains("\n&lt;precious&gt;</textarea>"), "{}", page.body);
+        assert!(page.body.contains(&format!("action=\"{path}\"")), "{}", page.body);
+        for (name, value) in [("origin", "http://127.0.0.1:1"), ("content-length", "2000000")] {
+            assert!(!port().with(name, value).post(path, form).body.contains("precious"));
+        }
+    }
+}

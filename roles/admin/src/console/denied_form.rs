@@ -1,0 +1,63 @@
+//! Returns a form to a user whose sign-in has ended, so that its text is not lost without the script.
+
+use hyper::Method;
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH};
+use maud::html;
+use rollcall_base::config::redaction::{redact_echo, redact_url};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+
+use super::{ROOT, SIGN_IN, error_page, is_console_path, message_page};
+use crate::auth::tickets::is_read_or_same_origin;
+
+/// The fields that a user has not typed.
+const HIDDEN: [&str; 4] = ["md5", "base", "release", "reviewed"];
+
+/// Whether the body of a rejected request is read, to return it with [`page`].
+///
+/// Another site must not be able to prepare a form here. A request without credentials may be no
+/// larger than one that signs in.
+pub(crate) fn is_returned(error: &ApiError, head: &RequestHead) -> bool {
+    let length = head.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
+    let length = length.and_then(|it| it.parse::<usize>().ok());
+    matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. })
+        && head.method == Method::POST
+        && is_console_path(head.uri.path())
+        && head.uri.path() != SIGN_IN
+        && is_read_or_same_origin(head)
+        && !head.headers.contains_key(AUTHORIZATION)
+        && length.is_some_and(|it| it <= limits::HTTP_BODY_BYTES_MAX)
+}
+
+/// The error, with a form that repeats the request. It shows nothing that the node stores.
+pub(crate) fn page(error: &ApiError, request: &HttpRequest) -> HttpResponse {
+    let form = Params::from_form(&request.head.headers, &request.body).ok();
+    let Some(form) = form.filter(|it| it.pairs().count() <= limits::CONSOLE_RETURNED_FIELDS_MAX)
+    else {
+        return error_page(error);
+    };
+    let target = request.head.uri.path_and_query().map_or(ROOT, |target| target.as_str());
+    let content = html! {
+        p { (redact_echo(&error.to_string())) }
+        p.notice role="alert" {
+            "Nothing was changed, and your text is kept below. "
+            a href=(SIGN_IN) target="_blank" { "Sign in from another tab" } ", and then send it again."
+        }
+        form method="post" action=(redact_url(target)) {
+            @for (name, value) in form.pairs() {
+                @if value.is_empty() || HIDDEN.contains(&name) {
+                    input type="hidden" name=(name) value=(value);
+                } @else {
+                    // A browser drops a line break that follows the start tag.
+                    p { label { span { (name) }
+                        textarea name=(name) rows=(value.lines().take(12).count()) readonly { "\n" (value) }
+                    } }
+                }
+            }
+            button { "Send again" }
+        }
+    };
+    message_page(error.status(), "Request failed", &content)
+}
