@@ -66,6 +66,8 @@ pub(crate) struct AdminSettings {
     /// The state changed after the last write began.
     is_dirty: Cell<bool>,
     is_saving: Cell<bool>,
+    /// The last background write has failed.
+    is_failing: Cell<bool>,
     pacer: SavePacer,
     /// The number of background writes that have succeeded.
     saves: Cell<u64>,
@@ -117,6 +119,7 @@ impl AdminSettings {
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
+            is_failing: Cell::default(),
             pacer: SavePacer::default(),
             saves: Cell::default(),
             unsaved: RefCell::default(),
@@ -228,7 +231,7 @@ impl AdminSettings {
                 let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
                 let state = settings.state_after(unsaved.as_ref());
                 let (versions, retention) =
-                    (settings.history.take_unsaved(), settings.history.retention());
+                    (settings.history.begin_save(), settings.history.retention());
                 let written = rt::spawn_blocking(move || {
                     let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
                     store.stage(versions, retention);
@@ -238,6 +241,7 @@ impl AdminSettings {
                 let written = written.await;
                 let written =
                     written.map(|it| it.map(|state| settings.written.replace(Some(state))));
+                settings.is_failing.set(!matches!(written, Ok(Ok(_))));
                 if let Ok(Err(error)) = written {
                     let backoff = retries.get_or_insert_with(|| {
                         tracing::warn!(target: "rollcall::control", %error, "cannot save the operator settings; a restart without the cluster would use older ones");
@@ -249,6 +253,7 @@ impl AdminSettings {
                     rt::sleep(backoff.next_delay(host::random())).await;
                     continue;
                 }
+                settings.history.on_saved();
                 settings.saves.update(|saves| saves + 1);
                 if retries.take().is_some() {
                     tracing::info!(target: "rollcall::control", "saved the operator settings after an earlier failure");
@@ -256,6 +261,23 @@ impl AdminSettings {
             }
             settings.is_saving.set(false);
         });
+    }
+
+    /// Waits until the versions so far are saved, however slow the disk is. A failed write ends the
+    /// wait, or the Raft log would grow without a limit.
+    pub(crate) async fn wait_for_history(&self) {
+        // The write in progress may lack the last versions, but the next one has them.
+        let needed = self.saves.get() + 2;
+        while self.history.has_unsaved() && self.saves.get() < needed && !self.is_failing.get() {
+            rt::sleep(limits::CONFIG_SAVE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Whether config writes must wait for the disk, so that no version is dropped. The remaining
+    /// room is for the batches that other nodes have in flight.
+    fn is_history_behind(&self) -> bool {
+        self.history.unsaved_bytes() > limits::CONFIG_UNSAVED_VERSIONS_BYTES_MAX / 2
+            && !self.is_failing.get()
     }
 
     fn is_much_unsaved(&self) -> bool {

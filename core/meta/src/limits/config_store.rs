@@ -98,6 +98,8 @@ pub const CONFIG_UNSAVED_VERSIONS_BYTES_MAX: usize = 32 << 20;
 pub const CONFIG_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// It writes sooner when the unsaved changes or the entries that they replace reach this size.
 pub const CONFIG_SAVE_BYTES: usize = 1 << 20;
+/// How often a snapshot or a write that waits for the history checks whether that is saved.
+pub const CONFIG_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of versions on one page.
 pub const CONFIG_VERSIONS_PAGE_MAX: usize = 500;
 /// Maximum number of reads of the history that are in progress on one node. A further one is refused.

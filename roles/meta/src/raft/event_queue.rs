@@ -3,6 +3,8 @@
 //! what it has had.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use rollcall_meta_core::cluster::{ClusterCommand, ClusterParameters, ClusterState, CommandResult};
@@ -15,8 +17,14 @@ use rollcall_meta_core::limits;
 #[derive(Debug, Default)]
 pub(crate) struct ConsensusEventQueue {
     events: VecDeque<ConsensusEvent>,
-    /// The size of the commands among them.
+    /// The size of the commands among them, apart from the replayed ones.
     command_bytes: usize,
+    /// The end of the log when the member started. The commands up to it are replayed.
+    replay_end: Option<u64>,
+    /// The number of replayed commands among the events.
+    replayed: usize,
+    /// The index up to which the consumer has saved the config history, if it keeps one.
+    pub(super) saved_index: Option<Arc<AtomicU64>>,
     /// The highest log index that has been queued.
     last_index: u64,
     /// Results that wait for their command: the leader may reply before the entry reaches this
@@ -28,13 +36,38 @@ pub(crate) struct ConsensusEventQueue {
 }
 
 impl ConsensusEventQueue {
+    /// Exempts the log that the member starts with from the limits. The consumer recovers its history
+    /// from those commands, and they are queued before it can take any.
+    pub(crate) fn on_log_opened(&mut self, last_index: u64) {
+        self.replay_end.get_or_insert(last_index);
+    }
+
+    fn is_replayed(&self, index: u64) -> bool {
+        self.replay_end.is_some_and(|end| index <= end)
+    }
+
+    /// The highest log index that has been queued.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.last_index
+    }
+
+    /// Whether the consumer could do without the commands up to `index` after a crash.
+    pub(crate) fn is_saved(&self, index: u64) -> bool {
+        self.saved_index.as_ref().is_none_or(|it| it.load(Ordering::Acquire) >= index)
+    }
+
     /// Queues a committed command. `after` is the state with the command applied.
     pub(crate) fn commit(&mut self, index: u64, command: ClusterCommand, after: &ClusterState) {
         if index <= self.last_index {
             return;
         }
-        self.command_bytes += size_of_command(&command);
-        if self.events.len() >= limits::CONSENSUS_EVENTS_MAX
+        if self.is_replayed(index) {
+            // Bounded by the log since the last snapshot.
+            self.replayed += 1;
+        } else {
+            self.command_bytes += size_of_command(&command);
+        }
+        if self.events.len() >= limits::CONSENSUS_EVENTS_MAX + self.replayed
             || self.command_bytes > limits::CONSENSUS_EVENTS_BYTES_MAX
         {
             return self.replace_state(index, after);
@@ -52,7 +85,7 @@ impl ConsensusEventQueue {
             matches!(event, ConsensusEvent::Leadership(_) | ConsensusEvent::ProposalResult(..))
         };
         self.events.retain(is_retained);
-        self.command_bytes = 0;
+        (self.command_bytes, self.replayed) = (0, 0);
         let jumped = ConsensusEvent::Snapshot(LogIndex(index), Box::new(state.clone()));
         // Bounded by one, because earlier states were just removed. It goes first because it
         // includes the commands of the queued results.
@@ -117,8 +150,12 @@ impl ConsensusEventQueue {
     /// Takes the next event.
     pub(crate) fn next(&mut self) -> Option<ConsensusEvent> {
         let event = self.events.pop_front()?;
-        if let ConsensusEvent::Committed(_, command) = &event {
-            self.command_bytes -= size_of_command(command);
+        if let ConsensusEvent::Committed(index, command) = &event {
+            if self.is_replayed(index.0) {
+                self.replayed -= 1;
+            } else {
+                self.command_bytes -= size_of_command(command);
+            }
         }
         Some(event)
     }
@@ -208,6 +245,16 @@ mod tests {
 
         let committed = |index| ConsensusEvent::Committed(LogIndex(index), command(index));
         assert_eq!(all(&mut queue), [1, 2, 3, 4].map(committed));
+    }
+
+    #[test]
+    fn a_long_log_is_replayed_command_by_command() {
+        let (mut queue, end) = (ConsensusEventQueue::default(), 2 * limits::CONSENSUS_EVENTS_MAX);
+        queue.on_log_opened(end as u64);
+
+        (1..=end + 1).for_each(|index| commit(&mut queue, index as u64));
+
+        assert_eq!(all(&mut queue).len(), end + 1);
     }
 
     #[test]

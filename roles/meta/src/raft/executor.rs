@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 use rollcall_meta_core::bootstrap::BootstrapConfig;
 use rollcall_meta_core::cluster::ClusterCommand;
 use rollcall_meta_core::config_store::NodeSupport;
-use rollcall_meta_core::consensus::{ConsensusEvent, Leadership, LocalLog, ProposalId};
+use rollcall_meta_core::consensus::{ConsensusEvent, Leadership, LocalLog, LogIndex, ProposalId};
 use rollcall_meta_core::limits;
 use rollcall_protocol::model::names::NodeId;
 
@@ -90,6 +91,7 @@ pub struct RaftHandle {
     commands: Mailbox<RaftCommand>,
     events: Mailbox<ConsensusEvent>,
     health: Arc<Mutex<Option<RaftStatus>>>,
+    saved_index: Arc<AtomicU64>,
 }
 
 impl RaftHandle {
@@ -102,6 +104,7 @@ impl RaftHandle {
             commands: Mailbox::new(limits::PROPOSALS_IN_FLIGHT_MAX + 1)?,
             events: Mailbox::new(limits::CONSENSUS_EVENTS_MAX)?,
             health: Arc::default(),
+            saved_index: Arc::default(),
         };
         let (wake_handle, cpu, inner) = (WakeHandle::new()?, options.cpu, handle.clone());
         let main = move |_| run(options, inner, ready);
@@ -118,6 +121,11 @@ impl RaftHandle {
     /// Waits for the next events, in order. Only one task may call this.
     pub async fn next(&self) -> impl Iterator<Item = ConsensusEvent> {
         self.events.next().await.into_iter()
+    }
+
+    /// Lets a snapshot replace the log up to `index`, because the config history no longer needs it.
+    pub fn release_log(&self, index: LogIndex) {
+        self.saved_index.store(index.0, Ordering::Release);
     }
 
     /// The most recently published status.
@@ -213,6 +221,7 @@ impl RaftThread {
             }),
             events: Rc::default(),
         };
+        setup.events.borrow_mut().saved_index = Some(Arc::clone(&handle.saved_index));
         let directory = RaftDirectory { path: options.directory.clone(), node: me };
         let disk = directory.open().await?;
         let member = RaftMember::start(disk, directory, setup, options.address.clone()).await;

@@ -141,6 +141,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let machine = machine.map_err(|error| failed(&error))?;
         let replica = machine.replica();
         let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
+        events.borrow_mut().on_log_opened(last_log_at_start.map_or(0, |last| last.index));
         let network = RaftClientFactory::new(Rc::clone(&peers), timings);
         let acknowledgements = Rc::clone(&network.acknowledgements);
         let raft = Raft::new(me.0, Arc::new(config(timings)), network, log.clone(), machine).await;

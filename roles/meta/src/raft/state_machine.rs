@@ -191,6 +191,8 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
         self.replica.growth.borrow_mut().on_snapshot();
         ClusterSnapshotBuilder {
             disk: self.disk.clone(),
+            events: Rc::clone(&self.events),
+            last_event: self.events.borrow().last_index(),
             // The clone shares the stored values and the configuration entries.
             applied: self.replica.applied.borrow().clone(),
         }
@@ -243,6 +245,9 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
 #[derive(Debug)]
 pub(crate) struct ClusterSnapshotBuilder {
     disk: RaftDisk,
+    events: Rc<RefCell<ConsensusEventQueue>>,
+    /// The index of the last command that the state includes.
+    last_event: u64,
     applied: AppliedState,
 }
 
@@ -285,9 +290,10 @@ impl ClusterSnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         // A node that starts from a snapshot does not replay the writes before it, so their versions must be in the
-        // history by then. The settings file, which holds the history, is written at intervals.
-        if !self.applied.state.settings().configs().is_empty() {
-            Runtime::sleep(2 * limits::CONFIG_SAVE_INTERVAL).await;
+        // history by then.
+        let has_history = self.applied.state.settings().configs().is_used();
+        while has_history && !self.events.borrow().is_saved(self.last_event) {
+            Runtime::sleep(limits::CONFIG_SAVE_POLL_INTERVAL).await;
         }
         let meta = self.applied.meta();
         let failed =

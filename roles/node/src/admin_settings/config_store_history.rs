@@ -25,6 +25,10 @@ pub(crate) struct ConfigHistory {
     bytes_max: u64,
     unsaved: RefCell<VecDeque<ConfigVersion>>,
     unsaved_bytes: Cell<usize>,
+    /// How many of the oldest unsaved versions the current write has. They stay queued in case it fails.
+    saving: Cell<usize>,
+    /// Versions were dropped since the last successful write.
+    has_dropped: Cell<bool>,
     /// The number of the history that the unsaved versions belong to.
     unsaved_history: Cell<u64>,
     /// The end of the saved history, while the node applies its Raft log again after a restart.
@@ -48,6 +52,8 @@ impl ConfigHistory {
             bytes_max: config.nacos.config_history_bytes_max,
             unsaved: RefCell::default(),
             unsaved_bytes: Cell::default(),
+            saving: Cell::default(),
+            has_dropped: Cell::default(),
             unsaved_history: Cell::default(),
             replayed_until: Cell::new(saved),
             may_have_gaps: Cell::default(),
@@ -70,11 +76,8 @@ impl ConfigHistory {
             return;
         }
         if self.unsaved_history.replace(cursor.history) != cursor.history {
-            self.take_unsaved();
+            self.retain_up_to(0);
         }
-        let size = |it: &ConfigVersion| {
-            size_of::<ConfigVersion>() + it.before.as_ref().map_or(0, |it| it.memory_bytes())
-        };
         let mut bytes = self.unsaved_bytes.get() + versions.iter().map(size).sum::<usize>();
         let mut unsaved = self.unsaved.borrow_mut();
         // The latest batch always stays, or every node would lack it.
@@ -82,6 +85,11 @@ impl ConfigHistory {
             && let Some(oldest) = unsaved.pop_front()
         {
             bytes -= size(&oldest);
+            if self.saving.get() > 0 {
+                self.saving.update(|count| count - 1);
+            } else if !self.has_dropped.replace(true) {
+                tracing::warn!(target: "rollcall::control", version = oldest.id, "the disk cannot keep up with the config history; this node drops versions, and fetches them later if another node has them");
+            }
             self.suspect_gaps();
         }
         // Bounded by the loop above.
@@ -93,16 +101,37 @@ impl ConfigHistory {
         self.unsaved_bytes.get()
     }
 
-    pub(super) fn take_unsaved(&self) -> Vec<ConfigVersion> {
-        self.unsaved_bytes.set(0);
-        self.unsaved.take().into()
+    pub(super) fn has_unsaved(&self) -> bool {
+        !self.unsaved.borrow().is_empty()
+    }
+
+    /// The versions for the next write.
+    pub(super) fn begin_save(&self) -> Vec<ConfigVersion> {
+        let unsaved = self.unsaved.borrow();
+        self.saving.set(unsaved.len());
+        unsaved.iter().cloned().collect()
+    }
+
+    /// That write has succeeded.
+    pub(super) fn on_saved(&self) {
+        let mut unsaved = self.unsaved.borrow_mut();
+        unsaved.drain(..self.saving.take());
+        self.unsaved_bytes.set(unsaved.iter().map(size).sum());
+        self.has_dropped.set(false);
+    }
+
+    fn retain_up_to(&self, id: u64) {
+        let mut unsaved = self.unsaved.borrow_mut();
+        unsaved.retain(|it| it.id <= id);
+        self.saving.update(|count| count.min(unsaved.len()));
+        self.unsaved_bytes.set(unsaved.iter().map(size).sum());
     }
 
     /// The settings were replaced as a whole, which skips commands. A recovery may have undone
     /// versions that are not saved yet.
     pub(super) fn on_replaced(&self, settings: &MetaState) {
         let shared_id = settings.shared_history(self.unsaved_history.get());
-        self.unsaved.borrow_mut().retain(|it| it.id <= shared_id);
+        self.retain_up_to(shared_id);
         self.unsaved_history.set(settings.configs().cursor().map_or(0, |it| it.history));
         self.replayed_until.set(None);
         self.suspect_gaps();
@@ -151,4 +180,9 @@ impl ConfigHistory {
         let result = result.await.map_err(|_| "the disk thread panicked".to_owned())?;
         result.map_err(|error| error.to_string())
     }
+}
+
+/// The memory that only an unsaved version holds.
+fn size(version: &ConfigVersion) -> usize {
+    size_of::<ConfigVersion>() + version.before.as_ref().map_or(0, |it| it.memory_bytes())
 }

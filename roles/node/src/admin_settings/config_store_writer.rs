@@ -210,6 +210,10 @@ impl AdminSettings {
         loop {
             let expired = queue.waiting.borrow_mut().take_expired(Clock::monotonic());
             writer.fail(expired, &ProposalError::NotCommitted(NotCommitted::Busy));
+            if self.is_history_behind() {
+                rt::sleep(limits::CONFIG_SAVE_POLL_INTERVAL).await;
+                continue;
+            }
             let next = queue.waiting.borrow_mut().next_batch();
             let Some((batch, mut requesters)) = next else {
                 return queue.is_running.set(false);

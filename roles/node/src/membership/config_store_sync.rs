@@ -36,6 +36,18 @@ impl ClusterMember {
         }
     }
 
+    /// Tells Raft up to which index the versions are saved. Until then, only its log has them on disk.
+    pub(super) async fn release_saved_log(self: Rc<Self>) {
+        while let Some(settings) = self.node.settings.upgrade() {
+            let index = self.last_index();
+            if let Some(raft) = self.raft_handle() {
+                settings.wait_for_history().await;
+                raft.release_log(index);
+            }
+            rt::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     pub(super) async fn on_versions_request(
         &self,
         request: VersionsRequest,

@@ -92,6 +92,7 @@ impl ClusterMember {
         rt::spawn(Rc::clone(self).run_timeouts());
         rt::spawn(Rc::clone(self).balance_clients());
         rt::spawn(Rc::clone(self).mark_uptime());
+        rt::spawn(Rc::clone(self).release_saved_log());
         rt::spawn(Rc::clone(self).fill_history_gaps());
         rt::spawn(Rc::clone(self).learn_config_shares());
         rt::spawn(Rc::clone(self).watch_local_log());

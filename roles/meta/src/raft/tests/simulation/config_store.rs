@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -191,11 +192,14 @@ fn a_config_write_that_changes_nothing_does_not_enter_the_log() {
 }
 
 #[test]
-fn a_snapshot_replaces_config_writes_only_after_their_history_was_due_to_be_saved() {
+fn a_snapshot_replaces_config_writes_only_after_their_history_is_saved() {
     for_each_seed(|world| async move {
         let leader = start_fast_cluster(&world).await;
         let mut client = Client { world: Rc::clone(&world), id: 1, sequence: 0 };
         assert_eq!(client.commit(put("a", "x", ConfigCondition::Any)).await.1, Ok(1));
+        let events = Rc::clone(&world.node(leader).expect("it runs").events);
+        let saved = Arc::new(AtomicU64::new(0));
+        events.borrow_mut().saved_index = Some(Arc::clone(&saved));
         let has_snapshot = |world: &World| {
             let node = world.node(leader).expect("it runs");
             node.raft.metrics().borrow().snapshot.is_some()
@@ -205,8 +209,9 @@ fn a_snapshot_replaces_config_writes_only_after_their_history_was_due_to_be_save
             node.raft.trigger().snapshot().await.expect("it runs");
         });
 
-        Runtime::sleep(limits::CONFIG_SAVE_INTERVAL).await;
+        Runtime::sleep(5 * limits::CONFIG_SAVE_INTERVAL).await;
         assert!(!has_snapshot(&world));
+        saved.store(events.borrow().last_index(), Ordering::Release);
         world.until("a snapshot", CATCH_UP_TIMEOUT, has_snapshot).await;
     });
 }
