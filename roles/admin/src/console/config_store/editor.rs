@@ -209,7 +209,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
 /// The form again, with the error and a review against the entry as it is now.
 async fn retry(context: &PageContext<'_>, draft: &Draft<'_>, error: &ApiError) -> HttpResponse {
     let review = review_section(context, draft).await.unwrap_or_default();
-    let section = html! { p.notice role="alert" { "Publishing failed: " (error) ". Your text is kept in the form." } (review) };
+    let section = html! { p.notice role="alert" { "Publishing is not confirmed: " (error) ". Your text is kept in the form." } (review) };
     let response = respond(context, error.status(), draft, &section);
     reply::with_result(response, ChangeResult::Refused(error.to_string()))
 }
