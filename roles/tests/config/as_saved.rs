@@ -154,3 +154,19 @@ fn durations_and_sizes_take_units() {
         assert!(parse("file", text).expect_err(text)[0].contains(cause), "{text}");
     }
 }
+
+#[test]
+fn a_command_takes_any_password_but_a_node_takes_no_short_token() {
+    const NAME: &str = "ROLLCALL__ADMIN__TOKEN";
+    let for_command = |text: &str| Config::load_for_command(None, [variable(NAME, text)], []);
+
+    for text in ["ops:pw7", "ops:two words", "运维:密码"] {
+        assert!(
+            for_command(text).expect("valid").admin.token.is_some_and(|it| it.reveal() == text)
+        );
+        assert!(load(&[(NAME, text)]).is_err(), "{text}");
+    }
+    for text in ["short", "ops:", ":pw7", "ops:a\r\nHost: b"] {
+        assert!(for_command(text).is_err(), "{text}");
+    }
+}

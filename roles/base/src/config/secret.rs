@@ -62,11 +62,13 @@ pub(super) fn source(
 
 /// The admin token, and its file if it has one.
 pub(super) fn read_token(settings: &mut RawSettings) -> (Option<MaskedString>, Option<PathBuf>) {
+    let takes_key = settings.is_for_command;
+    let or_key = if takes_key { ", or NAME:SECRET of an access key" } else { "" };
     let token = |text: &str| {
         let token = saved_text::trim(text);
         let is_valid =
             token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|it| it.is_ascii_graphic());
-        is_valid.then(|| {
+        (is_valid || takes_key && is_key_credential(token)).then(|| {
             register_secret(saved_text::unquote(token));
             MaskedString::new(token.to_owned())
         })
@@ -76,20 +78,26 @@ pub(super) fn read_token(settings: &mut RawSettings) -> (Option<MaskedString>, O
         Some(Source::Value(origin, text)) => {
             let token = token(&text);
             if token.is_none() {
-                settings.reject_secret(origin, &format!("must be {TOKEN}"));
+                settings.reject_secret(origin, &format!("must be {TOKEN}{or_key}"));
             }
             (token, None)
         }
         Some(Source::File(origin, path)) => {
             let text = read_text(&path).map_err(|error| format!("cannot be read: {error}"));
             let text = text.map(|text| without_quotes_of_key(text, &path, settings));
-            let invalid = || format!("must contain only the token: {TOKEN}");
+            let invalid = || format!("must contain only the token: {TOKEN}{or_key}");
             let token = text.and_then(|text| token(&text).ok_or_else(invalid));
             let reject =
                 |why: String| settings.reject_text(origin, path.display().to_string(), &why);
             (token.map_err(reject).ok(), Some(path))
         }
     }
+}
+
+/// Whether a text has the form `NAME:PASSWORD` and fits in a header. Only a node can check the rest.
+fn is_key_credential(text: &str) -> bool {
+    !text.contains(char::is_control)
+        && text.split_once(':').is_some_and(|(name, secret)| !name.is_empty() && !secret.is_empty())
 }
 
 /// A node ignores quotes around the admin token, but not around the `NAME:SECRET` of an access key.

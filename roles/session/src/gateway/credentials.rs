@@ -32,7 +32,7 @@ impl Gateway {
     }
 
     fn http_credentials(&self, head: &RequestHead, form: &Form) -> PresentedCredentials {
-        let header = |name: &str| head.headers.get(name)?.to_str().ok();
+        let header = |name: &str| std::str::from_utf8(head.headers.get(name)?.as_bytes()).ok();
         PresentedCredentials::find(|name| {
             let parameter = match name {
                 "password" => self.form_password(form),
