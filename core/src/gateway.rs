@@ -10,6 +10,7 @@
 
 pub mod answers;
 pub mod config_store;
+pub mod cut_offs;
 pub mod dns;
 mod fair_queue;
 mod grants;

@@ -16,10 +16,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::slots::Slot;
+use crate::gateway::cut_offs::{ClientAccess, KeyPlan};
 use crate::meta::config_store::ConfigKey;
 use crate::model::clients::ClientSelector;
 use crate::model::listeners::ListenerList;
-use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::protocol::instance_text::InstanceAddress;
@@ -143,6 +144,10 @@ pub enum Query {
     LackingSlots,
     /// The numbers of services and instances. Returns [`QueryResult::Totals`].
     Totals(Arc<totals::TotalsQuery>),
+    /// What each connection would lose through a change of the keys. Returns [`QueryResult::Access`].
+    ConnectionAccess(Arc<KeyPlan>, PageCursor),
+    /// The same for each long poll of config entries.
+    PollAccess(Arc<KeyPlan>, PageCursor),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -248,7 +253,7 @@ impl PageCursor {
     }
 
     /// The position and offset, or zeros if the cursor has no position.
-    pub(crate) fn position(&self) -> (u64, u64) {
+    pub fn position(&self) -> (u64, u64) {
         match *self {
             Self::Position { position, offset } => (position, offset),
             Self::Datum { position, .. } => (position, 0),
@@ -313,6 +318,8 @@ pub enum QueryResult {
     LackingSlots(Option<Vec<Slot>>),
     /// For [`Query::Totals`]. `None` while the core updates its counters, which each query advances.
     Totals(Option<totals::RegistryTotals>),
+    /// For [`Query::ConnectionAccess`] and [`Query::PollAccess`].
+    Access(ResultPage<ClientAccess>),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.
@@ -511,6 +518,12 @@ pub struct ClientInfo {
 /// A client connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectionRow {
+    /// The connection, if it is on this node.
+    #[serde(skip)]
+    pub id: Option<ConnectId>,
+    /// The names of its access keys, with `anonymous` for none. Empty if they are unknown.
+    #[serde(default)]
+    pub keys: Vec<Name>,
     /// The client's address.
     pub address: SocketAddr,
     /// The core that owns the socket.

@@ -178,7 +178,10 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
 
 fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Error> {
     Ok(match subcommand {
-        AccessCommand::AddKey { name, permissions, password_file, anyway, admin } => {
+        AccessCommand::AddKey {
+            name, permissions, password_file, dry_run: true, admin, ..
+        } => open(flags, admin)?.preview_add_key(&name, &permissions, password_file.as_deref())?,
+        AccessCommand::AddKey { name, permissions, password_file, anyway, admin, .. } => {
             match password_file {
                 Some(file) => {
                     open(flags, admin)?.add_key_with_password(&name, &permissions, anyway, &file)?
@@ -193,7 +196,10 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
             open(flags, admin)?.accept_nacos_tokens(&key_file, until)?
         }
         AccessCommand::RefuseNacosTokens { admin } => open(flags, admin)?.refuse_nacos_tokens()?,
-        AccessCommand::RemoveKey { name, admin } => open(flags, admin)?.remove_key(&name)?,
+        AccessCommand::RemoveKey { name, dry_run: true, admin } => {
+            open(flags, admin)?.preview_remove_key(&name)?
+        }
+        AccessCommand::RemoveKey { name, admin, .. } => open(flags, admin)?.remove_key(&name)?,
         AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
     })
 }

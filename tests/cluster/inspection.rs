@@ -108,7 +108,16 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     let nobody = run(asked, "who 10.0.0.9").expect_err("nothing is registered there");
     assert!(nobody.contains("no provider has published"), "{nobody}");
     let clients = wait_for_output(asked, "clients", &["n0", "n1"]);
-    assert!(has_line(&clients, &["bolt", "n0"]), "{clients}");
+    assert!(has_line(&clients, &["bolt", "n0", "anonymous"]), "{clients}");
+    let cut_offs = [
+        "would cut off 4 clients",
+        "node n0) loses its registration of shop, and 1 more",
+        "node n1) loses its registration of pay",
+        "persistent instance db.example:80",
+    ];
+    wait_for_output(asked, "access add-key first --dry-run", &cut_offs);
+    let refusal = run(asked, "access add-key first").expect_err("other nodes have clients");
+    assert!(refusal.contains(cut_offs[2]), "{refusal}");
     wait_for_json(asked, "clients --json", &["\"node\":\"n1\""]);
 }
 

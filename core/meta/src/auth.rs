@@ -59,6 +59,9 @@ const TOKEN: &str = "token";
 /// Precedes a name that a token carries in Base64, because headers and URLs would alter it.
 const ENCODED_NAME: char = '~';
 
+/// The next stored value of each key that a change affects, or `None` if it removes the key.
+pub type KeyEdits = BTreeMap<Box<str>, Option<Arc<str>>>;
+
 /// An action on a service or a configuration entry that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
@@ -272,6 +275,25 @@ impl AccessKeys {
         if known.eq(&keys) && nacos_tokens == self.nacos_tokens {
             return None;
         }
+        Some(self.with_keys(keys, nacos_tokens))
+    }
+
+    /// Returns these keys with the named ones replaced by stored values, or removed.
+    #[must_use]
+    pub fn edited(&self, edits: &KeyEdits) -> Self {
+        let kept = self.by_name.iter().filter(|(name, _)| !edits.contains_key(*name));
+        let kept = kept.map(|(name, it)| (name.clone(), it.key.clone()));
+        let stored = edits.iter().filter_map(|(name, value)| {
+            Some((name.clone(), serde_json::from_str::<AccessKey>(value.as_deref()?).ok()?))
+        });
+        self.with_keys(kept.chain(stored).collect(), self.nacos_tokens.clone())
+    }
+
+    fn with_keys(
+        &self,
+        keys: BTreeMap<Box<str>, AccessKey>,
+        nacos_tokens: Option<NacosTokens>,
+    ) -> Self {
         let owners = keys.iter().map(|(name, key)| {
             let owner = RegistrationOwner::new(name, Some(key.generation()));
             (owner.tag(), (owner, name.clone()))
@@ -286,14 +308,14 @@ impl AccessKeys {
             let macs = macs.collect();
             (name, LoadedKey { key, macs })
         });
-        Some(Self {
+        Self {
             root: self.root.clone(),
             is_required: self.is_required,
             by_name: loaded.collect(),
             by_tag,
             has_passwords,
             nacos_tokens,
-        })
+        }
     }
 
     /// Returns the key with this name.

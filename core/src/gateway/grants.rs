@@ -268,6 +268,11 @@ impl GrantTable {
         keys.take_while(move |key| key.0 == *service && key.1 == kind)
     }
 
+    /// The grants of all registrations.
+    pub fn held(&self) -> impl Iterator<Item = &Grant> {
+        self.entries.values().map(|it| &it.held.grant)
+    }
+
     /// Removes and returns the registrations that `guard` does not allow.
     pub fn revoke(&mut self, guard: &Guard) -> Vec<HeldRegistration> {
         let mut revoked = Vec::new();

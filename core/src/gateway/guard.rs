@@ -137,6 +137,11 @@ impl Grant {
 pub struct ConfigGrant(Arc<ConfigHolder>);
 
 impl ConfigGrant {
+    /// Like [`Caller::principals`].
+    pub(super) fn principals(&self) -> impl Iterator<Item = &Principal> {
+        self.0.principal.iter().chain(self.0.login.as_deref())
+    }
+
     /// Like [`Grant::with_login`].
     pub(super) fn with_login(&self, guard: &Guard, login: &Arc<Principal>) -> Option<Self> {
         let holder = &*self.0;

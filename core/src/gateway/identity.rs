@@ -105,6 +105,11 @@ impl Caller {
         Self::new(None, peer, protocol)
     }
 
+    /// Its principal and its login.
+    pub fn principals(&self) -> impl Iterator<Item = &Principal> {
+        self.principal.iter().chain(self.login.as_deref())
+    }
+
     /// The tag of the caller's registrations, or `None` if it has no credentials.
     pub fn owner_tag(&self) -> Option<OwnerTag> {
         self.principal.as_ref().map(Principal::owner_tag)

@@ -16,6 +16,7 @@ mod writer;
 
 pub use author::Author;
 pub(crate) use change::{InstanceChange, InstanceKey, RegisteredInstance};
+pub use instances::unlisted_by;
 pub(crate) use listing::{ListingCore, StoredListing};
 pub use listing::{ListingEffect, ListingOptions, Probe};
 pub use writer::{StoredChange, StoredWrite, StoredWriter, WriteStep};

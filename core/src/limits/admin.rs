@@ -102,3 +102,9 @@ pub const CENTER_LOOKUPS_MAX: usize = 128;
 pub const CENTER_NODES_MAX: usize = 1_024;
 /// How long a node may take to report them to another. `rollcall status` waits slightly longer.
 pub const PRESSURE_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a change of the keys waits to learn whom it cuts off. A frozen node must not hold up the removal of a leaked key.
+pub const CUT_OFFS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The clients that a change of the keys names. It counts the others.
+pub const CUT_OFFS_NAMED_MAX: usize = 20;

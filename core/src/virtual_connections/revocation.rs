@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::auth::Permission;
-use crate::gateway::{Caller, Guard, Principal};
+use crate::gateway::{Caller, Grant, Guard, Principal};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
@@ -46,6 +46,11 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// The current access keys.
     pub fn guard(&self) -> &Guard {
         &self.options.guard
+    }
+
+    /// The grants of a connection's registrations.
+    pub fn grants_of(&self, id: ConnectId) -> impl Iterator<Item = &Grant> {
+        self.connections.get(id).into_iter().flat_map(|it| it.grants.held())
     }
 
     /// Ends the registrations, subscriptions and leases that these keys do not allow.

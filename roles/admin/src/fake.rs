@@ -253,6 +253,8 @@ pub(super) fn registration(data_id: &str, regist_id: &str, version: i64) -> Regi
 
 pub(super) fn connection(text: &str) -> ConnectionRow {
     ConnectionRow {
+        id: None,
+        keys: vec!["anonymous".into()],
         address: address(text),
         core: CoreId(0),
         protocol: "bolt1".into(),
@@ -302,6 +304,9 @@ impl FakeNode {
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) | Query::Totals(_) => unreachable!("only the Nacos ports ask this"),
+            Query::ConnectionAccess(..) | Query::PollAccess(..) => {
+                QueryResult::Access(ResultPage::last(Vec::new()))
+            }
             Query::LackingSlots => QueryResult::LackingSlots(Some(Default::default())),
             Query::Listeners(_, skipped) => QueryResult::Listeners(core.listeners_from(skipped)),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_core::gateway::cut_offs::ClientAccess;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
@@ -107,6 +108,7 @@ rows! {
     DataInfoIdRow, DataInfoIdRow = DataInfoIds,
     DatumRow, DatumRow = Datums,
     ConnectionRow, ConnectionRow = Connections,
+    ClientAccess, ClientAccess = Access,
 }
 
 /// The deadline of a response that starts now.
@@ -200,6 +202,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Listeners(_) => "listeners",
         QueryResult::LackingSlots(_) => "slots",
         QueryResult::Totals(_) => "totals",
+        QueryResult::Access(_) => "permissions",
     };
     QueryError { core: Some(core), why: format!("unexpected reply with {variant}") }
 }

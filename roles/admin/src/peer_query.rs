@@ -9,6 +9,7 @@ mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::auth::KeyEdits;
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
 use rollcall_core::meta::config_store::ConfigKey;
@@ -46,6 +47,14 @@ pub enum AdminPeerQuery {
     Catalog(CatalogPeerQuery),
     /// A query about the history of changes.
     History(HistoryQuery),
+}
+
+impl AdminPeerQuery {
+    /// Whether a node with this link protocol lacks the query.
+    pub fn is_unknown_to(&self, protocol: u8) -> bool {
+        const CUT_OFFS_PROTOCOL: u8 = 10;
+        matches!(self, Self::Console(Survey::CutOffs(_))) && protocol < CUT_OFFS_PROTOCOL
+    }
 }
 
 /// Why a request to another node has no response.
@@ -164,6 +173,8 @@ pub enum Survey {
     ServiceFrom(DataInfoId, usize),
     /// The first listeners of an entry in sorted order, or those that follow a position.
     ListenersAfter(ConfigKey, Option<(ListenerState, SocketAddr)>),
+    /// The clients that this change of the keys would cut off. Since link protocol 10.
+    CutOffs(KeyEdits),
 }
 
 /// Selects a page of connections. An empty field matches everything.

@@ -6,6 +6,7 @@
 
 pub(super) mod busiest;
 pub(super) mod connections;
+pub(super) mod cut_offs;
 pub(super) mod health;
 pub(super) mod listeners;
 pub(super) mod listing;
@@ -57,6 +58,9 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         }
         Survey::ListenersAfter(key, after) => {
             serde_json::to_vec(&listeners::local_page(node, key, *after).await.ok()?)
+        }
+        Survey::CutOffs(edits) => {
+            serde_json::to_vec(&cut_offs::local_cut_offs(node, edits).await.ok()?)
         }
         Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
         Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),

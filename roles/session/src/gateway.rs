@@ -10,6 +10,7 @@ mod calls;
 mod config_store;
 mod control;
 mod credentials;
+mod cut_offs;
 mod grpc_client;
 mod history;
 mod http_error;

@@ -95,6 +95,17 @@ impl BoltPermissions {
         principals
     }
 
+    /// The principals that one connection has under these keys.
+    pub(crate) fn principals_of(&self, id: ConnectId, guard: &Guard) -> Vec<Principal> {
+        let matched = self.unmatched.get(&id).and_then(|signature| {
+            let credential = Credential::Signature(&signature.credentials);
+            let checked = guard.verify(credential, signature.received_ms);
+            checked.and_then(|it| it.principal).or_else(|| signature.principal.clone())
+        });
+        let known = self.clients.get(&id).into_iter().flat_map(|it| it.identity.principals());
+        known.cloned().chain(matched).collect()
+    }
+
     /// Keeps the signature of a connection's first registration while access control is off.
     #[inline]
     pub(crate) fn on_open_request(

@@ -1,5 +1,5 @@
-//! The `rollcall access` commands that send a secret. They read it from a file, so that it appears
-//! in no process list.
+//! The `rollcall access` commands that send a secret, and the dry runs. A secret is read from a file,
+//! so that it appears in no process list.
 
 use std::fs::File;
 use std::io::Read;
@@ -33,7 +33,39 @@ struct AcceptedTokens {
     until_ms: u64,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct KeyPreview {
+    cut_offs: Vec<String>,
+}
+
 impl CommandClient {
+    /// Names the clients that `add-key` would cut off.
+    pub fn preview_add_key(
+        &self,
+        name: &str,
+        permissions: &KeyPermissions,
+        file: Option<&Path>,
+    ) -> Result<Output, Error> {
+        let body = file.map(password_body).transpose()?;
+        let path = add_key_path(name, permissions, true).replacen('?', "/preview?", 1);
+        self.preview_key(&path, &body.unwrap_or_default())
+    }
+
+    /// Names the clients that `remove-key` would cut off.
+    pub fn preview_remove_key(&self, name: &str) -> Result<Output, Error> {
+        self.preview_key(&format!("/api/access/remove/preview?name={}", escaped(name)), "")
+    }
+
+    fn preview_key(&self, path: &str, body: &str) -> Result<Output, Error> {
+        let preview: KeyPreview = self.data(self.post_for_data(path, body)?)?;
+        let summary = match preview.cut_offs.is_empty() {
+            true => "Dry run: no connected client would be cut off; nothing was changed",
+            false => "Dry run: nothing was changed",
+        };
+        Ok(Output::lines(preview.cut_offs.into_iter().chain([summary.to_owned()])))
+    }
+
     /// Adds an access key whose password is in a file, or gives it that password.
     pub fn add_key_with_password(
         &self,

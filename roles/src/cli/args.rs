@@ -381,6 +381,9 @@ pub enum AccessCommand {
         /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
+        /// Name the clients that the change would cut off, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -421,6 +424,9 @@ pub enum AccessCommand {
     RemoveKey {
         /// Name of the key
         name: String,
+        /// Name the clients that the change would cut off, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,

@@ -40,6 +40,8 @@ struct ParsedConnection {
     protocol: String,
     client_version: Option<String>,
     app_name: Option<String>,
+    #[serde(default)]
+    access_keys: Vec<String>,
     publishers: u64,
     subscribers: u64,
     watchers: u64,
@@ -279,6 +281,7 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
         if has_nodes { "NODE" } else { "" },
         "RECEIVED",
         "SENT",
+        "KEY",
     ];
     let rows = clients.into_iter().map(|it| {
         [
@@ -292,6 +295,7 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
             it.node.unwrap_or_default(),
             figures::bytes(it.received_bytes),
             figures::bytes(it.sent_bytes),
+            or_dash((!it.access_keys.is_empty()).then(|| it.access_keys.join(","))),
         ]
     });
     table(head, rows)

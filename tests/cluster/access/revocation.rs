@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
 
 use rollcall_core::limits;
-use rollcall_tests::access::{Key, run_access_ok};
+use rollcall_tests::access::{Key, run_access, run_access_ok};
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, WAIT_TIMEOUT, eventually, http,
@@ -56,8 +56,18 @@ fn removing_a_key_ends_its_registrations_and_subscriptions_on_every_protocol() {
     subscriber.register_ok(&Registration::new("shop", "s").signed(&goes).subscribe("global"));
     let mut events = stream(&node, &goes, "shop");
     eventually("all instances are listed", || listed(&node, &stays, "shop").len() == 6);
+    let clients = http::get(node.addresses.session, "/api/clients").body;
+    assert!(clients.contains(r#"["goes"]"#) && clients.contains(r#"["stays"]"#), "{clients}");
 
-    run_access_ok(&node, &["remove-key", "goes"]);
+    let foreseen = run_access_ok(&node, &["remove-key", "goes", "--dry-run"]);
+    let removal = run_access(&node, &["remove-key", "goes"]);
+
+    assert!(removal.status.success(), "{removal:?}");
+    for text in [foreseen, String::from_utf8(removal.stderr).expect("text")] {
+        assert_eq!(text.matches("loses its registration of shop").count(), 5, "{text}");
+        assert_eq!(text.matches("loses its subscription to shop").count(), 2, "{text}");
+        assert!(!text.contains("key stays"), "{text}");
+    }
 
     eventually("only the other key's instance is listed", || {
         listed(&node, &stays, "shop") == ["10.0.0.1:1"]

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::auth::Permission;
+use crate::gateway::cut_offs::{AccessLoss, ClientAccess};
 use crate::gateway::{ConfigGrant, Guard, Principal, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
@@ -169,6 +170,41 @@ impl ConfigListeners {
     /// The entries that a client listens to.
     pub fn listens_of(&self, id: ListenerId) -> impl Iterator<Item = &ListenKey> {
         self.listeners.get(&id).into_iter().flat_map(|it| it.listens.keys())
+    }
+
+    /// Like [`ClientAccess::check`], for the listens of a client.
+    pub fn check_access(
+        &self,
+        id: ListenerId,
+        after: &Guard,
+        login: Option<&Arc<Principal>>,
+        client: &mut ClientAccess,
+    ) {
+        for (key, listen) in self.listeners.get(&id).into_iter().flat_map(|it| &it.listens) {
+            let adopted = login.and_then(|it| listen.grant.with_login(after, it));
+            let grant = adopted.as_ref().unwrap_or(&listen.grant);
+            if listen.is_allowed && !after.covers_config(grant, Permission::ReadConfig, &key.key) {
+                client.add(AccessLoss::Listen(key.key.to_string()));
+            }
+        }
+    }
+
+    /// One page of the long polls, with what each would lose under the keys `after`, and the next `start`.
+    pub fn poll_access(&self, after: &Guard, start: u64) -> (Vec<ClientAccess>, Option<u64>) {
+        let mut rows = Vec::new();
+        for (&id, listener) in self.listeners.range(ListenerId::Poll(start)..) {
+            if let ListenerId::Poll(number) = id
+                && rows.len() >= limits::QUERY_ROWS_MAX
+            {
+                return (rows, Some(number));
+            }
+            // All listens of a poll share one grant.
+            let principals = listener.listens.values().take(1).flat_map(|it| it.grant.principals());
+            let mut client = ClientAccess::new(listener.peer, None, principals.cloned().collect());
+            self.check_access(id, after, None, &mut client);
+            rows.push(client);
+        }
+        (rows, None)
     }
 
     /// A slice of the listeners of an entry, after the first `skipped`. `describe` adds what is

@@ -6,7 +6,7 @@
 //! As in Nacos, the cluster is not part of an instance's identity. It is part of the id, where older
 //! releases expect it, so an instance that changes its cluster moves to another id.
 
-use crate::gateway::{Guard, Refusal, RefusalKind};
+use crate::gateway::{Guard, KeyChange, Refusal, RefusalKind};
 use crate::limits;
 use crate::meta::MetaState;
 use crate::model::names::DataInfoId;
@@ -50,6 +50,14 @@ impl InstanceRecord {
         let author = self.author.as_ref();
         author.is_some_and(|author| author.is_owner(guard, &service))
     }
+}
+
+/// The persistent instances that a change of the keys takes out of their lists.
+pub fn unlisted_by(change: &KeyChange, meta: &MetaState) -> Vec<(PersistentInstance, Author)> {
+    let stored = meta.values_in(PersistentInstance::STORAGE_GROUP);
+    let records = stored.filter_map(|(id, _)| InstanceRecord::load(id, meta));
+    let ended = records.filter(|it| it.is_dormant(&change.after) && !it.is_dormant(&change.before));
+    ended.filter_map(|it| Some((it.persistent, it.author?))).collect()
 }
 
 /// What is stored for the service, host and port of an instance.

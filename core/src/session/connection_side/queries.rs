@@ -225,6 +225,9 @@ impl ConnectionQueries<'_> {
             (_, Some(Protocol::V2Plain | Protocol::V2 { .. })) => "bolt2",
         };
         ConnectionRow {
+            id: Some(connection.connect_id),
+            // Only the front ends know them.
+            keys: Vec::new(),
             address: connection.peer,
             protocol: Name::from(protocol),
             client_info,

@@ -21,6 +21,13 @@ use super::{ApiCall, centers, meta, openness};
 use crate::node::AdminNode;
 use crate::{gather, settings};
 
+/// Whether a request changes a key. A preview has its own route, because an earlier release would ignore a parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyRequest {
+    Commit,
+    Preview,
+}
+
 /// `/api/access`.
 pub(crate) async fn list(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
@@ -70,16 +77,38 @@ async fn obstacle(
     }
     let locks_out = existing.is_empty() && name != ANONYMOUS && !call.access.requires_keys;
     if locks_out && !anyway {
-        let clients = gather::counts(node).await?.connections;
+        let clients = connection_count(node).await?;
         if clients > 0 {
+            let lines = openness::foresee(node, &call.access, &[put(node, name, key)]).await;
+            let named = lines.iter().fold(String::new(), |all, line| format!("{all}; {line}"));
             return refuse(&format!(
                 "adding the first key locks out clients without a key, and {clients} clients are connected; first add a key named \
-                 {ANONYMOUS} with their permissions, or pass --anyway"
+                 {ANONYMOUS} with their permissions, or pass --anyway{named}"
             ));
         }
     }
     let limit = limits::ACCESS_KEYS_MAX;
     Ok((existing.len() >= limit).then(|| format!("the limit of {limit} access keys is reached")))
+}
+
+/// The client connections of all nodes that respond.
+async fn connection_count(node: &dyn AdminNode) -> Result<u64, ApiError> {
+    let Some(cluster) = node.cluster() else {
+        return Ok(gather::counts(node).await?.connections);
+    };
+    let (counts, _) = gather::member_counts(node, &cluster).await;
+    Ok(counts.values().map(|it| it.connections).fold(0, u64::saturating_add))
+}
+
+/// The response that names the clients that a command would cut off.
+async fn preview(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    command: MetaCommand,
+    warnings: &[String],
+) -> HttpResponse {
+    let lines = openness::foresee(node, &call.access, &[command]).await;
+    reply::json(&json!({"success": true, "data": {"cutOffs": lines}, "warnings": warnings}))
 }
 
 fn put(node: &dyn AdminNode, name: &str, key: &AccessKey) -> MetaCommand {
@@ -98,16 +127,20 @@ async fn store(
     name: &str,
     mut key: AccessKey,
     warnings: Vec<String>,
+    request: KeyRequest,
 ) -> Result<HttpResponse, ApiError> {
-    if let Some(why) = obstacle(node, call, name, &key).await? {
-        return Ok(reply::refused(&why));
-    }
     let existing = AccessKey::find(&node.meta(), name);
     if let Some(root) = &call.access.root_secret {
         key.identify_password(root, existing.as_ref(), node.wall_ms());
     }
     if existing.is_some_and(|it| it != key) {
         key.imported = key.imported.and(Some(ImportState::Changed));
+    }
+    if let Some(why) = obstacle(node, call, name, &key).await? {
+        return Ok(reply::refused(&why));
+    }
+    if request == KeyRequest::Preview {
+        return Ok(preview(node, call, put(node, name, &key), &warnings).await);
     }
     let mut data = describe(name, &key, node.wall_ms());
     if let (Some(root), None) = (&call.access.root_secret, &key.password_hash) {
@@ -177,7 +210,11 @@ pub(super) fn close_after_last_key(
 
 /// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
 /// changes the permissions of an existing key. That keeps its secret, unless the body has another `password`.
-pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn add(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    request: KeyRequest,
+) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
     let may = call.params.value("may").map_or(Ok(AdminRole::Nothing), str::parse);
     let may = may.map_err(|why: &str| ApiError::Parameter { name: "may", why: why.to_owned() })?;
@@ -211,7 +248,7 @@ pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
     } else if centers::name(call)?.contains(':') {
         return Ok(reply::refused("a key name must not contain a colon"));
     }
-    store(node, call, name, key, warnings).await
+    store(node, call, name, key, warnings, request).await
 }
 
 /// `/api/access/rotate?name=&untilMs=&forMs=`: gives a key another secret, or the `password` in the body.
@@ -224,7 +261,7 @@ pub(crate) async fn rotate(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         return Ok(unknown_key(node, name));
     };
     match key.rotate(hash, now_ms, input::until_ms(call, now_ms)?) {
-        Ok(()) => store(node, call, name, key, Vec::new()).await,
+        Ok(()) => store(node, call, name, key, Vec::new(), KeyRequest::Commit).await,
         Err(error) => Ok(reply::refused(&error.to_string())),
     }
 }
@@ -235,7 +272,11 @@ fn unknown_key(node: &dyn AdminNode, name: &str) -> HttpResponse {
 }
 
 /// `/api/access/remove?name=`: revokes a key.
-pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    request: KeyRequest,
+) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
     // The warnings depend on all keys.
     settings::require_current(node).await?;
@@ -245,5 +286,8 @@ pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let data_info_id = AccessKey::id(name);
     let remove =
         MetaCommand::Remove { version: meta::next_version(node, &data_info_id), data_info_id };
+    if request == KeyRequest::Preview {
+        return Ok(preview(node, call, remove, &[]).await);
+    }
     openness::apply(node, &call.access, vec![remove], None).await
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, Permission};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, KeyEdits, Pattern, Permission};
 use rollcall_core::meta::config_store::ConfigWrite;
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::node::AdminNode;
 use crate::node::split_refusal;
+use crate::survey::cut_offs::CutOffs;
 
 /// The number of warnings for one change.
 const WARNINGS_MAX: usize = 20;
@@ -180,6 +181,49 @@ fn changes_restrictions(command: &MetaCommand) -> bool {
     }
 }
 
+/// What the commands leave of each key that they name.
+fn key_edits(commands: &[MetaCommand]) -> KeyEdits {
+    let mut edits = KeyEdits::new();
+    for command in commands {
+        let (id, value) = match command {
+            MetaCommand::Put { data_info_id, value, .. } => (data_info_id, Some(value.clone())),
+            MetaCommand::Remove { data_info_id, .. } => (data_info_id, None),
+            _ => continue,
+        };
+        if AccessKey::is_key_id(id) {
+            edits.insert(id.data_id().into(), value);
+        }
+    }
+    edits
+}
+
+/// The clients that these edits would cut off. Edits that only widen access ask no node.
+async fn cut_offs(node: &dyn AdminNode, access: &AccessPolicy, edits: &KeyEdits) -> CutOffs {
+    let may_narrow = edits.iter().any(|(name, value)| {
+        let Some(earlier) = AccessKey::find(&node.meta(), name) else {
+            return !access.requires_keys && !AccessKey::any_exists(&node.meta());
+        };
+        let key = value.as_deref().and_then(|it| AccessKey::from_stored(&AccessKey::id(name), it));
+        key.is_none_or(|key| {
+            (key.born_ms, key.generation()) != (earlier.born_ms, earlier.generation())
+                || !gains(&earlier, Some(&key), false).is_empty()
+        })
+    });
+    if !may_narrow {
+        return CutOffs::default();
+    }
+    CutOffs::find(node, edits.clone(), access.requires_keys).await
+}
+
+/// Names the clients that the commands would cut off.
+pub(super) async fn foresee(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: &[MetaCommand],
+) -> Vec<String> {
+    cut_offs(node, access, &key_edits(commands)).await.lines("would cut off")
+}
+
 /// The response to a change that may open the registry.
 #[derive(Serialize)]
 struct ChangeResponse<'a> {
@@ -211,6 +255,14 @@ pub(super) async fn apply_with_effects(
     effects: Vec<String>,
     writes: Vec<ConfigWrite>,
 ) -> Result<HttpResponse, ApiError> {
+    let edits = key_edits(&commands);
+    let edited_keys = || Vec::from_iter(edits.keys().map(|it| AccessKey::find(&node.meta(), it)));
+    let expected = edited_keys();
+    let clients = cut_offs(node, access, &edits).await;
+    // The commands were made before that wait, and must not undo another change.
+    if edited_keys() != expected {
+        return Ok(reply::refused("another request has changed the access key meanwhile; retry"));
+    }
     let before = commands.iter().any(changes_restrictions);
     let before = before.then(|| Restrictions::of(&node.meta()));
     let mut outcome = Ok(Ok(0));
@@ -244,6 +296,7 @@ pub(super) async fn apply_with_effects(
         warnings
             .push(format!("the change has {more} more side effects; see `rollcall access list`"));
     }
+    warnings.extend(clients.lines("cuts off"));
     let mut response =
         reply::json(&ChangeResponse { success: true, message: None, data, warnings: &warnings });
     response.extensions_mut().insert(ChangeWarnings(warnings));

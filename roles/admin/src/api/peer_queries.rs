@@ -23,6 +23,7 @@ pub fn timeout(query: &AdminPeerQuery) -> Duration {
             TIMEOUT + limits::history_query_timeout(limits::HISTORY_BYTES_MAX)
         }
         AdminPeerQuery::Console(Survey::Pressure) => limits::PRESSURE_QUERY_TIMEOUT,
+        AdminPeerQuery::Console(Survey::CutOffs(_)) => limits::CUT_OFFS_TIMEOUT,
         _ => TIMEOUT,
     }
 }

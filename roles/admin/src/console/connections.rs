@@ -68,7 +68,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             div.wide { table {
                 thead { tr {
                     th scope="col" { "Client" } th scope="col" { "Application" } th scope="col" { "Zone" }
-                    th scope="col" { "Protocol" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
+                    th scope="col" { "Protocol" } th scope="col" { "Key" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
                     th.number scope="col" { "Sent" } th scope="col" { "Connected" }
                     @if is_clustered { th scope="col" { "Node" } }
                     @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
@@ -118,6 +118,7 @@ fn row(
         td { (app) }
         td { (row.zone.as_deref().unwrap_or_default()) }
         td title=[library] { (protocol.map_or(&*row.protocol, |(_, display_name)| display_name)) }
+        td { (row.keys.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(", ")) }
         td.number data-label="publishers" { (figures::count(row.publishers)) }
         td.number data-label="subscribers" { (figures::count(row.subscribers)) }
         td.number.soft data-label="sent" { (figures::bytes(row.sent_bytes)) }

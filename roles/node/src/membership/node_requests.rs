@@ -276,6 +276,11 @@ impl ClusterMember {
                 let kind = NodeRequestKind::AdminQuery(AdminPeerQuery::Catalog(query));
                 encode(&NodeRequest { target: request.target, kind })
             }
+            NodeRequestKind::AdminQuery(query)
+                if self.links.protocol(node).is_some_and(|it| query.is_unknown_to(it)) =>
+            {
+                return Err(PeerError::Declined);
+            }
             _ => encode(request),
         };
         let timeout = request.kind.timeout();

@@ -23,7 +23,7 @@ pub(super) struct ConnectionLogin {
     /// The token, and when it arrived in Unix milliseconds.
     token: Option<(Box<str>, u64)>,
     /// The key of a provisional login.
-    provisional: Option<Arc<Principal>>,
+    pub(super) provisional: Option<Arc<Principal>>,
     /// Counts the changes, because each one visits all registrations of the connection.
     change_count: usize,
 }
@@ -126,12 +126,7 @@ impl Gateway {
         for connection in connections {
             let mut login = connection.login.borrow_mut();
             let mut identity = connection.identity.borrow_mut();
-            // A token cannot be guessed, so this needs no throttle.
-            if guard.key_name(identity.principal()).is_none()
-                && let Some((token, at_ms)) = &login.token
-                && let Some(checked) = guard.verify(Credential::Token(token), *at_ms)
-                && let Some(principal) = checked.principal
-            {
+            if let Some(principal) = login.gained_key(guard, identity.principal()) {
                 login.provisional = None;
                 identity.switch_to(principal.clone());
                 self.set_login(&connection, guard, &Arc::new(principal));
@@ -148,6 +143,17 @@ impl Gateway {
 }
 
 impl ConnectionLogin {
+    /// The key that the last token stands for, if `principal` has none.
+    pub(super) fn gained_key(
+        &self,
+        guard: &Guard,
+        principal: Option<&Principal>,
+    ) -> Option<Principal> {
+        let (token, at_ms) = self.token.as_ref().filter(|_| guard.key_name(principal).is_none())?;
+        // A token cannot be guessed, so this needs no throttle.
+        guard.verify(Credential::Token(token), *at_ms)?.principal
+    }
+
     /// Whether the client may get further with its next token.
     fn is_stale(&self, guard: &Guard, principal: Option<&Principal>) -> bool {
         // A key with an imported hash may have the password of a provisional login.

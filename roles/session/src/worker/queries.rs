@@ -1,8 +1,9 @@
 //! Answers admin queries on a data core, from its engine and its front ends.
 
 use rollcall_core::gateway::Protocol;
+use rollcall_core::gateway::cut_offs::{ClientAccess, KeyPlan, key_names};
 use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_core::query::{Query, QueryResult};
+use rollcall_core::query::{ConnectionRow, PageCursor, Query, QueryResult, ResultPage};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
@@ -18,6 +19,16 @@ impl CoreIo {
         if *query == Query::Counts {
             // A search of the history counts first, so that it finds the latest changes.
             self.flush_history();
+        }
+        if let Query::ConnectionAccess(plan, after) = query {
+            return QueryResult::Access(self.connection_access(plan, after.clone()));
+        }
+        if let Query::PollAccess(plan, after) = query {
+            let gateway = &self.frontends.apis.gateway;
+            let change = plan.prepare(&gateway.guard().borrow());
+            let (rows, next) =
+                gateway.listener_table().poll_access(&change.after, after.position().0);
+            return QueryResult::Access(ResultPage { rows, next: next.map(PageCursor::at) });
         }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Listeners(key, skipped) = query {
@@ -53,8 +64,43 @@ impl CoreIo {
                 counts.publishers += handler.engine.stored().served_count();
                 QueryResult::Counts(counts)
             }
+            QueryResult::Connections(mut page) => {
+                page.rows.iter_mut().for_each(|row| self.add_keys(row));
+                QueryResult::Connections(page)
+            }
             answer => answer,
         }
+    }
+
+    fn add_keys(&self, row: &mut ConnectionRow) {
+        let gateway = &self.frontends.apis.gateway;
+        let guard = gateway.guard().borrow();
+        row.keys = match row.id {
+            Some(id) if id.is_gateway() => gateway.keys_of(id, &guard),
+            Some(id) => key_names(&guard, &self.handler.permissions.principals_of(id, &guard)),
+            None => Vec::new(),
+        };
+    }
+
+    fn connection_access(&mut self, plan: &KeyPlan, after: PageCursor) -> ResultPage<ClientAccess> {
+        let query = Query::Connections { address: None, after };
+        let answer = self.handler.engine.session().query(&query, |_| TransportInfo::default());
+        let Some(QueryResult::Connections(page)) = answer else {
+            return ResultPage::last(Vec::new());
+        };
+        let gateway = &self.frontends.apis.gateway;
+        let change = plan.prepare(&gateway.guard().borrow());
+        let rows = page.rows.into_iter().filter_map(|row| {
+            let (id, mut client) = (row.id?, ClientAccess::new(row.address, row.app, Vec::new()));
+            if id.is_gateway() {
+                gateway.find_losses(id, &change.after, &mut client);
+            } else {
+                client.bolt = Some(id);
+                client.principals = self.handler.permissions.principals_of(id, &change.after);
+            }
+            Some(client)
+        });
+        ResultPage { rows: rows.collect(), next: page.next }
     }
 
     fn stats(&mut self) -> Stats {

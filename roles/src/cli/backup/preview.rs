@@ -42,7 +42,7 @@ pub(super) fn dry_run(
         preview = fetch(client, sections, |_| true)?;
     }
     let entries = entry_rows(client, configs)?;
-    preview.warnings.iter().for_each(|warning| warn(warning));
+    preview.warnings.iter().chain(&preview.cut_offs).for_each(|warning| warn(warning));
     preview.changes.sort_by_key(|it| it.kind);
     let summary = Output::line(summary(preview.changes.len(), entries.len()));
     if preview.changes.is_empty() && entries.is_empty() {
@@ -100,6 +100,7 @@ fn fetch(
         part.warnings.retain(|it| !total.warnings.contains(it));
         total.changes.extend(part.changes);
         total.warnings.extend(part.warnings);
+        total.cut_offs.extend(part.cut_offs);
     }
     Ok(total)
 }

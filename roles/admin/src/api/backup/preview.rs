@@ -21,6 +21,9 @@ pub struct RestorePreview {
     pub changes: Vec<SettingChange>,
     /// What an operator must know first, because it changes whose credentials are accepted.
     pub warnings: Vec<String>,
+    /// Lines that name the clients that the restored keys would cut off.
+    #[serde(default, rename = "cutOffs", skip_serializing_if = "Vec::is_empty")]
+    pub cut_offs: Vec<String>,
 }
 
 /// A setting that a restore would change.
@@ -88,6 +91,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
                 .to_owned(),
         );
     }
+    preview.cut_offs = openness::foresee(node, &call.access, &commands).await;
     Ok(reply::json(&preview))
 }
 

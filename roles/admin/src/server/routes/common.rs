@@ -64,8 +64,18 @@ pub(super) fn settings() -> Vec<Route> {
         get("/api/nacos/last-ref-time", time_scale::show),
         operate("/api/nacos/last-ref-time", time_scale::set),
         get("/api/access", keys::list),
-        administer("/api/access/add", keys::add).with_secrets().removes(Revoked),
-        administer("/api/access/remove", keys::remove).with_secrets().removes(Revoked),
+        administer("/api/access/add", with(keys::add, keys::KeyRequest::Commit))
+            .with_secrets()
+            .removes(Revoked),
+        administer("/api/access/remove", with(keys::remove, keys::KeyRequest::Commit))
+            .with_secrets()
+            .removes(Revoked),
+        post_query("/api/access/add/preview", with(keys::add, keys::KeyRequest::Preview))
+            .requires(Administer)
+            .with_secrets(),
+        post_query("/api/access/remove/preview", with(keys::remove, keys::KeyRequest::Preview))
+            .requires(Administer)
+            .with_secrets(),
         administer("/api/access/rotate", keys::rotate).with_secrets(),
         administer("/api/access/import", keys::nacos::import).with_secrets().removes(Revoked),
         get("/api/access/nacos-tokens", keys::nacos::show_tokens),

@@ -1,7 +1,7 @@
 //! Drives a core's table of configuration listeners: sends its notifications to gRPC connections,
 //! and wakes its long polls.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::iter;
 use std::net::IpAddr;
@@ -105,6 +105,11 @@ impl Drop for ConfigPoll {
 }
 
 impl Gateway {
+    /// The table of this core's listeners.
+    pub(crate) fn listener_table(&self) -> Ref<'_, ConfigListeners> {
+        self.configs.listeners.table.borrow()
+    }
+
     /// Changes the table, and delivers what becomes due.
     pub(crate) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
         let driver = &self.configs.listeners;
