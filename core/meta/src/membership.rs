@@ -249,6 +249,11 @@ impl Membership {
         self.lifecycle.is_in_sync()
     }
 
+    /// Whether the cluster has refused this node, which has not been a member since it started.
+    pub fn is_kept_out(&self) -> bool {
+        self.lifecycle.is_kept_out()
+    }
+
     /// Whether other nodes may have newer settings than the cores.
     pub fn may_be_behind(&self) -> bool {
         !self.is_in_sync() || self.log.may_be_behind()

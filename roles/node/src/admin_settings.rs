@@ -264,11 +264,15 @@ impl AdminSettings {
     }
 
     /// Waits until the versions so far are saved, however slow the disk is. A failed write ends the
-    /// wait, or the Raft log would grow without a limit.
-    pub(crate) async fn wait_for_history(&self) {
+    /// wait, and so does `cannot_save`, or the Raft log would grow without a limit.
+    pub(crate) async fn wait_for_history(&self, cannot_save: impl Fn() -> bool) {
         // The write in progress may lack the last versions, but the next one has them.
         let needed = self.saves.get() + 2;
-        while self.history.has_unsaved() && self.saves.get() < needed && !self.is_failing.get() {
+        while self.history.has_unsaved()
+            && self.saves.get() < needed
+            && !self.is_failing.get()
+            && !cannot_save()
+        {
             rt::sleep(limits::CONFIG_SAVE_POLL_INTERVAL).await;
         }
     }

@@ -63,6 +63,10 @@ impl Lifecycle {
         self.is_in_sync
     }
 
+    pub(super) fn is_kept_out(&self) -> bool {
+        self.was_refused && !self.is_in_sync
+    }
+
     pub(super) fn begin_stop(&mut self) {
         self.phase = self.phase.max(Phase::Stopping);
     }

@@ -41,7 +41,8 @@ impl ClusterMember {
         while let Some(settings) = self.node.settings.upgrade() {
             let index = self.last_index();
             if let Some(raft) = self.raft_handle() {
-                settings.wait_for_history().await;
+                // Only a member saves settings, but Raft also replicates to a node that cannot join.
+                settings.wait_for_history(|| self.machine().is_kept_out()).await;
                 raft.release_log(index);
             }
             rt::sleep(CHECK_INTERVAL).await;
