@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config_store::{
-    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, KeptAttributes,
+    ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigWrite, KeptAttributes,
 };
 
 use super::versions::{self, LoadedVersion};
@@ -103,7 +103,12 @@ impl Rollback {
         // The time of a gray version is that of its content.
         let modified_ms = if gray_name.is_empty() { node.wall_ms() } else { entry.modified_ms() };
         let entry = Arc::new(entry.with_times(target.entry.created_ms(), modified_ms));
-        let changed = editor.commit(ConfigCommand::Put { entry, expected }, kept, &why).await?;
+        // Those must not replace a simultaneous change, and neither must the rule of a gray version.
+        let keeps_all = kept.kind && kept.app && kept.description && kept.tags;
+        let seen = current.filter(|_| !keeps_all || !gray_name.is_empty());
+        let put = ConfigCommand::Put { entry, expected };
+        let write = ConfigWrite::new(put, editor.author.clone(), node.wall_ms()).keeping(kept);
+        let changed = editor.commit_write(ConfigWrite { seen, ..write }, &why).await?;
         Ok((target, changed > 0))
     }
 }

@@ -272,12 +272,15 @@ impl AdminSettings {
             proposed.replace(Some(ProposedEdit { batch: batch.clone(), applied_to: None }));
             let memory_limit = self.config_memory.borrow().limit();
             let context = BatchContext { writes: vec![write.context.clone()], memory_limit };
-            let outcome = self.commit_recorded(batch.clone(), context, commit).await?;
+            let outcome = self.commit_recorded(batch.clone(), context.clone(), commit).await?;
             let is_applied = proposed.borrow().as_ref().is_some_and(|it| it.applied_to.is_some());
             if is_applied || !self.state().configs().has_passed(&batch) {
-                // A change that this replica has not applied may be that of another edit.
+                // A success that this replica cannot reproduce may be that of another edit.
+                let expected = self.state().configs().results_if_unchanged(&batch, Some(&context));
                 let result = outcome.applied.config_results().first().cloned();
-                let own = result.filter(|it| is_applied || !matches!(it, Ok(1..)));
+                let own = result.filter(|it| {
+                    is_applied || it.is_err() || expected.is_some_and(|all| all.contains(it))
+                });
                 return own.map_or_else(unknown, outcome_of);
             }
         }
