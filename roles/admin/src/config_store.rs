@@ -60,6 +60,8 @@ pub(super) struct ConfigEdit {
     /// The content is for the gray version with this rule.
     pub(super) gray: Option<GrayRule>,
     pub(super) expected: ConfigCondition,
+    /// See [`ConfigEntry::with_base`].
+    pub(super) origin: Option<String>,
     /// See [`ConfigWrite::seen`].
     pub(super) seen: Option<Arc<ConfigEntry>>,
 }
@@ -168,7 +170,7 @@ impl ConfigEdit {
             kind,
             app: self.app.clone().or(kept.app),
             description: self.description.clone().or(kept.description),
-            tags: self.tags.clone().or(kept.tags),
+            tags: self.tags.clone().or_else(|| current.map(|it| it.tags().to_owned())),
             encrypted_data_key: self.data_key.clone().or(data_key),
             ..fresh()
         };
@@ -200,7 +202,7 @@ impl ConfigEditor<'_> {
             _ => CHANGED,
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
-        let (put, kept) = gray::with_base(self.node, put, kept).await;
+        let (put, kept) = gray::with_base(self.node, put, kept, edit.origin.as_deref()).await;
         let conflict = format!("configuration entry {entry} {conflict}");
         let write = ConfigWrite::new(put, self.author.clone(), self.node.wall_ms()).keeping(kept);
         let is_changed =

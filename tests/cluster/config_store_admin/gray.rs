@@ -181,3 +181,53 @@ fn every_path_parses_addresses_warns_and_protects_a_restored_fix() {
     assert!(operator.succeeds("config list", b"").contains("beta; no ordinary content"));
     operator.fails("config gray promote a.json", b"", 1, &["has been deleted"]);
 }
+
+#[test]
+fn the_console_warns_and_bases_a_gray_version_on_the_content_that_it_opened() {
+    const MISSED: &str = "the clients of the gray version tag_t do not get this change";
+    let node = Rollcall::start(1);
+    let (operator, at) = (Operator::of(&node), node.addresses.meta);
+    let page = |path: &str| http::get(at, &format!("/console/{path}")).body;
+    let review = |form: &str| http::post_form(at, "/console/config/review", form).body;
+    operator.succeeds("config set a bad", b"");
+    let editor = page("config/edit?dataId=a&release=gray");
+    let (_, origin) = editor.split_once(r#"name="origin" value=""#).expect("a field");
+    let origin = &origin[..32];
+    let form = format!("dataId=a&release=gray&grayTag=t&content=worse&origin={origin}");
+    assert!(!review(&form).contains("may lack that change"));
+
+    operator.succeeds("config set a fixed", b"");
+
+    assert!(review(&form).contains("may lack that change"));
+    assert_eq!(http::post_form(at, "/console/config/edit", &form).status, 303);
+    assert!(page("config/gray/promote?dataId=a&gray=tag_t").contains("has changed since"));
+    assert!(review(&format!("dataId=a&content=other&md5={origin}")).contains(MISSED));
+    assert!(page("config/rollback?dataId=a&version=1").contains(MISSED));
+
+    http::post(at, "/api/config/set?dataId=alone", r#"{"content":"x","grayTag":"t"}"#);
+    assert!(page("configs").contains("no ordinary content"));
+    operator.succeeds("config gray stop a", b"");
+    operator.succeeds("config gray promote alone", b"");
+    assert!(!operator.succeeds("backup", b"").contains("rollcall-base"));
+}
+
+#[test]
+fn the_history_protects_a_fix_from_a_gray_version_without_a_base() {
+    let node = Rollcall::start(1);
+    let at = node.addresses.meta;
+    let restore = |fields: &str| {
+        let backup = format!(r#"{{"values":[],"configs":[{{"dataId":"a",{fields}}}]}}"#);
+        assert_eq!(http::post(at, "/api/operators", &backup).status, 200);
+    };
+    let promote = || http::post(at, "/api/config/gray/promote?dataId=a&gray=tag_t", "{}").status;
+    restore(r#""content":"bad","modifiedMs":2"#);
+    restore(r#""content":"worse","grayTag":"t","modifiedMs":3"#);
+
+    restore(r#""content":"fixed","modifiedMs":1"#);
+    assert_eq!(promote(), 409);
+    restore(r#""content":"bad","modifiedMs":4"#);
+    assert_eq!(promote(), 200);
+
+    restore(r#""content":"from before the promotion","grayTag":"t","modifiedMs":3"#);
+    assert_eq!(promote(), 409);
+}

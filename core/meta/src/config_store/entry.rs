@@ -91,7 +91,12 @@ impl ConfigEntry {
     }
 
     /// Sets the search labels, separated by commas.
-    pub fn with_tags(mut self, tags: &str) -> Result<Self, ConfigRefusal> {
+    pub fn with_tags(self, tags: &str) -> Result<Self, ConfigRefusal> {
+        self.with_stored_tags(&base::escape(tags))
+    }
+
+    /// Sets the [labels with the base](Self::stored_tags), for a gray version from a backup.
+    pub fn with_stored_tags(mut self, tags: &str) -> Result<Self, ConfigRefusal> {
         ConfigPart::Tags.check(tags.len())?;
         self.record.tags = tags.into();
         Ok(self)

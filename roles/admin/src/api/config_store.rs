@@ -200,6 +200,7 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         app: request.app,
         description: request.description,
         tags: request.tags,
+        origin: None,
         seen: None,
         data_key: request.encrypted_data_key,
         expected: config_store::condition(request.if_md5.as_deref(), request.if_absent)?,

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_core::meta::config_store::{
     BETA, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, GrayChange, GrayRule,
-    KeptAttributes,
+    KeptAttributes, VersionQuery, VersionSummary,
 };
 use rollcall_core::model::listeners::GrayListeners;
 use rollcall_core::model::names::Name;
@@ -68,16 +69,28 @@ pub(crate) enum Replaces {
     Only(ConfigCondition),
 }
 
+/// Whether a promotion would undo a change of the ordinary content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PromotionRisk {
+    /// The ordinary content is the base.
+    Safe,
+    /// No base is recorded, but the ordinary content is the same as when the gray version arrived.
+    Unlikely,
+    /// Neither a base nor the history tells.
+    Unknown,
+    /// The ordinary content has been changed or deleted.
+    Outdated,
+}
+
 impl GrayStatus {
     /// Asks all nodes for the listeners of an entry. It checks no permission.
     pub(crate) async fn of(node: &dyn AdminNode, key: &ConfigKey) -> Self {
         let found = cluster_listeners(node, key).await;
         let (counted, is_complete) = (&found.list.gray, found.unanswered.is_empty());
         let store = node.meta().configs().clone();
-        let summary = |gray: &ConfigEntry, rule: &GrayRule| {
+        let summary = |gray: &ConfigEntry, rule: &GrayRule, outdated: Option<String>| {
             let listeners = counted.counts.get(rule.name()).copied().unwrap_or_default();
             let unmatched = unmatched_warning(rule, listeners, counted).filter(|_| is_complete);
-            let outdated = outdated_warning(gray, store.get(key).map(Arc::as_ref));
             GraySummary {
                 name: rule.name().to_owned(),
                 rule: expression(rule).to_owned(),
@@ -87,9 +100,13 @@ impl GrayStatus {
                 warnings: unmatched.into_iter().chain(outdated).collect(),
             }
         };
-        let versions = store.gray_versions(key).filter_map(|it| Some(summary(it, it.gray()?)));
+        let mut versions = Vec::new();
+        for gray in store.gray_versions(key) {
+            let outdated = outdated_warning(node, gray, store.get(key).map(Arc::as_ref)).await;
+            versions.extend(gray.gray().map(|rule| summary(gray, rule, outdated)));
+        }
         Self {
-            versions: versions.collect(),
+            versions,
             ordinary_listeners: found.list.count.saturating_sub(counted.counts.values().sum()),
             unanswered: found.unanswered,
         }
@@ -119,29 +136,59 @@ fn unmatched_warning(rule: &GrayRule, listeners: usize, counted: &GrayListeners)
         .then(|| format!("{scope}no listener has the address {}{more}", named.join(", ")))
 }
 
-/// Whether a promotion must be forced. A gray version from release 0.6.0 or from Nacos has no base.
-/// Its time can then show a later change, but never rule one out.
-fn is_outdated(gray: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> bool {
-    let started_ms = gray.created_ms().min(gray.modified_ms());
-    let is_later = ordinary.is_some_and(|it| it.modified_ms() > started_ms);
-    gray.is_outdated(ordinary).unwrap_or(is_later)
+impl PromotionRisk {
+    async fn of(node: &dyn AdminNode, gray: &ConfigEntry, ordinary: Option<&ConfigEntry>) -> Self {
+        if let Some(is_outdated) = gray.is_outdated(ordinary) {
+            return if is_outdated { Self::Outdated } else { Self::Safe };
+        }
+        let (key, limit) = (Some(gray.key().clone()), limits::CONFIG_VERSIONS_PAGE_MAX);
+        let page = node.config_versions(VersionQuery { key, limit, ..VersionQuery::default() });
+        Self::from_history(&page.await.unwrap_or_default().versions, gray, ordinary)
+    }
+
+    /// For a gray version from release 0.6.0 or from Nacos, which record no base. The newest version is first.
+    fn from_history(
+        versions: &[VersionSummary],
+        gray: &ConfigEntry,
+        ordinary: Option<&ConfigEntry>,
+    ) -> Self {
+        let is_start =
+            |it: &VersionSummary| it.gray_name.as_str() == gray.gray_name() && it.before.is_none();
+        let Some(start) = versions.iter().position(is_start) else {
+            return Self::Unknown;
+        };
+        if let Some(change) = versions[..start].iter().rfind(|it| it.gray_name.is_empty()) {
+            let base = change.before.as_ref().map(|it| it.md5.as_str());
+            let is_same = base == ordinary.map(ConfigEntry::md5);
+            return if is_same { Self::Unlikely } else { Self::Outdated };
+        }
+        // Times that contradict the history show that it lacks a change, such as one before a backup.
+        let started_ms = gray.created_ms().min(gray.modified_ms());
+        let lacks_change = ordinary.is_some_and(|it| it.modified_ms() > started_ms);
+        if lacks_change { Self::Unknown } else { Self::Unlikely }
+    }
+
+    fn warning(self, name: &str, ordinary: Option<&ConfigEntry>) -> Option<String> {
+        let change = if ordinary.is_some() { "changed" } else { "been deleted" };
+        match self {
+            Self::Safe => None,
+            Self::Unlikely | Self::Unknown => Some(format!(
+                "the content that the gray version {name} is based on is unknown, so its promotion can undo a change of the ordinary content"
+            )),
+            Self::Outdated => Some(format!(
+                "the ordinary version has {change} since the gray version {name} was published, and a promotion replaces its content"
+            )),
+        }
+    }
 }
 
 /// A warning if a promotion would or might undo a change of the ordinary version.
-pub(crate) fn outdated_warning(
+pub(crate) async fn outdated_warning(
+    node: &dyn AdminNode,
     gray: &ConfigEntry,
     ordinary: Option<&ConfigEntry>,
 ) -> Option<String> {
-    let name = gray.gray_name();
-    if is_outdated(gray, ordinary) {
-        let change = if ordinary.is_some() { "changed" } else { "been deleted" };
-        return Some(format!(
-            "the ordinary version has {change} since the gray version {name} was published, and a promotion replaces its content"
-        ));
-    }
-    gray.is_outdated(ordinary).is_none().then(|| format!(
-        "the content that the gray version {name} is based on is unknown, so its promotion can undo a change of the ordinary content"
-    ))
+    PromotionRisk::of(node, gray, ordinary).await.warning(gray.gray_name(), ordinary)
 }
 
 /// Gives the gray version that a command publishes its base. A restore and a rollback skip this,
@@ -150,6 +197,7 @@ pub async fn with_base(
     node: &dyn AdminNode,
     mut command: ConfigCommand,
     mut kept: KeptAttributes,
+    origin: Option<&str>,
 ) -> (ConfigCommand, KeptAttributes) {
     if let ConfigCommand::Put { entry, .. } = &mut command
         && entry.gray().is_some()
@@ -159,7 +207,8 @@ pub async fn with_base(
         let store = node.meta().configs().clone();
         let ordinary = store.get(entry.key()).map(Arc::as_ref);
         let previous = store.find(entry.id()).map(Arc::as_ref);
-        *entry = Arc::new(ConfigEntry::clone(entry).with_base(ordinary, previous, kept.tags));
+        *entry =
+            Arc::new(ConfigEntry::clone(entry).with_base(ordinary, previous, origin, kept.tags));
         kept.tags = false;
     }
     (command, kept)
@@ -239,9 +288,10 @@ impl ConfigEditor<'_> {
         settings::require_current(self.node).await?;
         let (gray, ordinary) = (find_version(self.node, key, name)?, find(self.node, key).ok());
         let ordinary = ordinary.as_deref();
-        let (replaced, doubt) = match (replaces, outdated_warning(&gray, ordinary)) {
+        let risk = PromotionRisk::of(self.node, &gray, ordinary).await;
+        let (replaced, doubt) = match (replaces, risk.warning(name, ordinary)) {
             (Replaces::Only(condition), _) => (condition, None),
-            (Replaces::Unchanged, Some(why)) if is_outdated(&gray, ordinary) => {
+            (Replaces::Unchanged, Some(why)) if risk != PromotionRisk::Unlikely => {
                 let why = format!("{why}; compare them, and pass --force (force=true over HTTP)");
                 return Err(ApiError::Conflict { why });
             }

@@ -133,7 +133,7 @@ fn report(
         let current = store.find(entry.id());
         let action = match current {
             None => ImportAction::Create,
-            Some(current) if current.has_same_value(entry) => ImportAction::Unchanged,
+            Some(current) if current.is_equivalent(entry) => ImportAction::Unchanged,
             Some(_) => on_conflict,
         };
         if matches!(action, ImportAction::Create | ImportAction::Overwrite) {

@@ -87,7 +87,11 @@ impl ConfigRecord {
             kind: Some(entry.kind().to_owned()),
             app: unless_empty(entry.app()),
             description: unless_empty(entry.description()),
-            tags: unless_empty(entry.stored_tags()),
+            tags: unless_empty(if entry.gray().is_some() {
+                entry.stored_tags()
+            } else {
+                entry.tags()
+            }),
             encrypted_data_key: unless_empty(entry.data_key()),
             beta_ips: entry.gray().and_then(GrayRule::beta_addresses).map(str::to_owned),
             gray_tag: entry.gray().and_then(GrayRule::selected_tag).map(str::to_owned),
@@ -112,8 +116,10 @@ impl ConfigRecord {
             description: self.description.as_deref().unwrap_or_default().into(),
         };
         let entry = ConfigEntry::new(key, Arc::clone(&self.content), attributes, now_ms);
+        let tags = self.tags.as_deref().unwrap_or_default();
+        let is_gray = self.beta_ips.is_some() || self.gray_tag.is_some();
         let entry = entry
-            .and_then(|it| it.with_tags(self.tags.as_deref().unwrap_or_default()))
+            .and_then(|it| if is_gray { it.with_stored_tags(tags) } else { it.with_tags(tags) })
             .and_then(|it| it.with_data_key(self.encrypted_data_key.as_deref().unwrap_or_default()))
             .map_err(|refusal| refusal.to_string())?
             .with_gray(gray_rule(self.beta_ips.as_deref(), self.gray_tag.as_deref())?);

@@ -13,7 +13,7 @@ use super::{ROOT, SIGN_IN, error_page, is_console_path, message_page};
 use crate::auth::tickets::is_read_or_same_origin;
 
 /// The fields that a user has not typed.
-const HIDDEN: [&str; 4] = ["md5", "base", "release", "reviewed"];
+const HIDDEN: [&str; 5] = ["md5", "base", "origin", "release", "reviewed"];
 
 /// Whether the body of a rejected request is read, to return it with [`page`].
 ///

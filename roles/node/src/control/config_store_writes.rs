@@ -30,7 +30,7 @@ impl Control {
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
         };
-        let (command, kept) = gray::with_base(self, command, kept).await;
+        let (command, kept) = gray::with_base(self, command, kept, None).await;
         let write = ConfigWrite::new(command.clone(), author, self.wall_ms()).keeping(kept);
         match self.write_config(write).await {
             Ok(outcome) => {

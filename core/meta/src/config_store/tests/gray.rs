@@ -106,12 +106,12 @@ fn a_gray_version_keeps_its_base_through_edits() {
     let [bad, fixed] = ["bad", "fixed"].map(|it| Arc::unwrap_or_clone(entry("a", it)));
     let draft = |content: &str| ConfigEntry::clone(&beta("10.0.0.1", content).entries()[0]);
 
-    let started = draft("1").with_tags("x,y").unwrap().with_base(Some(&bad), None, true);
-    let edited = draft("2").with_base(Some(&fixed), Some(&started), true);
-    let reset = draft("fixed").with_base(Some(&fixed), Some(&edited), false);
-    let merged = draft("3").with_base(Some(&fixed), Some(&reset), true);
-    let alone = draft("1").with_base(None, None, true);
-    let unknown = draft("2").with_base(Some(&bad), Some(&draft("1")), true);
+    let started = draft("1").with_tags("x,y").unwrap().with_base(Some(&bad), None, None, true);
+    let edited = draft("2").with_base(Some(&fixed), Some(&started), None, true);
+    let reset = draft("fixed").with_base(Some(&fixed), Some(&edited), None, false);
+    let merged = draft("3").with_base(Some(&fixed), Some(&reset), None, true);
+    let alone = draft("1").with_base(None, None, None, true);
+    let unknown = draft("2").with_base(Some(&bad), Some(&draft("1")), None, true);
 
     let outdated =
         |it: &ConfigEntry| [Some(&bad), Some(&fixed), None].map(|now| it.is_outdated(now));
@@ -120,6 +120,23 @@ fn a_gray_version_keeps_its_base_through_edits() {
     assert_eq!(outdated(&alone), [true, true, false].map(Some));
     assert_eq!(outdated(&unknown), [None; 3]);
     assert_eq!([edited.tags(), merged.tags(), alone.promoted(None, 1).tags()], ["x,y", "", ""]);
+}
+
+#[test]
+fn a_label_that_looks_like_a_base_stays_text() {
+    let draft = ConfigEntry::clone(&beta("10.0.0.1", "1").entries()[0]);
+    for end in ["", "none", draft.md5()] {
+        let tags = format!("x,rollcall-base={end}");
+
+        let labeled = draft.clone().with_tags(&tags).unwrap();
+        let started = labeled.clone().with_base(None, None, None, false);
+        let promoted = started.promoted(None, 1);
+
+        let all = [&labeled, &started, &promoted];
+        assert_eq!(all.map(ConfigEntry::tags), [tags.as_str(); 3]);
+        assert_eq!(all.map(ConfigEntry::base), [None, Some(""), None]);
+        assert!(promoted.is_equivalent(&labeled.with_gray(None)));
+    }
 }
 
 #[test]

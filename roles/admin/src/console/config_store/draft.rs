@@ -14,6 +14,9 @@ use crate::config_store::{ConfigEdit, gray, record};
 /// How messages name the results of [`Draft::attributes`].
 const ATTRIBUTE_NAMES: [&str; 5] = ["type", "application", "description", "tags", "addresses"];
 
+/// The form has the field `origin` in any case, because the script may restore a draft into it.
+pub(super) const UNKNOWN_ORIGIN: &str = "unknown";
+
 /// The fields of the form.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Draft<'a> {
@@ -35,6 +38,8 @@ pub(super) struct Draft<'a> {
     pub(super) md5: &'a str,
     /// The [`Self::checksums`] that the edit began with. If it is empty, all attributes count as edited.
     pub(super) base: &'a str,
+    /// The MD5 of the ordinary content that the text of a gray version comes from. Empty if there was none.
+    pub(super) origin: Option<&'a str>,
 }
 
 impl<'a> Draft<'a> {
@@ -49,6 +54,7 @@ impl<'a> Draft<'a> {
             gray_tag: entry.gray().and_then(GrayRule::selected_tag).unwrap_or_default(),
             content: entry.content(),
             md5: entry.md5(),
+            origin: entry.base(),
             ..Self::blank(entry.key())
         }
     }
@@ -74,6 +80,7 @@ impl<'a> Draft<'a> {
             content: field("content"),
             md5: field("md5"),
             base: field("base"),
+            origin: form.raw("origin").filter(|it| *it != UNKNOWN_ORIGIN),
         }
     }
 
@@ -167,6 +174,7 @@ impl<'a> Draft<'a> {
             description: description
                 .map(|it| textarea::restore_line_endings(it, original.description)),
             tags: tags.map(str::to_owned),
+            origin: self.origin.map(str::to_owned),
             seen: None,
             data_key: None,
             gray: self.rule(beta_ips.as_deref())?,

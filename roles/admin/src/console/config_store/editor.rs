@@ -15,7 +15,7 @@ use rollcall_core::meta::config_store::{BETA, ConfigEntry, ConfigKey, DEFAULT_NA
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::comparison::compare;
-use super::draft::Draft;
+use super::draft::{Draft, UNKNOWN_ORIGIN};
 use super::gray::gray_link;
 use super::{
     PROTOCOL, content, entry_heading, entry_link, form_response, heading, permission_notice,
@@ -51,6 +51,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     };
     let mut draft = entry.as_deref().map_or(Draft::blank(&key), Draft::of);
     if context.value("release").is_some() {
+        draft.origin = draft.origin.or(Some(draft.md5));
         (draft.is_gray, draft.md5) = (true, "");
     }
     let base = if draft.md5.is_empty() { String::new() } else { draft.checksums() };
@@ -182,9 +183,11 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
     let md5 = current.as_ref().map_or("", |it| it.md5());
     // The entry has the draft's content if only the response to a publish was lost.
     let is_conflict = md5 != draft.md5 && md5 != entry.md5();
+    let ordinary_md5 = base.as_ref().map_or("", |it| it.md5());
+    let is_outdated = current.is_none() && draft.origin.is_some_and(|it| it != ordinary_md5);
     let missed = super::missed_notice(context, &entry);
     let comparison = compare(base, Some(Arc::new(entry))).await;
-    let is_risky = is_conflict || !conflicts.is_empty() || comparison.has_warning;
+    let is_risky = is_conflict || is_outdated || !conflicts.is_empty() || comparison.has_warning;
     Ok(html! {
         @if is_conflict { @if let Some(current) = &current {
             p.notice role="alert" { "Since you began, someone else has changed this entry. Publishing replaces their version." }
@@ -192,6 +195,9 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
         } @else {
             p.notice role="alert" { "Since you began, someone else has deleted this entry. Publishing creates it again." }
         } }
+        @if is_outdated {
+            p.notice role="alert" { "The ordinary content has changed since this text was taken from it. The gray version may lack that change." }
+        }
         @for name in conflicts {
             p.notice role="alert" { "Since you began, someone else has changed the " (name) ". Publishing replaces their change." }
         }
@@ -286,6 +292,7 @@ fn rule_fields(draft: &Draft<'_>, name: &str) -> Markup {
     let key = [("dataId", draft.data_id), ("group", draft.group), ("namespace", draft.namespace)];
     html! {
         @for (field, value) in key { input type="hidden" name=(field) value=(value); }
+        input type="hidden" name="origin" value=(draft.origin.unwrap_or(UNKNOWN_ORIGIN));
         input type="hidden" name="release" value=(if name.is_empty() { "gray" } else { name });
         @if name.is_empty() { p { "Select the clients either by address or by tag. All others keep the ordinary content." } }
         div.fields {

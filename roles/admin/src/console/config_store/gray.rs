@@ -156,7 +156,7 @@ pub(crate) async fn confirm_promotion(context: &PageContext<'_>) -> Result<Marku
         return Ok(html! { (heading) (permission_notice(context, Permission::ReadConfig)) });
     }
     let ordinary = config_store::find(context.node, key).ok();
-    let warning = outdated_warning(&gray, ordinary.as_deref());
+    let warning = outdated_warning(context.node, &gray, ordinary.as_deref()).await;
     let missed = super::missed_notice(context, &gray.promoted(None, context.now_ms));
     // The promotion covers only what this page shows.
     let target = format!(
