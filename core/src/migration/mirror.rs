@@ -3,10 +3,13 @@
 //! An instance that leaves Nacos, or turns unhealthy there, may be on its way to Rollcall, so its placeholder stays as it is for
 //! a grace period. Only a list of Nacos starts that period, so a slow or unreachable Nacos ends no placeholder. Once a client has
 //! registered in Rollcall, the list of Nacos is outdated for its address.
+//!
+//! Nacos does not show why an instance has left. It has stopped if its service goes on running only in Nacos, and is lost otherwise.
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -50,6 +53,7 @@ pub struct MoveProgress {
     /// The address of each placeholder.
     pub waiting: Vec<(DataInfoId, InstanceAddress)>,
     /// The addresses that left Nacos, and whose placeholder ended before a client registered them in Rollcall.
+    /// Ordinary stops are left out.
     pub lost: Vec<(DataInfoId, InstanceAddress)>,
 }
 
@@ -66,6 +70,8 @@ struct Placeholder {
     /// Whether Rollcall may have it.
     was_offered: bool,
     is_replaced: bool,
+    /// Whether a provider of its service has started in Nacos since it left, so that no switch has cut it off.
+    has_successor: bool,
 }
 
 #[derive(Debug, Default)]
@@ -101,13 +107,14 @@ impl Placeholder {
             sent_at: None,
             was_offered: false,
             is_replaced: false,
+            has_successor: false,
         }
     }
 
     fn follow(&mut self, now: Instant, grace: Duration, mut instance: Instance) {
         (self.is_listed, self.is_replaced) = (true, false);
         if instance.healthy {
-            self.deadline = None;
+            (self.deadline, self.has_successor) = (None, false);
         } else if self.instance.healthy {
             // The time that Nacos took to notice the silence is part of the grace period.
             let silence = HeartbeatTimer::Unhealthy.of(&instance) + limits::IMPORT_HEALTH_DELAY;
@@ -140,6 +147,7 @@ impl MirroredService {
             it.is_listed = false;
         }
         let (mut repeats, mut stale) = (BTreeMap::new(), BTreeSet::new());
+        let mut has_new_provider = false;
         for instance in instances.iter().filter(|it| it.ephemeral) {
             let Some(address) = address_of(instance).filter(|it| !self.moved.contains(it)) else {
                 continue;
@@ -152,16 +160,23 @@ impl MirroredService {
                 stale.insert(address);
                 continue;
             }
-            self.lost.remove(&address);
+            let was_lost = self.lost.remove(&address).is_some();
             let repeat = repeats.entry((address.clone(), &instance.cluster)).or_insert(0);
             let entry = self.placeholders.entry(placeholder::name(instance, *repeat));
             *repeat += 1;
+            has_new_provider |= instance.healthy && !was_lost && matches!(entry, Entry::Vacant(_));
             let entry = entry.or_insert_with(|| Placeholder::new(address, instance.clone()));
             entry.follow(now, grace, instance.clone());
         }
         self.stopped.retain(|address, _| stale.contains(address));
         for it in self.placeholders.values_mut().filter(|it| !it.is_listed) {
             it.deadline.get_or_insert(now + hold(grace));
+        }
+        if has_new_provider && self.ephemeral_count == 0 {
+            self.lost.clear();
+            for it in self.placeholders.values_mut() {
+                it.has_successor = it.deadline.is_some();
+            }
         }
     }
 
@@ -191,10 +206,18 @@ impl MirroredService {
     fn remove(&mut self, now: Instant, name: &str) {
         if let Some(ended) = self.placeholders.remove(name)
             && !ended.is_replaced
+            && !ended.has_successor
+            && !self.runs_only_in_nacos()
             && self.placeholders.values().all(|it| it.address != ended.address)
         {
             self.lost.insert(ended.address, now);
         }
+    }
+
+    fn runs_only_in_nacos(&self) -> bool {
+        let is_running =
+            |it: &Placeholder| it.instance.healthy && it.deadline.is_none() && !it.is_replaced;
+        self.ephemeral_count == 0 && self.placeholders.values().any(is_running)
     }
 
     fn is_empty(&self) -> bool {

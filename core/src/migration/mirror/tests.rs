@@ -129,6 +129,40 @@ fn an_address_is_lost_from_the_end_of_its_last_placeholder_until_it_registers() 
 }
 
 #[test]
+fn stops_and_deploys_before_the_switch_are_not_lost() {
+    let [stops, old, new] = ["10.0.0.2:80", "10.0.0.3:80", "10.0.0.4:80"];
+    for (has_arrival, expected) in [(true, &[new][..]), (false, &[HOST, new][..])] {
+        let mut mirror = Mirror::new(GRACE);
+        round(&mut mirror, 0, &[HOST, stops, old]);
+        round(&mut mirror, 1, &[HOST, old]);
+        round(&mut mirror, 60, &[HOST, old]);
+        assert_eq!((mirror.placeholder_count(), mirror.progress().lost.len()), (2, 0));
+
+        // The switch follows a deploy at once.
+        round(&mut mirror, 61, &[HOST, new]);
+        round(&mut mirror, 62, &[]);
+        if has_arrival {
+            mirror.on_rollcall(at(63), &shop(), &[listed(false)]);
+        }
+        round(&mut mirror, 120, &[]);
+
+        let lost = mirror.progress().lost;
+        assert_eq!(Vec::from_iter(lost.iter().map(|it| it.1.to_string())), expected);
+    }
+}
+
+#[test]
+fn an_instance_of_a_partly_moved_service_is_lost_although_others_run_in_nacos() {
+    let mut mirror = Mirror::new(GRACE);
+    round(&mut mirror, 0, &[HOST, "10.0.0.2:80"]);
+    mirror.on_rollcall(at(1), &shop(), &[listed(false)]);
+    for seconds in [1, 60] {
+        round(&mut mirror, seconds, &["10.0.0.3:80"]);
+    }
+    assert_eq!(mirror.progress().lost, [(shop(), "10.0.0.2:80".parse().unwrap())]);
+}
+
+#[test]
 fn the_placeholder_of_a_stopped_provider_ends_before_that_of_a_moved_one() {
     for stopped in ["10.0.0.1:79", "10.0.0.1:81"] {
         let mut mirror = Mirror::new(GRACE);
@@ -292,8 +326,8 @@ impl RandomMove {
             let is_lost = self.mirror.progress().lost.contains(&(shop(), address));
             let since = self.missing_since.get(&port);
             let is_gone = since.is_some_and(|&it| now.since(it) >= hold(grace));
-            assert!(has_arrived || is_lost, "seed {seed}: {port} is not named");
-            assert!(is_gone || !is_lost, "seed {seed}: {port} ends early");
+            assert!(has_arrived || is_gone, "seed {seed}: {port} ends early");
+            assert!(is_gone || !is_lost, "seed {seed}: {port} is lost early");
         }
     }
 }
