@@ -22,12 +22,15 @@ pub(super) use reader::VersionReader;
 const OLD_TARGET: &str = "gray releases need Rollcall 0.6 or later on every node of the cluster: the node that the command uses runs an older release, upgrade it";
 /// How Rollcall 0.5.0 refuses the parameters and the fields of gray versions.
 const OLD_TARGET_SIGNS: [&str; 2] = ["unknown parameter", "unknown field"];
+const ORPHANED: &str = "it is left over from before the entry was deleted in Nacos; stop it there, or publish it again";
 const STOP_POSTPONED: &str = "Nacos has stopped it, but it stays until the entry is copied, because its clients could get outdated content";
 
 /// What Nacos has under one gray name: first its response, and then a record of the admin API.
 pub(super) enum SourceGray<T = VersionRecord> {
     Present(T),
     Absent,
+    /// Its entry was deleted and created again. Nacos keeps it in its database, but stopped serving it at the deletion.
+    Orphaned,
     /// Why it could not be read. Its copy stays as it is.
     Unknown(String),
 }
@@ -57,6 +60,12 @@ enum GrayOrigin {
 
 /// The outcome of the ordinary version, and those of the gray versions with their names.
 type VersionOutcomes<'a> = (CopyOutcome, Vec<(&'a str, CopyOutcome)>);
+
+impl SourceVersions {
+    fn is_orphaned(&self, gray: &str) -> bool {
+        matches!(self.gray.get(gray), Some(SourceGray::Orphaned))
+    }
+}
 
 impl SourceGray<EntryVersion> {
     /// From a read whose result is `None` if the version is absent. An unavailable server ends the round.
@@ -88,7 +97,9 @@ pub(super) fn copy(
         match change {
             _ if gray.is_empty() => copier.copy(job, name, change).map(Some),
             VersionChange::Remove { .. } if !copier.has_copied(job, name) => {
-                job.tally.forget_problem(ItemKind::Gray, &name.label());
+                if !source.is_orphaned(gray) {
+                    job.tally.forget_problem(ItemKind::Gray, &name.label());
+                }
                 Ok(None)
             }
             _ if !held.is_supported() => Err(StatusError::Refused(OLD_TARGET.to_owned())),
@@ -123,7 +134,7 @@ fn copy_in_order<'a>(
             SourceGray::Present(record) => {
                 outcomes.extend(copy(gray, VersionChange::Write(record))?.map(|it| (gray, it)));
             }
-            SourceGray::Absent => stopped.push(gray),
+            SourceGray::Absent | SourceGray::Orphaned => stopped.push(gray),
             SourceGray::Unknown(why) => outcomes.push((gray, CopyOutcome::Failed(why.clone()))),
         }
     }
@@ -145,7 +156,11 @@ fn copy_in_order<'a>(
             CopyOutcome::Unchanged if held.contains_key(gray) => CopyOutcome::Deleted,
             other => other,
         });
-        outcomes.extend(outcome.map(|it| (gray, it)));
+        if source.is_orphaned(gray) && !matches!(outcome, Some(CopyOutcome::Failed(_))) {
+            outcomes.push((gray, CopyOutcome::Failed(ORPHANED.to_owned())));
+        } else {
+            outcomes.extend(outcome.map(|it| (gray, it)));
+        }
     }
     Ok((ordinary, outcomes))
 }

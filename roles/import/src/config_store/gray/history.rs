@@ -19,6 +19,8 @@ pub(super) struct GrayHistory {
     /// The id of the newest record. Only the first page is read again.
     newest_id: u64,
     is_long: bool,
+    /// The id of the last record that deleted the entry.
+    deletion_id: Option<u64>,
     last_writes: BTreeMap<String, GrayWrite>,
 }
 
@@ -45,7 +47,13 @@ impl GrayHistory {
             if newest_id < self.newest_id {
                 *self = Self::default();
             }
-            for (row, &id) in rows.iter().zip(&ids).filter(|(it, _)| &*it.publish_type == "gray") {
+            for (row, &id) in rows.iter().zip(&ids) {
+                // The column is padded with spaces.
+                let is_stop = row.op_type.trim() == "D";
+                if &*row.publish_type != "gray" {
+                    self.deletion_id = self.deletion_id.max(is_stop.then_some(id));
+                    continue;
+                }
                 let name = match name_in(row) {
                     Some(name) => name,
                     None if id <= self.newest_id => continue,
@@ -54,8 +62,7 @@ impl GrayHistory {
                         name_in(&decode(&record(id)?)?).ok_or_else(|| malformed("a gray name"))?
                     }
                 };
-                // The column is padded with spaces.
-                self.add(name, GrayWrite { id, is_stop: row.op_type.trim() == "D" });
+                self.add(name, GrayWrite { id, is_stop });
             }
             let is_last = page.pages_available.0.is_none_or(|it| it <= number);
             if is_last || ids.iter().any(|&it| it <= self.newest_id) {
@@ -82,6 +89,11 @@ impl GrayHistory {
     /// The names of the gray versions, including the stopped ones.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.last_writes.keys().map(String::as_str)
+    }
+
+    /// Whether the entry was deleted after the last write of a gray version, whose record may have expired.
+    pub(super) fn precedes_deletion(&self, name: &str) -> bool {
+        self.last_writes.get(name).map(|it| it.id) < self.deletion_id
     }
 
     /// Whether a gray version was stopped, or `None` if no record has it.
@@ -157,6 +169,16 @@ mod tests {
             let longer = [STORY, &[("I", "tag_a")]].concat();
             assert_eq!(update(&mut history, &longer, lists_names), next);
             assert_eq!(stops(&history), [Some(false), Some(false)]);
+        }
+    }
+
+    #[test]
+    fn a_deletion_of_the_entry_outdates_a_beta_until_it_is_published_again() {
+        let story = [("I", ""), ("I", "beta"), ("D", "tag_a"), ("D", ""), ("I", ""), ("U", "beta")];
+        let mut history = GrayHistory::default();
+        for (count, expected) in [(1, false), (3, false), (5, true), (6, false)] {
+            update(&mut history, &story[..count], true);
+            assert_eq!(history.precedes_deletion("beta"), expected, "{count}");
         }
     }
 

@@ -74,7 +74,16 @@ impl VersionReader {
                 BETA => job.source.find(NacosRoute::Beta, pairs),
                 _ => read_tagged(job, pairs, gray, history.is_stopped(gray)),
             };
-            found.insert(gray.to_owned(), SourceGray::of(version)?);
+            let mut version = SourceGray::of(version)?;
+            let is_stored = match version {
+                SourceGray::Present(_) => true,
+                SourceGray::Unknown(_) => history.is_stopped(gray) == Some(false),
+                SourceGray::Absent | SourceGray::Orphaned => false,
+            };
+            if is_stored && history.precedes_deletion(gray) {
+                version = SourceGray::Orphaned;
+            }
+            found.insert(gray.to_owned(), version);
         }
         match history.is_worth_keeping() {
             true => locked(&self.histories).insert(name.clone(), history),
@@ -131,6 +140,7 @@ fn to_record(found: SourceGray<EntryVersion>, entry: &SourceEntry) -> SourceGray
     let version = match found {
         SourceGray::Present(version) => version,
         SourceGray::Absent => return SourceGray::Absent,
+        SourceGray::Orphaned => return SourceGray::Orphaned,
         SourceGray::Unknown(why) => return SourceGray::Unknown(why),
     };
     let (content, data_key) = match stored_content(&version) {

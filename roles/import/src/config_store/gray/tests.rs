@@ -1,7 +1,7 @@
 //! Tests of the order in which the versions of an entry are copied.
 
 use super::GrayOrigin::{Copied, Own};
-use super::SourceGray::{Absent, Present, Unknown};
+use super::SourceGray::{Absent, Orphaned, Present, Unknown};
 use super::*;
 use crate::config_store::entry::ContentHashes;
 
@@ -47,6 +47,13 @@ fn a_promoted_beta_stays_while_its_entry_is_not_copied() {
     let source = versions(true, [("beta", Absent)]);
 
     assert_eq!(run(&source, &[("beta", Copied)], "entry"), ["", "beta"]);
+}
+
+#[test]
+fn the_beta_of_a_deleted_entry_is_named_and_its_copy_removed() {
+    let source = versions(true, [("beta", Orphaned)]);
+
+    assert_eq!(run(&source, &[("beta", Copied)], ""), ["write entry, remove beta", "beta"]);
 }
 
 #[test]
