@@ -20,6 +20,7 @@ mod placeholders;
 mod progress;
 mod readiness;
 mod response;
+mod rollback;
 mod routes;
 mod source;
 mod tally;
@@ -71,6 +72,9 @@ impl NacosImport {
         let job = ImportJob::new(args, self.source, ImportTarget::new(nodes, encode))?;
         if args.verify {
             return verify::run(&job);
+        }
+        if args.rollback {
+            return rollback::run(&job);
         }
         let result = if args.follow { follow::run(&job) } else { import_once(&job) };
         let result = result.and(job.save_ledger());

@@ -3,6 +3,8 @@
 //! The owner of an instance cannot lift a pinned override, so one is pinned only while Nacos lists its address and Rollcall does
 //! not. A placeholder keeps an unpinned override from expiring, and it applies to the client that arrives.
 
+mod arrival;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -21,7 +23,39 @@ use super::response::admin::OverrideRows;
 use super::tally::{CopyOutcome, ItemKind::Offline};
 use super::target::service_query;
 
-type ServiceAddress = (DataInfoId, InstanceAddress);
+pub(super) type ServiceAddress = (DataInfoId, InstanceAddress);
+
+/// What has become of a copied offline state. The numbers are part of the stored ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OfflineStage {
+    /// It is not pinned, and its client has not arrived.
+    Waiting = 0,
+    Pinned = 1,
+    /// Its client has arrived as enabled, so the override stays.
+    Held = 2,
+    /// Its client has arrived as disabled, so the override was lifted.
+    Released = 3,
+}
+
+impl OfflineStage {
+    fn of(job: &ImportJob<'_>, name: &str) -> Option<Self> {
+        let is_own = job.mark(Offline, name)?.rollcall == job.version("");
+        Self::of_any_source(job, name).filter(|_| is_own)
+    }
+
+    /// Includes a copy from another URL.
+    pub(super) fn of_any_source(job: &ImportJob<'_>, name: &str) -> Option<Self> {
+        let number = job.mark(Offline, name)?.nacos;
+        [Self::Waiting, Self::Pinned, Self::Held, Self::Released]
+            .into_iter()
+            .find(|&it| it as u64 == number)
+    }
+
+    fn record(self, job: &ImportJob<'_>, name: &str) {
+        let mark = CopyMark { nacos: self as u64, rollcall: job.version("") };
+        job.set_mark(Offline, name, Some(mark));
+    }
+}
 
 /// What Rollcall lists at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,6 +131,8 @@ pub(super) struct OfflineCopier {
     /// The names of the states that differed after the last comparison.
     differing: BTreeSet<String>,
     has_pins: bool,
+    /// Whether a copy may be at the stage `Waiting`.
+    awaits_clients: bool,
 }
 
 impl OfflineCopier {
@@ -116,16 +152,30 @@ impl OfflineCopier {
             (self.catalog_at, self.waiting_since) = (Some(catalog.read_at), None);
         } else if self.waiting_since.get_or_insert_with(Instant::now).elapsed() >= job.args.grace {
             self.round(job, None)?;
+        } else {
+            self.settle_arrivals(job)?;
         }
         Ok(())
     }
 
-    /// Without a catalog, it only removes the pins.
+    /// Without a catalog, it copies nothing and removes the pins.
     pub(super) fn round(
         &mut self,
         job: &ImportJob<'_>,
         catalog: Option<&NacosCatalog>,
     ) -> Fallible {
+        self.compare(job, catalog)?;
+        self.settle_arrivals(job)
+    }
+
+    fn settle_arrivals(&mut self, job: &ImportJob<'_>) -> Fallible {
+        if self.awaits_clients && !job.args.dry_run {
+            self.awaits_clients = arrival::settle(job)?;
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, job: &ImportJob<'_>, catalog: Option<&NacosCatalog>) -> Fallible {
         let enabled = catalog.map(states_in).unwrap_or_default();
         let is_current = self.compared.as_ref().is_some_and(|(at, compared)| {
             at.elapsed() < limits::IMPORT_REVIEW_INTERVAL && *compared == enabled
@@ -133,17 +183,16 @@ impl OfflineCopier {
         if is_current && !self.has_pins {
             return Ok(());
         }
-        (self.compared, self.has_pins) = (None, false);
+        (self.compared, self.has_pins, self.awaits_clients) = (None, false, true);
         let (overrides, mut resolved) = (read_overrides(job)?, self.differing.clone());
         let was_read = |id: &DataInfoId| catalog.is_none_or(|it| it.has_namespace_of(id));
         let dropped = overrides.keys().filter(|it| !enabled.contains_key(it) && was_read(&it.0));
         for at in enabled.keys().chain(dropped) {
-            let name = format!("{} at {}", label(&at.0), at.1);
-            let mark = job.mark(Offline, &name).filter(|it| it.rollcall == job.version(""));
+            let name = name_of(at);
             let facts = OfflineFacts {
                 is_enabled_in_nacos: enabled.get(at).copied(),
                 is_enabled_by_override: overrides.get(at).copied(),
-                is_copy_pinned: mark.map(|it| it.nacos != 0),
+                is_copy_pinned: OfflineStage::of(job, &name).map(|it| it == OfflineStage::Pinned),
                 holder: AddressHolder::Nobody,
             };
             let Some(result) = self.copy(job, at, &name, facts).transpose() else {
@@ -178,10 +227,7 @@ impl OfflineCopier {
         if facts.is_enabled_in_nacos == Some(false) {
             facts.holder = read_holder(job, at)?;
         }
-        let change = |action: &str, body: Value| {
-            let (service, address) = (service_query(&at.0), escaped(&at.1.to_string()));
-            job.change(&format!("/api/instances/{action}?{service}&address={address}"), &body)
-        };
+        let change = |action: &str, body: Value| change_override(job, at, action, &body);
         let (is_pinned, outcome) = match facts.step() {
             OfflineStep::Copy { is_pinned } => {
                 change("override", json!({"enabled": false, "pinned": is_pinned}))?;
@@ -201,12 +247,30 @@ impl OfflineCopier {
             OfflineStep::Ignore => return Ok(None),
         };
         self.has_pins |= is_pinned == Some(true);
-        if is_pinned != facts.is_copy_pinned {
-            let mark = is_pinned.map(|it| CopyMark { nacos: it.into(), rollcall: job.version("") });
-            job.set_mark(Offline, name, mark);
+        if is_pinned != facts.is_copy_pinned || outcome == Some(CopyOutcome::Copied) {
+            match is_pinned {
+                Some(true) => OfflineStage::Pinned.record(job, name),
+                Some(false) => OfflineStage::Waiting.record(job, name),
+                None => job.set_mark(Offline, name, None),
+            }
         }
         Ok(outcome)
     }
+}
+
+/// The name of an address in reports. The ledger uses it too, so it must never change.
+pub(super) fn name_of((service, address): &ServiceAddress) -> String {
+    format!("{} at {address}", label(service))
+}
+
+fn change_override(
+    job: &ImportJob<'_>,
+    at: &ServiceAddress,
+    action: &str,
+    body: &Value,
+) -> Fallible {
+    let (service, address) = (service_query(&at.0), escaped(&at.1.to_string()));
+    job.change(&format!("/api/instances/{action}?{service}&address={address}"), body)
 }
 
 /// Whether each address with an ephemeral instance is enabled in Nacos.
@@ -225,7 +289,7 @@ fn states_in(catalog: &NacosCatalog) -> BTreeMap<ServiceAddress, bool> {
 }
 
 /// The states that the overrides in Rollcall set.
-fn read_overrides(job: &ImportJob<'_>) -> Fallible<BTreeMap<ServiceAddress, bool>> {
+pub(super) fn read_overrides(job: &ImportJob<'_>) -> Fallible<BTreeMap<ServiceAddress, bool>> {
     let listed: OverrideRows = job.target.get("/api/instances/overrides")?;
     let states = listed.overrides.iter().filter_map(|it| {
         let address: InstanceAddress = it.address.parse().ok()?;

@@ -22,6 +22,8 @@ pub struct ImportOptions {
     pub follow: bool,
     /// Whether only to compare both sides.
     pub verify: bool,
+    /// Whether only to print the script for a return to Nacos.
+    pub rollback: bool,
     /// Whether to print JSON.
     pub json: bool,
     /// How long a placeholder may stay after its instance has left Nacos.

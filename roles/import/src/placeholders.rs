@@ -22,7 +22,7 @@ use super::Fallible;
 use super::catalog::{NacosCatalog, label};
 use super::job::{ImportJob, in_parallel, in_parallel_for};
 use super::response::admin::{
-    AddedKeySecret, RecentChangeRows, ServedInstances, ServiceVersionRows,
+    AddedKeySecret, RecentChangeRows, ServedInstance, ServedInstances, ServiceVersionRows,
 };
 use super::response::decode;
 use super::tally::ItemKind;
@@ -340,10 +340,15 @@ fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
     }
 }
 
-pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
+pub(super) fn read_served(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ServedInstance>> {
     let listed: ServedInstances =
         job.target.get(&format!("/api/instances?{}", service_query(id)))?;
-    let instances = listed.instances.iter().filter_map(|it| {
+    Ok(listed.instances)
+}
+
+pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
+    let served = read_served(job, id)?;
+    let instances = served.iter().filter_map(|it| {
         Some(ListedInstance {
             placeholder: it.placeholder.0.clone(),
             instance: Instance::parse(&it.value)?,

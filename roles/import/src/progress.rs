@@ -11,9 +11,10 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::tools::namespace_name;
 use serde_json::{Value, json};
 
-use super::catalog::{NacosCatalog, label};
+use super::catalog::NacosCatalog;
 use super::comparison::SETTLING_TIME_MAX;
 use super::job::ImportJob;
+use super::offline::name_of;
 
 /// The shortest time between two JSON events, and between two reports of what the comparison waits for.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -113,10 +114,6 @@ pub(super) fn abridged(mut lines: Vec<String>) -> Vec<String> {
     lines.truncate(NAMES_MAX);
     lines.extend((omitted > 0).then(|| format!("and {omitted} more instances")));
     lines
-}
-
-fn name_of((service, address): &MovingInstance) -> String {
-    format!("{} at {address}", label(service))
 }
 
 fn lost_line(instance: &MovingInstance) -> String {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_core::protocol::nacos::instance::InstanceText;
 use rollcall_core::protocol::nacos::placeholder;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,9 @@ pub struct InstanceJson<'a> {
     zone: &'a str,
     overridden: bool,
     pinned: bool,
+    /// Whether its provider has registered it as disabled, whatever the override sets.
+    #[serde(rename = "registeredDisabled", skip_serializing_if = "std::ops::Not::not")]
+    is_registered_disabled: bool,
     /// The provider name of a placeholder, which only repeats its address.
     #[serde(skip_serializing_if = "Option::is_none")]
     placeholder: Option<&'a str>,
@@ -43,6 +47,8 @@ impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
             zone: &effective.zone,
             overridden: effective.is_overridden,
             pinned: effective.is_pinned,
+            is_registered_disabled: InstanceText::parse(&effective.published)
+                .is_some_and(|it| !it.is_enabled()),
             placeholder: placeholder::name_in(&effective.register_id),
         }
     }

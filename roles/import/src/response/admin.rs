@@ -2,7 +2,7 @@
 
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{Lenient, LenientText};
 
@@ -92,9 +92,11 @@ pub(crate) struct ServedInstances {
 
 /// An instance, with its name if it is a placeholder.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct ServedInstance {
     pub(crate) value: LenientText,
     pub(crate) placeholder: LenientText,
+    registered_disabled: Lenient<bool>,
 }
 
 /// `/api/instances/overrides`.
@@ -112,6 +114,9 @@ pub(crate) struct OverrideRow {
     pub(crate) group: LenientText,
     pub(crate) address: LenientText,
     pub(crate) enabled: Lenient<bool>,
+    pub(crate) pinned: Lenient<bool>,
+    pub(crate) weight: Lenient<f64>,
+    pub(crate) metadata: Lenient<Map<String, Value>>,
 }
 
 /// `/api/history`.
@@ -177,6 +182,12 @@ impl BackupRow {
 impl ServiceVersion {
     pub(crate) fn id(&self) -> DataInfoId {
         DataInfoId::new(&self.service, &self.instance_id, &self.group)
+    }
+}
+
+impl ServedInstance {
+    pub(crate) fn has_disabled_itself(&self) -> bool {
+        self.registered_disabled.0 == Some(true)
     }
 }
 

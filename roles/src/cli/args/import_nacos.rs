@@ -43,6 +43,9 @@ pub struct ImportNacosArgs {
     /// Compare both sides, change nothing, and exit with 0 only if the clients can be switched
     #[arg(long, conflicts_with_all = ["follow", "dry_run", "anyway"])]
     pub verify: bool,
+    /// Print a shell script that restores the offline states and UDP pushes in Nacos, and change nothing
+    #[arg(long, conflicts_with_all = ["follow", "dry_run", "verify", "json", "anyway"])]
+    pub rollback: bool,
     /// Print progress and results as JSON, one object per line
     #[arg(long)]
     pub json: bool,

@@ -365,7 +365,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
                   shrinking lists to 1.x clients by UDP. Leave `pushEnabled` on. Start --follow with all nodes in --http,\n\
                   wait for `Following Nacos`, and switch the clients once --verify exits with 0.\n\n\
                   An instance is waiting while it has a placeholder, moved once it has registered in Rollcall, and lost if\n\
-                  it left Nacos without doing so. At `0 placeholders`, check the lost ones. Stop the command, then Nacos.",
+                  it left Nacos without doing so, unless its service is still running only there. At `0 placeholders`, check\n\
+                  the lost ones. Stop the command, then Nacos.",
         examples: &[
             "rollcall import-nacos http://10.9.0.1:8848/nacos --password-file nacos.txt --dry-run",
             "rollcall import-nacos http://10.9.0.1:8848/nacos --follow --http 10.0.0.1,10.0.0.2,10.0.0.3",

@@ -1,12 +1,13 @@
 //! What the command checks before a switch, and what it leaves behind.
 
+use std::process::Command;
 use std::slice;
 
-use rollcall_tests::{Rollcall, eventually, http};
+use rollcall_tests::{Cli, Rollcall, eventually, http};
 use serde_json::Value;
 
 use super::responder::NacosRelease;
-use super::stand_in::{SIGNING_KEY, StandIn};
+use super::stand_in::{SIGNING_KEY, StandIn, TOKEN};
 use super::{
     Follower, LONG_LIVED, accept_tokens, backup, fill, instances, send_as_provider,
     wait_for_counts, wait_for_enabled,
@@ -74,15 +75,45 @@ fn wait_until_unpinned(node: &Rollcall) {
 #[test]
 fn a_moved_instance_stays_offline_until_its_owner_enables_it() {
     let (nacos, node) = prepared();
-    let _follower = start_following(&nacos, &node);
+    let standby = format!("ns/instance?serviceName=standby&ip=127.1.0.2&port=80&{LONG_LIVED}");
+    nacos.change("POST", &format!("{standby}&enabled=false"));
+    let follower = start_following(&nacos, &node);
     wait_until_unpinned(&node);
 
     assert_eq!(send_as_provider(&node, "POST", LONG_LIVED), 200);
     wait_for_counts(&node, 0, 1);
+    eventually("the command names it", || follower.log().contains("stays offline as in Nacos"));
     wait_for_enabled(&node, false);
 
     assert_eq!(send_as_provider(&node, "PUT", "enabled=true"), 200);
     wait_for_enabled(&node, true);
+
+    // A provider that had disabled itself only has to register again, and keeps its weight.
+    Cli::line("instance weight standby 127.1.0.2:80 3").at(node.addresses.session).ok();
+    for is_enabled in [false, true] {
+        let path = format!("/nacos/v1/{standby}&enabled={is_enabled}&accessToken={TOKEN}");
+        assert_eq!(http::request(node.nacos(), "POST", &path, None).status, 200);
+        eventually("only the weight is overridden", || {
+            let path = "/api/instances/overrides?service=standby";
+            let listed = http::get(node.addresses.session, path).json();
+            listed["overrides"][0]["enabled"].is_null() && listed["overrides"][0]["weight"] == 3.0
+        });
+        eventually("the provider decides its state", || {
+            instances(&node, "standby")
+                .is_some_and(|it| it.len() == 1 && it[0]["enabled"] == is_enabled)
+        });
+    }
+
+    // A rollback puts online what Nacos has offline, but sends nothing after a failed login.
+    let script = nacos.import(slice::from_ref(&node)).arg("--rollback").ok();
+    let run = || Command::new("sh").args(["-c", &script]).output().expect("sh starts");
+    let output = run();
+    assert!(output.status.success(), "{output:?}");
+    wait_for_enabled(&nacos.node, true);
+    nacos.responder().stop_udp_pushes();
+    nacos.responder().garble("/login", "user not found!");
+    assert_eq!(run().status.code(), Some(1));
+    assert!(!nacos.responder().has_default_push_versions());
 }
 
 #[test]
