@@ -32,5 +32,5 @@ pub const PLACEHOLDER_REQUESTS_PER_ROUND: usize = 5_000;
 pub const PLACEHOLDER_MARGIN_MAX: Duration = Duration::from_secs(12);
 /// How long after a heartbeat timeout Nacos may still list an instance as healthy.
 pub const IMPORT_HEALTH_DELAY: Duration = Duration::from_secs(5);
-/// Maximum number of lost instances that the command names. Beyond it, the oldest are forgotten.
+/// Maximum number of lost and stopped instances that the command names. Beyond it, the oldest are forgotten, stopped ones first.
 pub const IMPORT_LOST_INSTANCES_MAX: usize = 10_000;

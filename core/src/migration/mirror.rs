@@ -5,6 +5,7 @@
 //! registered in Rollcall, the list of Nacos is outdated for its address.
 //!
 //! Nacos does not show why an instance has left. It has stopped if its service goes on running only in Nacos, and is lost otherwise.
+//! A stage of a switch that fails entirely looks like such stops, so both kinds are named.
 
 #[cfg(test)]
 mod tests;
@@ -55,6 +56,15 @@ pub struct MoveProgress {
     /// The addresses that left Nacos, and whose placeholder ended before a client registered them in Rollcall.
     /// Ordinary stops are left out.
     pub lost: Vec<(DataInfoId, InstanceAddress)>,
+    /// The addresses that left in the same way while their service went on running only in Nacos.
+    pub stopped: Vec<(DataInfoId, InstanceAddress)>,
+}
+
+/// The end of an address's last placeholder without a replacement. The lowest is forgotten first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct NacosDeparture {
+    is_lost: bool,
+    at: Instant,
 }
 
 #[derive(Debug)]
@@ -86,8 +96,7 @@ struct MirroredService {
     /// The moved or stopped addresses that Nacos has ceased to list as healthy. If it does so again, the client has gone back.
     /// The time is that of the last list at which the address was moved or stopped.
     left: BTreeMap<InstanceAddress, Instant>,
-    /// When the last placeholder of an address ended without a replacement.
-    lost: BTreeMap<InstanceAddress, Instant>,
+    departed: BTreeMap<InstanceAddress, NacosDeparture>,
 }
 
 /// The placeholders of all services.
@@ -160,11 +169,11 @@ impl MirroredService {
                 stale.insert(address);
                 continue;
             }
-            let was_lost = self.lost.remove(&address).is_some();
+            let is_back = self.departed.remove(&address).is_some();
             let repeat = repeats.entry((address.clone(), &instance.cluster)).or_insert(0);
             let entry = self.placeholders.entry(placeholder::name(instance, *repeat));
             *repeat += 1;
-            has_new_provider |= instance.healthy && !was_lost && matches!(entry, Entry::Vacant(_));
+            has_new_provider |= instance.healthy && !is_back && matches!(entry, Entry::Vacant(_));
             let entry = entry.or_insert_with(|| Placeholder::new(address, instance.clone()));
             entry.follow(now, grace, instance.clone());
         }
@@ -173,7 +182,9 @@ impl MirroredService {
             it.deadline.get_or_insert(now + hold(grace));
         }
         if has_new_provider && self.ephemeral_count == 0 {
-            self.lost.clear();
+            for it in self.departed.values_mut() {
+                it.is_lost = false;
+            }
             for it in self.placeholders.values_mut() {
                 it.has_successor = it.deadline.is_some();
             }
@@ -200,17 +211,16 @@ impl MirroredService {
         for it in self.placeholders.values_mut() {
             it.is_replaced |= has_arrived(&it.address);
         }
-        self.lost.retain(|address, _| !has_arrived(address));
+        self.departed.retain(|address, _| !has_arrived(address));
     }
 
     fn remove(&mut self, now: Instant, name: &str) {
         if let Some(ended) = self.placeholders.remove(name)
             && !ended.is_replaced
-            && !ended.has_successor
-            && !self.runs_only_in_nacos()
             && self.placeholders.values().all(|it| it.address != ended.address)
         {
-            self.lost.insert(ended.address, now);
+            let is_lost = !ended.has_successor && !self.runs_only_in_nacos();
+            self.departed.insert(ended.address, NacosDeparture { is_lost, at: now });
         }
     }
 
@@ -225,7 +235,7 @@ impl MirroredService {
             && self.moved.is_empty()
             && self.stopped.is_empty()
             && self.left.is_empty()
-            && self.lost.is_empty()
+            && self.departed.is_empty()
     }
 }
 
@@ -245,16 +255,19 @@ impl Mirror {
         self.services.values().map(|it| it.ephemeral_count).sum()
     }
 
-    /// The moved, waiting and lost instances.
+    /// The moved, waiting, lost and stopped instances.
     pub fn progress(&self) -> MoveProgress {
-        let (mut waiting, mut lost) = (Vec::new(), Vec::new());
+        let (mut waiting, mut lost, mut stopped) = (Vec::new(), Vec::new(), Vec::new());
         for (id, service) in &self.services {
             let placeholders = service.placeholders.values();
             waiting.extend(placeholders.map(|it| (id.clone(), it.address.clone())));
-            lost.extend(service.lost.keys().map(|it| (id.clone(), it.clone())));
+            for (address, it) in &service.departed {
+                let list = if it.is_lost { &mut lost } else { &mut stopped };
+                list.push((id.clone(), address.clone()));
+            }
         }
         waiting.sort();
-        MoveProgress { moved: self.moved_count(), waiting, lost }
+        MoveProgress { moved: self.moved_count(), waiting, lost, stopped }
     }
 
     /// Takes all lists of Nacos.
@@ -358,7 +371,7 @@ impl Mirror {
                 service.remove(now, &name);
             }
         }
-        self.forget_oldest_lost();
+        self.limit_departures();
         due.sort_by_key(|(urgency, _)| *urgency);
         due.into_iter().map(|(_, lease)| lease).collect()
     }
@@ -375,21 +388,21 @@ impl Mirror {
         }
     }
 
-    fn forget_oldest_lost(&mut self) {
-        let times = self.services.values().flat_map(|it| it.lost.values());
-        if times.count() <= limits::IMPORT_LOST_INSTANCES_MAX {
+    fn limit_departures(&mut self) {
+        let count: usize = self.services.values().map(|it| it.departed.len()).sum();
+        if count <= limits::IMPORT_LOST_INSTANCES_MAX {
             return;
         }
-        let mut lost = Vec::new();
+        let mut departed = Vec::new();
         for (id, service) in &self.services {
-            lost.extend(
-                service.lost.iter().map(|(address, &at)| (at, id.clone(), address.clone())),
+            departed.extend(
+                service.departed.iter().map(|(address, &it)| (it, id.clone(), address.clone())),
             );
         }
-        lost.sort();
-        for (_, id, address) in lost.iter().rev().skip(limits::IMPORT_LOST_INSTANCES_MAX) {
+        departed.sort();
+        for (_, id, address) in departed.iter().rev().skip(limits::IMPORT_LOST_INSTANCES_MAX) {
             if let Some(service) = self.services.get_mut(id) {
-                service.lost.remove(address);
+                service.departed.remove(address);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Reports how far a move is: it counts the moved, waiting and lost instances, and names the last two kinds.
+//! Reports how far a move is: it counts the moved, waiting and lost instances, and names all that have not moved.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -58,6 +58,11 @@ impl ProgressReporter {
         for instance in progress.lost.iter().filter(|it| !known.contains(it)) {
             warn(&lost_line(instance));
         }
+        let known = BTreeSet::from_iter(self.latest.iter().flat_map(|it| &it.stopped));
+        let stopped = progress.stopped.iter().filter(|it| !known.contains(it));
+        for line in abridged(stopped.map(stopped_line).collect()) {
+            report(&line);
+        }
         let counts = counts_line(&progress);
         if self.latest.as_ref().is_none_or(|it| counts_line(it) != counts) {
             report(&counts);
@@ -92,7 +97,7 @@ impl ProgressReporter {
             && instances.any(|it| it.ephemeral && it.healthy)
     }
 
-    /// Names every instance that has not moved.
+    /// Names every waiting or lost instance.
     pub(super) fn finish(self, job: &ImportJob<'_>) {
         let Some(progress) = self.latest else {
             return;
@@ -120,6 +125,10 @@ fn lost_line(instance: &MovingInstance) -> String {
     format!("lost: {} left Nacos and has not registered in Rollcall", name_of(instance))
 }
 
+fn stopped_line(instance: &MovingInstance) -> String {
+    format!("stopped in Nacos: {}; check it only if you have switched it", name_of(instance))
+}
+
 fn counts_line(progress: &MoveProgress) -> String {
     let (waiting, moved, lost) = (progress.waiting.len(), progress.moved, progress.lost.len());
     format!("{waiting} placeholders, {moved} instances registered in Rollcall, {lost} lost")
@@ -131,12 +140,13 @@ fn print_event(job: &ImportJob<'_>, progress: &MoveProgress) {
 }
 
 fn event(progress: &MoveProgress) -> Value {
-    let [waiting, lost] = [&progress.waiting, &progress.lost].map(|instances| {
+    let lists = [&progress.waiting, &progress.lost, &progress.stopped];
+    let [waiting, lost, stopped] = lists.map(|instances| {
         Value::from_iter(instances.iter().map(|(id, address)| {
             json!({"namespace": namespace_name(id.instance_id()), "group": id.group(), "service": id.data_id(), "address": address})
         }))
     });
-    json!({"event": "progress", "moved": progress.moved, "waiting": waiting, "lost": lost})
+    json!({"event": "progress", "moved": progress.moved, "waiting": waiting, "lost": lost, "stopped": stopped})
 }
 
 #[cfg(test)]
@@ -149,6 +159,7 @@ mod tests {
         let progress = MoveProgress {
             moved: 3,
             waiting: Vec::new(),
+            stopped: Vec::new(),
             lost: vec![(DataInfoId::new("cart", "prod", "SHOP"), address)],
         };
 
@@ -159,7 +170,7 @@ mod tests {
         let lost = json!({"namespace": "prod", "group": "SHOP", "service": "cart", "address": "10.0.0.2:80"});
         assert_eq!(
             event(&progress),
-            json!({"event": "progress", "moved": 3, "waiting": [], "lost": [lost]})
+            json!({"event": "progress", "moved": 3, "waiting": [], "lost": [lost], "stopped": []})
         );
     }
 

@@ -137,6 +137,7 @@ fn stops_and_deploys_before_the_switch_are_not_lost() {
         round(&mut mirror, 1, &[HOST, old]);
         round(&mut mirror, 60, &[HOST, old]);
         assert_eq!((mirror.placeholder_count(), mirror.progress().lost.len()), (2, 0));
+        assert_eq!(mirror.progress().stopped, [(shop(), stops.parse().unwrap())]);
 
         // The switch follows a deploy at once.
         round(&mut mirror, 61, &[HOST, new]);
@@ -149,6 +150,19 @@ fn stops_and_deploys_before_the_switch_are_not_lost() {
         let lost = mirror.progress().lost;
         assert_eq!(Vec::from_iter(lost.iter().map(|it| it.1.to_string())), expected);
     }
+}
+
+#[test]
+fn a_new_provider_leaves_those_named_that_have_not_returned() {
+    let mut mirror = Mirror::new(GRACE);
+    round(&mut mirror, 0, &[HOST]);
+    round(&mut mirror, 1, &[]);
+    round(&mut mirror, 60, &[]);
+    round(&mut mirror, 61, &["10.0.0.2:80"]);
+    assert_eq!(mirror.progress().stopped, [(shop(), HOST.parse().unwrap())]);
+
+    mirror.on_rollcall(at(62), &shop(), &[listed(false)]);
+    assert_eq!(mirror.progress().stopped, []);
 }
 
 #[test]
@@ -223,6 +237,8 @@ struct RandomMove {
     missing_since: BTreeMap<u16, Instant>,
     /// The providers that have been in Rollcall since their placeholder was last renewed.
     arrived: BTreeSet<u16>,
+    /// The missing providers after which a new one has started in Nacos while none was in Rollcall.
+    succeeded: BTreeSet<u16>,
     /// The placeholders that Rollcall has.
     held: BTreeMap<u16, ListedInstance>,
 }
@@ -237,6 +253,7 @@ impl RandomMove {
             reading: (0, Vec::new()),
             missing_since: BTreeMap::new(),
             arrived: BTreeSet::new(),
+            succeeded: BTreeSet::new(),
             held: BTreeMap::new(),
         }
     }
@@ -291,13 +308,30 @@ impl RandomMove {
         }
         for instance in &instances {
             self.missing_since.remove(&instance.port);
+            self.succeeded.remove(&instance.port);
         }
+        let before = self.mirror.progress();
+        let known = [before.waiting, before.lost, before.stopped].concat();
         let lists = BTreeMap::from([(&id, &instances[..])]);
         let [first, repeated] = [(); 2].map(|()| {
             self.mirror.on_nacos(now, &lists);
             (self.mirror.due(now), self.mirror.progress())
         });
         assert_eq!(first, repeated, "seed {}", self.seed);
+        let has_new_provider = first.1.waiting.iter().any(|it| !known.contains(it));
+        if has_new_provider && self.instances(ProviderPlace::Rollcall).is_empty() {
+            self.succeeded.extend(self.missing_since.keys());
+        }
+    }
+
+    fn runs_only_in_nacos(&self, due: &[super::PlaceholderLease]) -> bool {
+        let waiting = self.mirror.progress().waiting;
+        let is_running = |port: &u16| {
+            !self.missing_since.contains_key(port)
+                && waiting.iter().any(|it| it.1.to_string().ends_with(&format!(":{port}")))
+                && !due.iter().any(|it| it.is_last() && it.instance.port == *port)
+        };
+        self.instances(ProviderPlace::Rollcall).is_empty() && self.places.keys().any(is_running)
     }
 
     fn send(&mut self, now: Instant, has_faults: bool) {
@@ -307,6 +341,7 @@ impl RandomMove {
             let is_overdue = self.held.contains_key(port) && now.since(since) >= hold(grace);
             assert!(ends || !is_overdue, "seed {seed}: {port} ends late");
         }
+        let runs_only_in_nacos = self.runs_only_in_nacos(&due);
         for lease in due {
             if has_faults && self.below(4) == 0 {
                 continue;
@@ -323,11 +358,16 @@ impl RandomMove {
             }
             self.held.remove(&port);
             let address = format!("10.0.0.1:{port}").parse().unwrap();
-            let is_lost = self.mirror.progress().lost.contains(&(shop(), address));
+            let (progress, ended) = (self.mirror.progress(), (shop(), address));
+            let named = (progress.lost.contains(&ended), progress.stopped.contains(&ended));
+            if has_arrived && named == (false, false) {
+                continue;
+            }
+            let is_stop = runs_only_in_nacos || self.succeeded.contains(&port);
+            assert_eq!(named, (!is_stop, is_stop), "seed {seed}: {port}");
             let since = self.missing_since.get(&port);
             let is_gone = since.is_some_and(|&it| now.since(it) >= hold(grace));
-            assert!(has_arrived || is_gone, "seed {seed}: {port} ends early");
-            assert!(is_gone || !is_lost, "seed {seed}: {port} is lost early");
+            assert!(is_gone, "seed {seed}: {port} ends early");
         }
     }
 }
@@ -353,7 +393,10 @@ fn placeholders_follow_the_providers_through_slow_failing_and_repeated_rounds() 
         let moved = world.instances(ProviderPlace::Rollcall);
         assert_eq!(progress.moved, moved.len(), "seed {seed}");
         for living in held.iter().chain(&moved).filter_map(super::address_of) {
-            assert!(!progress.lost.contains(&(shop(), living)), "seed {seed}");
+            assert!(
+                progress.lost.iter().chain(&progress.stopped).all(|it| it.1 != living),
+                "seed {seed}"
+            );
         }
     }
 }
