@@ -170,7 +170,7 @@ impl CatalogReader {
             is_complete: self.unread_namespaces.is_empty()
                 && self.services.values().all(TrackedService::is_complete),
             is_frozen,
-            has_udp_pushes: has_udp_pushes(&self.switches, version),
+            has_udp_pushes: !job.source.lacks_udp() && has_udp_pushes(&self.switches, version),
             is_preliminary: self.is_resuming,
         })
     }

@@ -8,7 +8,7 @@ use rollcall_base::config::redaction::redact;
 use serde_json::{Value, json};
 
 use super::response::nacos::{
-    BetaRule, BetaV3, CatalogInstances, CatalogSettings, ClusterDetailV3, EntryRow, EntryVersion,
+    CatalogInstances, CatalogSettings, ClusterDetailV3, EntryRow, EntryVersion, GrayRuleV3, GrayV3,
     HistoryRow, NamespaceRow, PageSize, PermissionRow, ResultCode, RoleRow, RowPage, UserRow,
 };
 use super::response::{decode, parse};
@@ -42,6 +42,8 @@ pub(super) enum NacosRoute {
     EntrySearch,
     Entry,
     Beta,
+    /// A version by tag. Nacos 3.0 and the first releases of 3.2 lack this route.
+    Tagged,
     /// A page of the history of an entry.
     History,
     HistoryRecord,
@@ -69,6 +71,7 @@ impl NacosRoute {
             Self::EntrySearch => ("v1/cs/configs", Some("v3/admin/cs/config/list")),
             Self::Entry => ("v1/cs/configs", Some("v3/admin/cs/config")),
             Self::Beta => ("v1/cs/configs", Some("v3/admin/cs/config/beta")),
+            Self::Tagged => return (api == SourceApi::V3).then_some("v3/admin/cs/config/gray"),
             Self::History => ("v1/cs/history", Some("v3/admin/cs/history/list")),
             Self::HistoryRecord => ("v1/cs/history", Some("v3/admin/cs/history")),
             Self::Users => ("v1/auth/users", Some("v3/auth/user/list")),
@@ -119,7 +122,7 @@ impl NacosRoute {
         let is_absent = match (self, api) {
             (Self::Entry, SourceApi::V1) => status == 200 && body.trim_ascii().is_empty(),
             (Self::Settings | Self::Instances, SourceApi::V1) => status == 404,
-            (Self::Entry | Self::Beta | Self::Settings | Self::Published, _) => {
+            (Self::Entry | Self::Beta | Self::Tagged | Self::Settings | Self::Published, _) => {
                 code.is_some_and(|it| ABSENT_CODES.contains(&it))
             }
             _ => false,
@@ -164,9 +167,16 @@ impl NacosRoute {
             Self::EntryNames => translate_entries(&mut result)?,
             Self::EntrySearch => translate_entries(result.get_mut("pageItems")?)?,
             Self::Beta if result.is_object() => {
-                let beta: BetaV3 = decode(&result).ok()?;
-                let rule: BetaRule = parse(beta.gray_rule.as_bytes())?;
+                let beta: GrayV3 = decode(&result).ok()?;
+                let rule: GrayRuleV3 = parse(beta.gray_rule.as_bytes())?;
                 result.as_object_mut()?.insert("betaIps".to_owned(), rule.expr.into());
+            }
+            // An operator can give any name to any rule, and the copy takes its tag from the name.
+            Self::Tagged => {
+                let version: GrayV3 = decode(&result).ok()?;
+                let rule: GrayRuleV3 = parse(version.gray_rule.as_bytes())?;
+                let tag = version.gray_name.strip_prefix("tag_")?;
+                return (&*rule.kind == "tag" && rule.expr == tag).then_some(result);
             }
             Self::Published => {
                 for row in result.as_array_mut()? {
@@ -197,7 +207,7 @@ impl NacosRoute {
             Self::Settings => decode::<CatalogSettings>(result).is_ok(),
             Self::EntryNames => decode::<Vec<EntryRow>>(result).is_ok(),
             Self::EntrySearch => decode::<RowPage<EntryRow>>(result).is_ok(),
-            Self::Entry => decode::<EntryVersion>(result).is_ok(),
+            Self::Entry | Self::Tagged => decode::<EntryVersion>(result).is_ok(),
             Self::History => decode::<RowPage<HistoryRow>>(result).is_ok(),
             Self::Beta => {
                 result.is_null()

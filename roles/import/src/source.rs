@@ -35,6 +35,7 @@ pub(super) struct NacosSource {
 struct SourceFacts {
     major_version: Option<u32>,
     has_gray_history: bool,
+    lacks_udp: bool,
     leads_to_rollcall: bool,
     /// The API that last served each route.
     apis: BTreeMap<NacosRoute, SourceApi>,
@@ -85,6 +86,7 @@ impl NacosSource {
         } else {
             facts.major_version = Some(major_version(&state, facts.apis.get(&NacosRoute::State)));
             facts.has_gray_history = has_gray_history(state.release());
+            facts.lacks_udp = lacks_udp(state.release());
             return Ok(state);
         };
         facts.namespaces = None;
@@ -104,6 +106,11 @@ impl NacosSource {
     pub(super) fn has_gray_history(&self) -> Fallible<bool> {
         self.major_version()?;
         Ok(locked(&self.facts).has_gray_history)
+    }
+
+    /// Whether the release at the last successful check cannot push by UDP.
+    pub(super) fn lacks_udp(&self) -> bool {
+        locked(&self.facts).lacks_udp
     }
 
     /// Whether the last response to a check came from Rollcall.
@@ -257,6 +264,11 @@ impl NacosSource {
         pairs: &[(&str, &str)],
         tag: &str,
     ) -> Fallible<Option<EntryVersion>> {
+        let name = format!("tag_{tag}");
+        let named = [pairs, &[("grayName", name.as_str())]].concat();
+        if let Some(version) = self.find_json(NacosRoute::Tagged, &named)? {
+            return decode(&version);
+        }
         let (path, parameters) = (tagged::PATH, query(&[pairs, &[("tag", tag)]].concat()));
         let response = self.transport.get_outside_beta(&format!("{path}?{parameters}"))?;
         tagged::interpret(&response).map_err(|why| {
@@ -289,9 +301,17 @@ impl NacosSource {
 
 /// Nacos records gray versions since 2.5. A custom build without a number may do so too.
 fn has_gray_history(version: &str) -> bool {
+    major_and_minor(version).is_none_or(|it| it >= (2, 5))
+}
+
+/// Nacos 3.2 has no UDP pushes, but still reports their switches.
+fn lacks_udp(version: &str) -> bool {
+    major_and_minor(version).is_some_and(|it| it >= (3, 2))
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(|it| it.parse::<u32>().ok());
-    let release = numbers.next().flatten().zip(numbers.next().flatten());
-    release.is_none_or(|it| it >= (2, 5))
+    numbers.next().flatten().zip(numbers.next().flatten())
 }
 
 /// A custom build may report no number. The API that has served its state then decides.
@@ -308,5 +328,11 @@ mod tests {
     fn the_history_is_read_unless_the_release_is_too_old_to_record_gray_versions() {
         assert_eq!(["1.4.8", "2.4.3"].map(has_gray_history), [false; 2]);
         assert_eq!(["2.5.0", "2.10.1", "3.0.3", "custom"].map(has_gray_history), [true; 4]);
+    }
+
+    #[test]
+    fn udp_pushes_end_with_nacos_3_2() {
+        assert_eq!(["2.5.1", "3.1.1", "custom"].map(lacks_udp), [false; 3]);
+        assert_eq!(["3.2.0-BETA", "3.10.1", "4.0.0"].map(lacks_udp), [true; 3]);
     }
 }

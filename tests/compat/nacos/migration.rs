@@ -235,7 +235,7 @@ fn a_repeated_import_follows_nacos_2_and_keeps_what_changed_in_rollcall() {
 
 #[test]
 fn a_repeated_import_follows_nacos_3_and_keeps_what_changed_in_rollcall() {
-    repeat_import(NacosRelease::V3);
+    repeat_import(NacosRelease::V32);
 }
 
 fn repeat_import(release: NacosRelease) {

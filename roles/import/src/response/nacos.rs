@@ -207,16 +207,19 @@ pub(crate) struct EntryVersion {
     pub(crate) gray_tag: LenientText,
 }
 
-/// A beta in Nacos 3, with its [`BetaRule`] as JSON text.
+/// A gray version in Nacos 3, with its [`GrayRuleV3`] as JSON text.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct BetaV3 {
+pub(crate) struct GrayV3 {
+    pub(crate) gray_name: LenientText,
     pub(crate) gray_rule: String,
 }
 
-/// The addresses of a beta.
+/// The addresses of a beta, or a tag.
 #[derive(Deserialize)]
-pub(crate) struct BetaRule {
+pub(crate) struct GrayRuleV3 {
+    #[serde(rename = "type")]
+    pub(crate) kind: LenientText,
     pub(crate) expr: String,
 }
 

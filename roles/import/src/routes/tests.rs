@@ -66,6 +66,17 @@ fn a_beta_needs_its_addresses_which_nacos_3_has_in_a_rule() {
 }
 
 #[test]
+fn a_version_by_tag_needs_the_rule_that_its_name_implies() {
+    for (kind, tag, is_ok) in
+        [("tag", "blue", true), ("tag", "red", false), ("tagv2", "blue", false)]
+    {
+        let rule = json!({"type": kind, "expr": tag}).to_string();
+        let version = json!({"content": "a", "grayName": "tag_blue", "grayRule": rule});
+        assert_eq!(read_v3(Tagged, version).is_ok(), is_ok, "{kind} {tag}");
+    }
+}
+
+#[test]
 fn an_absent_item_differs_from_an_absent_path() {
     for (route, api, status, body, has_path) in [
         (Entry, V1, 200, "", true),
@@ -74,6 +85,9 @@ fn an_absent_item_differs_from_an_absent_path() {
         (Settings, V1, 404, "service G@@db is not found!", true),
         (Settings, V3, 400, r#"{"code":21008}"#, true),
         (Published, V1, 404, r#"{"code":20004}"#, true),
+        (Tagged, V3, 404, r#"{"code":20004}"#, true),
+        (Tagged, V3, 404, r#"{"status":404}"#, false),
+        (Instances, V1, 501, r#"{"status":501}"#, false),
         (Entry, V1, 404, "", false),
         (Entry, V3, 404, r#"{"status":404}"#, false),
         (Overview, V3, 404, r#"{"code":20004}"#, false),

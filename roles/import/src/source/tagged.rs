@@ -1,4 +1,4 @@
-//! Interprets a read of a version by tag. Only the client API of Nacos returns one, as text with its attributes in headers.
+//! Interprets a read of a version by tag from the client API of Nacos, which returns it as text with its attributes in headers.
 
 use rollcall_core::migration;
 use ureq::http::Response;
@@ -6,7 +6,7 @@ use ureq::http::Response;
 use crate::response::nacos::EntryVersion;
 use crate::routes::is_unknown_path;
 
-/// The path in every release. The `v3` paths take no tag.
+/// The path before Nacos 3.2. The `v3` client API takes no tag.
 pub(super) const PATH: &str = "v1/cs/configs";
 /// Tells a missing version from a missing path.
 const NOT_FOUND: &str = "config data not exist";
@@ -22,7 +22,7 @@ pub(super) fn interpret(
         404 if content.contains(NOT_FOUND) => return Ok(None),
         status if is_unknown_path(status) => {
             return Err(
-                "only the v1 client API returns versions by tag, and Nacos does not serve it",
+                "this Nacos returns no versions by tag over HTTP; create it with `rollcall config gray start --tag`",
             );
         }
         401 | 403 => return Err("permission denied; --username must name an administrator"),

@@ -44,6 +44,7 @@ fn imported(release: NacosRelease) -> (StandIn, Rollcall) {
 fn gray_versions_are_copied_and_followed_unless_they_were_changed_in_rollcall() {
     imported(NacosRelease::V1);
     imported(NacosRelease::V3);
+    imported(NacosRelease::V32);
     let (nacos, node) = imported(NacosRelease::V2);
     let import = || nacos.import(slice::from_ref(&node));
 

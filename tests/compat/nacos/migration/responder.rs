@@ -1,6 +1,6 @@
 //! The responses in which Nacos differs from a Rollcall node.
 //!
-//! They follow recordings of Nacos 2.5.1 and 3.0.3 on MariaDB with logins, and the source code of 1.4.8. Fields that Nacos leaves
+//! They follow recordings of Nacos 2.5.1 and 3.0.3 on MariaDB with logins, and the source code of 1.4.8 and 3.2. Fields that Nacos leaves
 //! empty are emptied here too, so that the command cannot rely on them.
 
 use std::net::SocketAddr;
@@ -19,6 +19,7 @@ const PUSH_SWITCHES: [[&str; 4]; 5] = [
     ["csharp", "pushCSharpVersion", "pushVersionOfCsharp", "0.9.0"],
 ];
 const LISTENER: &str = "v1/cs/configs/listener";
+const GRAY: &str = "v3/admin/cs/config/gray";
 
 /// A status and a body.
 type NacosAnswer = (u16, String);
@@ -28,6 +29,8 @@ pub(super) enum NacosRelease {
     V1,
     V2,
     V3,
+    /// Nacos 3.2, whose only `v1` paths are the logins.
+    V32,
 }
 
 pub(super) struct NacosResponder {
@@ -101,6 +104,9 @@ impl NacosResponder {
             }
             NacosRelease::V2 if path.starts_with("v3/") => Some(404),
             NacosRelease::V3 if !path.starts_with("v3/") && !is_for_clients => Some(410),
+            NacosRelease::V3 if path == GRAY => Some(404),
+            NacosRelease::V32 if path.starts_with("v1/ns/") => Some(501),
+            NacosRelease::V32 if !path.starts_with("v3/") && !path.ends_with("/login") => Some(404),
             _ => None,
         }
     }
@@ -110,6 +116,7 @@ impl NacosResponder {
             NacosRelease::V1 => json!({"version": "1.4.8"}),
             NacosRelease::V2 => json!({"version": "2.5.1", "auth_enabled": "true"}),
             NacosRelease::V3 => json!({"version": "3.0.3", "auth_enabled": "true"}),
+            NacosRelease::V32 => json!({"version": "3.2", "auth_enabled": "true"}),
         }
     }
 
@@ -129,6 +136,7 @@ impl NacosResponder {
                 page(&[json!({"role": "apps", "resource": "public:*:*", "action": "rw"})])
             }
             "v1/ns/operator/switches" | "v3/admin/ns/ops/switches" => self.switches(),
+            GRAY => return self.version_by_tag(target),
             "v1/cs/history" if self.release == NacosRelease::V1 => page(&[]),
             "v1/cs/history" => return Some(self.without(target, &[])),
             "v3/admin/cs/history/list" => {
@@ -155,6 +163,22 @@ impl NacosResponder {
         Some(self.success(data))
     }
 
+    fn version_by_tag(&self, target: &str) -> Option<NacosAnswer> {
+        let (_, query) = target.split_once('?')?;
+        let query = query.replace("Name=", "=").replace("namespaceId=", "namespace=");
+        let reply = http::get(self.admin_port, &format!("/api/config?{query}"));
+        if reply.status == 404 {
+            return Some((404, json!({"code": 20_004}).to_string()));
+        }
+        let version = reply.json();
+        Some(self.success(json!({
+            "content": version["content"],
+            "md5": version["md5"],
+            "grayName": version["gray"],
+            "grayRule": json!({"type": "tag", "expr": version["grayTag"]}).to_string(),
+        })))
+    }
+
     /// A list from the node, without the values of these fields and of those that no list of Nacos has.
     fn without(&self, target: &str, fields: &[&str]) -> NacosAnswer {
         let never_listed = ["lastModified", "modifyTime", "createTime", "desc", "configTags"];
@@ -176,7 +200,7 @@ impl NacosResponder {
                 // Nacos 1.4 cannot change this one.
                 NacosRelease::V1 if language == "csharp" => switches[name] = json!(default),
                 NacosRelease::V1 | NacosRelease::V2 => switches[name] = json!(version),
-                NacosRelease::V3 => switches[v3_name] = json!(version),
+                NacosRelease::V3 | NacosRelease::V32 => switches[v3_name] = json!(version),
             }
         }
         switches
@@ -189,14 +213,16 @@ impl NacosResponder {
         version.clone_into(&mut self.push_versions[index]);
         Some(match self.release {
             NacosRelease::V1 | NacosRelease::V2 => (200, "ok".to_owned()),
-            NacosRelease::V3 => self.success(json!("ok")),
+            NacosRelease::V3 | NacosRelease::V32 => self.success(json!("ok")),
         })
     }
 
     fn success(&self, data: Value) -> NacosAnswer {
         let body = match self.release {
             NacosRelease::V1 | NacosRelease::V2 => data,
-            NacosRelease::V3 => json!({"code": 0, "message": "success", "data": data}),
+            NacosRelease::V3 | NacosRelease::V32 => {
+                json!({"code": 0, "message": "success", "data": data})
+            }
         };
         (200, body.to_string())
     }
