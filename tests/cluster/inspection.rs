@@ -116,9 +116,12 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
         "persistent instance db.example:80",
     ];
     wait_for_output(asked, "access add-key first --dry-run", &cut_offs);
-    let refusal = run(asked, "access add-key first").expect_err("other nodes have clients");
+    let refusal = run(&nodes[0], "access add-key first").expect_err("the node has a client");
     assert!(refusal.contains(cut_offs[2]), "{refusal}");
     wait_for_json(asked, "clients --json", &["\"node\":\"n1\""]);
+    let added = Cli::line("access add-key first").at(asked.addresses.session).output();
+    let is_warned = String::from_utf8_lossy(&added.stderr).contains(cut_offs[2]);
+    assert!(added.status.success() && is_warned, "{added:?}");
 }
 
 #[test]

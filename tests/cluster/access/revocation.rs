@@ -7,7 +7,7 @@ use rollcall_core::limits;
 use rollcall_tests::access::{Key, run_access, run_access_ok};
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, WAIT_TIMEOUT, eventually, http,
+    CLOSE_TIMEOUT, Cli, Cluster, Options, Registration, Rollcall, WAIT_TIMEOUT, eventually, http,
 };
 use serde_json::json;
 
@@ -29,6 +29,29 @@ fn stream(node: &Rollcall, key: &Key, service: &str) -> TcpStream {
         received.extend(byte);
     }
     socket
+}
+
+#[test]
+fn a_restore_and_its_dry_run_name_the_provider_that_it_cuts_off() {
+    let node = Rollcall::start(1);
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let file = folder.path().join("backup.json");
+    let run = |line: &str| {
+        let output = Cli::line(line).arg(&file).at(node.addresses.meta).output();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stderr).expect("text")
+    };
+    run_access_ok(&node, &["add-key", "orders", "--publish", "pay"]);
+    run("backup");
+    let key = Key::add(&node, "orders", ALL);
+    let mut client = node.client();
+    publish(&mut client, &key, "shop", "10.0.0.1:1");
+
+    for line in ["restore --dry-run", "restore"] {
+        let warnings = run(line);
+
+        assert_eq!(warnings.matches("loses its registration of shop").count(), 1, "{warnings}");
+    }
 }
 
 #[test]

@@ -77,7 +77,8 @@ async fn obstacle(
     }
     let locks_out = existing.is_empty() && name != ANONYMOUS && !call.access.requires_keys;
     if locks_out && !anyway {
-        let clients = connection_count(node).await?;
+        // Scripts rely on the exit code, so the clients of other nodes cause only a warning.
+        let clients = gather::counts(node).await?.connections;
         if clients > 0 {
             let lines = openness::foresee(node, &call.access, &[put(node, name, key)]).await;
             let named = lines.iter().fold(String::new(), |all, line| format!("{all}; {line}"));
@@ -89,15 +90,6 @@ async fn obstacle(
     }
     let limit = limits::ACCESS_KEYS_MAX;
     Ok((existing.len() >= limit).then(|| format!("the limit of {limit} access keys is reached")))
-}
-
-/// The client connections of all nodes that respond.
-async fn connection_count(node: &dyn AdminNode) -> Result<u64, ApiError> {
-    let Some(cluster) = node.cluster() else {
-        return Ok(gather::counts(node).await?.connections);
-    };
-    let (counts, _) = gather::member_counts(node, &cluster).await;
-    Ok(counts.values().map(|it| it.connections).fold(0, u64::saturating_add))
 }
 
 /// The response that names the clients that a command would cut off.

@@ -256,11 +256,16 @@ pub(super) async fn apply_with_effects(
     writes: Vec<ConfigWrite>,
 ) -> Result<HttpResponse, ApiError> {
     let edits = key_edits(&commands);
-    let edited_keys = || Vec::from_iter(edits.keys().map(|it| AccessKey::find(&node.meta(), it)));
-    let expected = edited_keys();
+    let current = |name: &str| AccessKey::find(&node.meta(), name);
+    let expected: Vec<_> = edits.keys().map(|name| current(name.as_ref())).collect();
     let clients = cut_offs(node, access, &edits).await;
-    // The commands were made before that wait, and must not undo another change.
-    if edited_keys() != expected {
+    // The commands were made before that wait, and must not undo a different change.
+    let is_outdated = edits.iter().zip(expected).any(|((name, value), expected)| {
+        let wanted =
+            value.as_deref().and_then(|it| AccessKey::from_stored(&AccessKey::id(name), it));
+        ![expected, wanted].contains(&current(name.as_ref()))
+    });
+    if is_outdated {
         return Ok(reply::refused("another request has changed the access key meanwhile; retry"));
     }
     let before = commands.iter().any(changes_restrictions);

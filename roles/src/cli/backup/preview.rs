@@ -6,6 +6,7 @@ use rollcall_admin::api::backup::preview::{
 use rollcall_admin::config_store::import::ImportAction;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_core::auth::ANONYMOUS;
+use rollcall_core::limits;
 use serde_json::{Value, json};
 
 use super::file::Sections;
@@ -21,6 +22,8 @@ use crate::cli::table::table;
 const PREVIEW: &str = "/api/operators/preview";
 /// The size of the settings in one request, unless a single setting is larger.
 const BATCH_BYTES_MAX: usize = 256 << 10;
+/// The same for access keys. It leaves room for the JSON around them.
+const KEYS_BYTES_MAX: usize = limits::CONFIG_REQUEST_BYTES_MAX - (64 << 10);
 
 /// The cells of one line of a dry run.
 type Row = [String; 4];
@@ -86,10 +89,8 @@ fn fetch(
     is_included: fn(&Value) -> bool,
 ) -> Result<RestorePreview, StatusError> {
     let batches = sections.iter().flat_map(|(kind, settings)| {
-        let mut settings: Vec<_> = settings.iter().filter(|it| is_included(it)).collect();
-        // The last request decides what becomes of the key anonymous, as in a restore.
-        settings.sort_by_key(|it| is_key(it) && it["dataId"] == ANONYMOUS);
-        batches_by_size(settings, BATCH_BYTES_MAX).into_iter().map(move |batch| (kind, batch))
+        let batches = preview_batches(settings.iter().filter(|it| is_included(it)));
+        batches.into_iter().map(move |batch| (kind, batch))
     });
     let (mut batches, hides_hashes) = (batches.peekable(), hides_hashes(sections));
     let mut total = RestorePreview::default();
@@ -103,6 +104,14 @@ fn fetch(
         total.cut_offs.extend(part.cut_offs);
     }
     Ok(total)
+}
+
+/// Divides one section into requests. The keys go together, because any of them may admit a client.
+fn preview_batches<'a>(settings: impl Iterator<Item = &'a Value>) -> Vec<Vec<&'a Value>> {
+    let (mut keys, others): (Vec<_>, Vec<_>) = settings.partition(|it| is_key(it));
+    // The last request decides what becomes of the key anonymous, as in a restore.
+    keys.sort_by_key(|it| it["dataId"] == ANONYMOUS);
+    [batches_by_size(others, BATCH_BYTES_MAX), batches_by_size(keys, KEYS_BYTES_MAX)].concat()
 }
 
 fn setting_row(change: SettingChange) -> Row {
@@ -150,4 +159,22 @@ fn summary(settings: usize, entries: usize) -> String {
     format!(
         "Dry run: {settings} {settings_noun} and {entries} configuration {entries_noun} would change; nothing was changed"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::auth::AccessKey;
+
+    use super::*;
+
+    #[test]
+    fn all_keys_of_a_large_backup_are_previewed_in_the_last_request() {
+        let (id, data) = (AccessKey::id(""), "x".repeat(BATCH_BYTES_MAX));
+        let settings = [(ANONYMOUS, id.group()), ("b", "other"), ("c", id.group())]
+            .map(|(name, group)| json!({"dataId": name, "group": group, "data": data}));
+
+        let batches = preview_batches(settings.iter());
+
+        assert_eq!(batches, [vec![&settings[1]], vec![&settings[2], &settings[0]]]);
+    }
 }

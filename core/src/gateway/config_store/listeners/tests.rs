@@ -104,6 +104,23 @@ fn absent(data_id: &str, tenant: &str) -> ListenedConfig {
 }
 
 #[test]
+fn a_planned_change_of_the_keys_names_only_the_listens_that_it_ends() {
+    let mut world = World::default();
+    world.allow("*");
+    world.listen(CLIENT, &[absent("a", ""), absent("b", "")]).expect("allowed");
+    let losses = |world: &World, pattern: &str| {
+        let (rows, _) = world.table.poll_access(&guard(&[("app", reader(pattern))]), 0);
+        (rows[0].loss.clone(), rows[0].loss_count)
+    };
+    let entry = key_of(&name("b", "")).expect("a valid name").to_string();
+
+    assert_eq!(losses(&world, "*"), (None, 0));
+    assert_eq!(losses(&world, "a"), (Some(AccessLoss::Listen(entry)), 1));
+    world.allow("a");
+    assert_eq!(losses(&world, "a"), (None, 0));
+}
+
+#[test]
 fn a_change_is_reported_in_each_spelling_and_only_if_the_content_differs() {
     let mut world = World::default();
     let mut listened = [absent("a", "public"), absent("a", ""), absent("a", "dev")];
