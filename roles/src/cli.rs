@@ -11,6 +11,7 @@ pub mod completion;
 mod config_store;
 pub mod connect;
 pub mod demo;
+pub mod emergency;
 pub mod error;
 mod history;
 pub mod ignored_flags;

@@ -17,8 +17,8 @@ use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report};
 use rollcall::cli::shell::{self, Nodes};
 use rollcall::cli::{
-    backup, check_config, completion, demo, ignored_flags, import_nacos, journal, sofaregistry,
-    status, top,
+    backup, check_config, completion, demo, emergency, ignored_flags, import_nacos, journal,
+    sofaregistry, status, top,
 };
 use rollcall::node;
 use rollcall_base::process::exit::Exit;
@@ -88,6 +88,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::Moves { wish, admin } => {
             print(open(flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
         }
+        Command::Emergency { subcommand } => print(emergency::run(flags, subcommand)?),
         Command::LastRefTime { scale, json, admin } => {
             print(open(flags, admin)?.last_ref_time(scale, json)?)
         }

@@ -16,7 +16,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 49] = [
+const ADMIN_COMMANDS: [&str; 54] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -33,6 +33,11 @@ const ADMIN_COMMANDS: [&str; 49] = [
     "meta recover --yes",
     "moves pause",
     "moves resume",
+    "emergency stop-pushes",
+    "emergency resume-pushes",
+    "emergency disable-client 127.0.0.9",
+    "emergency enable-client 127.0.0.9",
+    "emergency disabled-clients",
     "last-ref-time",
     "last-ref-time legacy",
     "center add west SELF",

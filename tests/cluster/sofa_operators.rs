@@ -114,6 +114,30 @@ fn gray_open_resumes_pushes_for_the_chosen_clients_of_every_node() {
 }
 
 #[test]
+fn the_emergency_controls_work_as_documented_on_any_port() {
+    let page = include_str!("../../docs/operations/troubleshooting.md");
+    let lines: Vec<_> =
+        page.lines().filter_map(|it| it.strip_prefix("rollcall emergency ")).collect();
+    let [stop, resume_some, resume, disable, list, enable] = lines[..] else {
+        panic!("the page has other commands: {lines:?}");
+    };
+    let nodes = [Rollcall::start(1)];
+    for port in [nodes[0].addresses.meta, nodes[0].addresses.session] {
+        let run = |line: &str| Cli::line(&format!("emergency {line}")).at(port).ok();
+        run(stop);
+        wait_for_switch(&nodes, "true", "");
+        run(resume_some);
+        wait_for_switch(&nodes, "true", r#"{"ips":["10.0.0.7"]}"#);
+        run(resume);
+        wait_for_switch(&nodes, "false", "");
+        assert!(run(list).contains("No client is disabled"));
+        run(disable);
+        assert!(run(list).contains("10.0.0.7  pay  disabled"));
+        run(enable);
+    }
+}
+
+#[test]
 fn reduce_enables_a_client_without_closing_its_connection() {
     let (_cluster, nodes) = start();
     let (session, meta) = (nodes[0].addresses.session, nodes[0].addresses.meta);

@@ -114,12 +114,27 @@ impl AdminClient {
     /// The whole response, for a caller that expects a status other than 200. If the port does not
     /// serve the path, the request goes to the node's session port, and so do all later ones.
     pub fn send(&self, method: &str, path: &str, body: &str) -> Result<AdminResponse, Error> {
+        self.send_as(method, path, body, "application/json")
+    }
+
+    /// Like [`Self::request`], for a `POST` of an encoded form.
+    pub fn post_form(&self, path: &str, form: &str) -> Result<String, Error> {
+        self.send_as("POST", path, form, "application/x-www-form-urlencoded")?.accept(self, path)
+    }
+
+    fn send_as(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+        content_type: &str,
+    ) -> Result<AdminResponse, Error> {
         if self.follows_hints && body.len() > UNANNOUNCED_BODY_BYTES_MAX {
             // The Nacos port would refuse the body before it looks at the path.
             self.send("GET", LIVENESS_PATH, "")?;
         }
         let token = self.token.as_ref();
-        let request = Request { method, path, body, token };
+        let request = Request { method, path, body, content_type, token };
         let mut response = self.send_to(self.session_port.get().copied(), &request)?;
         let is_elsewhere = self.follows_hints && matches!(response.status, 404 | 405);
         let Some(hint) = response.hint.filter(|_| is_elsewhere) else {
@@ -129,7 +144,8 @@ impl AdminClient {
             return Ok(response);
         }
         // Behind a port mapping, another node may have that port. It must not get the request or the token.
-        let probe = Request { method: "GET", path: LIVENESS_PATH, body: "", token: None };
+        let probe =
+            Request { method: "GET", path: LIVENESS_PATH, body: "", content_type, token: None };
         match self.send_to(Some(hint.port), &probe) {
             Ok(probed) if probed.hint == Some(hint) => {
                 self.send_to(Some(*self.session_port.get_or_init(|| hint.port)), &request)
@@ -234,18 +250,19 @@ struct Request<'a> {
     method: &'a str,
     path: &'a str,
     body: &'a str,
+    content_type: &'a str,
     token: Option<&'a MaskedString>,
 }
 
 impl Request<'_> {
     fn encode(&self, address: SocketAddr) -> String {
-        let Self { method, path, body, token } = *self;
+        let Self { method, path, body, content_type, token } = *self;
         let authorization = token
             .map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()))
             .unwrap_or_default();
         let kind = match body {
-            "" => "",
-            _ => "Content-Type: application/json\r\n",
+            "" => String::new(),
+            _ => format!("Content-Type: {content_type}\r\n"),
         };
         let length = body.len();
         format!(

@@ -5,6 +5,7 @@
 mod backup;
 mod config_gray;
 mod config_store;
+mod emergency;
 mod flags;
 mod groups;
 mod guesses;
@@ -37,6 +38,7 @@ pub use config_store::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,
 };
+pub use emergency::{ClientSelectionArgs, EmergencyCommand};
 pub use flags::Flags;
 pub use history::HistoryArgs;
 pub use import_nacos::ImportNacosArgs;
@@ -209,6 +211,12 @@ pub enum Command {
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
+    },
+    /// Stop pushes or disable clients in the whole cluster
+    Emergency {
+        /// The subcommand
+        #[command(subcommand)]
+        subcommand: EmergencyCommand,
     },
     /// Show or set the unit of the timestamp (lastRefTime) in Nacos lists
     LastRefTime {

@@ -6,7 +6,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 5] = [
     ("Commands", "status list show instance config publish subscribe history who clients top demo"),
     ("Node commands", "serve check-config ready journal"),
-    ("Cluster commands", "drain forget meta copies moves center"),
+    ("Cluster commands", "drain forget meta copies moves center emergency"),
     ("Security commands", "access tls"),
     (
         "Backup and migration commands",

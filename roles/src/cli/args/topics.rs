@@ -316,6 +316,39 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall moves pause", "rollcall moves resume"],
     },
     HelpTopic {
+        path: "rollcall emergency",
+        details: "The controls stay in effect after a restart, and need the role `operate`.",
+        examples: &["rollcall emergency stop-pushes"],
+    },
+    HelpTopic {
+        path: "rollcall emergency stop-pushes",
+        details: "Registrations still succeed. An application that starts meanwhile may get no list.",
+        examples: &["rollcall emergency stop-pushes"],
+    },
+    HelpTopic {
+        path: "rollcall emergency resume-pushes",
+        details: "Each use of --only replaces the previous addresses.",
+        examples: &[
+            "rollcall emergency resume-pushes --only 10.0.0.7",
+            "rollcall emergency resume-pushes",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall emergency disable-client",
+        details: "It also applies to clients that connect later. To hide one provider, use `rollcall instance offline`.",
+        examples: &["rollcall emergency disable-client 10.0.0.7 --app pay"],
+    },
+    HelpTopic {
+        path: "rollcall emergency enable-client",
+        details: "Pass the arguments that disabled the client.",
+        examples: &["rollcall emergency enable-client 10.0.0.7 --app pay"],
+    },
+    HelpTopic {
+        path: "rollcall emergency disabled-clients",
+        details: "",
+        examples: &["rollcall emergency disabled-clients"],
+    },
+    HelpTopic {
         path: "rollcall last-ref-time",
         details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. `legacy` values are\n\
                   higher, so restart the running Nacos clients after you switch to `milliseconds`.",

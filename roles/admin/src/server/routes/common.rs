@@ -10,7 +10,7 @@ use super::{Route, administer, get, operate, post_query, set_switches, vital};
 use crate::api::instances::OverrideAction;
 use crate::api::{
     backup, busiest, centers, cluster, config_store, health, history, instances, keys, links, load,
-    search, time_scale, voters,
+    search, switches, time_scale, voters,
 };
 use crate::auth::route_policy::ConfigUse::{Read, Show, Write};
 use crate::server::AdminServer;
@@ -55,6 +55,9 @@ pub(super) fn services() -> Vec<Route> {
         get("/api/instances/overrides", instances::list_overrides),
         operate("/api/instances/override", with(instances::change, OverrideAction::Set)),
         operate("/api/instances/lift", with(instances::change, OverrideAction::Lift)),
+        operate("/api/pushes/stop", set_switches(&[Switch::StopPush], true)),
+        operate("/api/pushes/resume", set_switches(&[Switch::StopPush], false)),
+        operate("/api/pushes/resume-only", switches::gray_open),
     ]
 }
 
