@@ -76,7 +76,10 @@ fn the_unit_loads_root_only_tls_files_as_credentials() {
 
 #[test]
 fn the_cluster_secret_reaches_the_unit_as_documented() {
-    let page = include_str!("../../docs/operations/clusters.md");
+    let page = concat!(
+        include_str!("../../docs/operations/clusters.md"),
+        include_str!("../../docs/operations/installing.md")
+    );
     let steps = Step::all_of(page);
     let host = SystemdHost::boot();
     let cluster = "ROLLCALL__CLUSTER__META=127.0.0.1\nROLLCALL__CLUSTER__NAME=prod\n";
