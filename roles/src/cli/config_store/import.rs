@@ -202,6 +202,7 @@ mod tests {
                 added_memory_bytes: 20,
                 free_memory_bytes,
                 created_namespaces: Vec::new(),
+                warnings: Vec::new(),
             };
             obstacles(&[], &plan).is_empty()
         };
