@@ -72,7 +72,7 @@ pub(crate) enum Scenario {
     /// Nacos clients: pushes, registrations, heartbeats and memory, optionally compared with
     /// r-nacos. With --target, loads any Nacos server.
     Nacos(Nacos),
-    /// Latency from a change of a configuration entry to its listeners, compared with a naming push
+    /// Latency from a change of a config entry to its listeners, compared with a naming push
     /// and a commit, on one node and on three.
     Config(ConfigStoreArgs),
     /// Run a baseline server; started by the scenarios.

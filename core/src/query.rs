@@ -132,7 +132,7 @@ pub enum Query {
     },
     /// A page of sorted service names. Returns [`QueryResult::Names`].
     Names(Arc<names::NameQuery>),
-    /// The clients that listen to a configuration entry, after skipping this many. Returns
+    /// The clients that listen to a config entry, after skipping this many. Returns
     /// [`QueryResult::Listeners`].
     Listeners(Arc<ConfigKey>, usize),
     /// Like [`Query::Datums`], without those that exist only because they were read.

@@ -1,4 +1,4 @@
-//! Configuration entries as operators manage them: `rollcall config`, backups and the admin API.
+//! Config entries as operators manage them: `rollcall config`, backups and the admin API.
 
 mod backup;
 mod console;
@@ -141,7 +141,7 @@ fn an_entry_is_set_read_compared_and_deleted() {
     let deleted = operator.succeeds("config delete b", b"");
     assert_eq!(deleted, "Deleted public/DEFAULT_GROUP/b\n");
     for line in ["config get b", "config delete b"] {
-        operator.fails(line, b"", 1, &["no configuration entry b in group"]);
+        operator.fails(line, b"", 1, &["no config entry b in group"]);
     }
 }
 

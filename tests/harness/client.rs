@@ -304,7 +304,7 @@ impl SimClient {
         events.map(|event| event.value).collect()
     }
 
-    /// Reads a configuration entry from a Nacos server. The error is the library's.
+    /// Reads a config entry from a Nacos server. The error is the library's.
     pub fn get_config(&mut self, data_id: &str) -> Result<Option<Text>, String> {
         self.try_command("get_config", serde_json::json!({ "dataId": data_id }))?;
         let event = self.wait_for_event(data_id, |event| event.event == "entry");

@@ -1,4 +1,4 @@
-//! Configuration entries through the Nacos APIs. Unless a function says otherwise, they are in the
+//! Config entries through the Nacos APIs. Unless a function says otherwise, they are in the
 //! default namespace and in [`GROUP`].
 
 use std::fmt::Write as _;

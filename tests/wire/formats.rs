@@ -126,7 +126,7 @@ fn leases() -> Json {
     layouts.with::<LeaseMessage>().listed()
 }
 
-/// The layouts of the commands in the Raft log, without those about configuration entries.
+/// The layouts of the commands in the Raft log, without those about config entries.
 fn first_commands() -> Json {
     let mut layouts = config_commands();
     let types = layouts.as_object_mut().unwrap();
@@ -191,7 +191,7 @@ fn commands() -> Json {
     layouts.with::<ClusterCommand>().listed()
 }
 
-/// A command that writes one configuration entry.
+/// A command that writes one config entry.
 fn config_write() -> ClusterCommand {
     let key = ConfigKey::new("dev", "group", "shop.yaml").unwrap();
     let attributes =

@@ -1,4 +1,4 @@
-//! The `config` scenario: the time until a change of a configuration entry has reached its listeners,
+//! The `config` scenario: the time until a change of a config entry has reached its listeners,
 //! beside a naming push to the same clients and a commit, on one node and on three.
 
 use std::io;

@@ -242,11 +242,11 @@ stats! {
         }
         /// Nacos requests refused as malformed, incomplete or unsupported.
         Counter "nacos_requests_refused_total" { nacos_refused }
-        /// Configuration entries that clients listen to, counted once for each gRPC connection or long poll.
+        /// Config entries that clients listen to, counted once for each gRPC connection or long poll.
         Gauge "config_listeners" { config_listeners }
-        /// HTTP long polls that wait for a change of a configuration entry.
+        /// HTTP long polls that wait for a change of a config entry.
         Gauge "config_long_polls" { config_long_polls }
-        /// Notifications of changed configuration entries: gRPC pushes, their retries, and entries in the responses to waiting long polls.
+        /// Notifications of changed config entries: gRPC pushes, their retries, and entries in the responses to waiting long polls.
         Counter "config_notifications_total" by "kind" {
             config_notifications_push = "push",
             config_notifications_retry = "retry",

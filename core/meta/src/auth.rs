@@ -1,4 +1,4 @@
-//! Access keys: who may publish, subscribe, use configuration entries and run admin commands. While
+//! Access keys: who may publish, subscribe, use config entries and run admin commands. While
 //! no key exists, everything is allowed.
 //!
 //! ```text
@@ -62,16 +62,16 @@ const ENCODED_NAME: char = '~';
 /// The next stored value of each key that a change affects, or `None` if it removes the key.
 pub type KeyEdits = BTreeMap<Box<str>, Option<Arc<str>>>;
 
-/// An action on a service or a configuration entry that needs permission.
+/// An action on a service or a config entry that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// Register as a publisher.
     Publish,
     /// Receive the list of publishers.
     Subscribe,
-    /// Read a configuration entry, listen to it and see it in lists.
+    /// Read a config entry, listen to it and see it in lists.
     ReadConfig,
-    /// Publish or remove a configuration entry.
+    /// Publish or remove a config entry.
     WriteConfig,
 }
 
@@ -82,10 +82,10 @@ pub struct AccessKey {
     pub publish: Vec<Pattern>,
     /// The services that the key may subscribe to.
     pub subscribe: Vec<Pattern>,
-    /// The configuration entries that the key may read.
+    /// The config entries that the key may read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read_config: Vec<Pattern>,
-    /// The configuration entries that the key may publish and remove.
+    /// The config entries that the key may publish and remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub write_config: Vec<Pattern>,
     /// The role on the admin ports. Older builds store only `operates`, which means the highest
@@ -132,7 +132,7 @@ impl AccessKey {
         }
     }
 
-    /// Sets the configuration entries that the key may read, and those that it may write.
+    /// Sets the config entries that the key may read, and those that it may write.
     #[must_use]
     pub fn with_config(self, read_config: Vec<Pattern>, write_config: Vec<Pattern>) -> Self {
         Self { read_config, write_config, ..self }
@@ -148,7 +148,7 @@ impl AccessKey {
         }
     }
 
-    /// Returns whether the key may use any service or configuration entry.
+    /// Returns whether the key may use any service or config entry.
     pub fn has_permissions(&self) -> bool {
         let all = [&self.publish, &self.subscribe, &self.read_config, &self.write_config];
         all.iter().any(|patterns| !patterns.is_empty())

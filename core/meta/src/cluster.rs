@@ -89,7 +89,7 @@ impl ClusterCommand {
         }
     }
 
-    /// Returns whether the command is about configuration entries.
+    /// Returns whether the command is about config entries.
     pub fn is_config(&self) -> bool {
         matches!(self, Self::Admin(command) if command.is_config())
     }

@@ -67,7 +67,7 @@ pub(super) fn importer_id() -> DataInfoId {
     DataInfoId::new("cluster.importer", "", STORE_GROUP)
 }
 
-/// The id under which a recovery records where the history of configuration entries was left.
+/// The id under which a recovery records where the history of config entries was left.
 pub(super) fn history_forks_id() -> DataInfoId {
     DataInfoId::new("config.history_forks", "", STORE_GROUP)
 }

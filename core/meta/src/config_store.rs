@@ -1,4 +1,4 @@
-//! Configuration entries: texts that applications read and listen to, by namespace, group and dataId.
+//! Config entries: texts that applications read and listen to, by namespace, group and dataId.
 //!
 //! They are part of the admin settings, so every core has a replica. Replicas share the entries.
 //! Content often holds passwords, so no `Debug` output and no error contains it.

@@ -18,7 +18,7 @@ pub struct SettingsDifference {
 }
 
 impl MetaState {
-    /// Returns the difference from this state to `after`. It omits the configuration entries, which
+    /// Returns the difference from this state to `after`. It omits the config entries, which
     /// are too many to compare on a data core.
     pub fn difference(&self, after: &Self) -> SettingsDifference {
         let mut effects = Vec::new();

@@ -1,6 +1,6 @@
 //! The state that all nodes share: the admin settings, [access keys](auth) and [`membership`].
 //!
-//! The settings are switches, address lists, values for configurators, and configuration entries.
+//! The settings are switches, address lists, values for configurators, and config entries.
 //! They change only through commands. Every node applies the same commands in the same order, and
 //! so has the same state. This crate does not know whether one process or Raft orders them. In a
 //! cluster, they are part of the replicated [`cluster`] state, behind the [`consensus`] interface.
@@ -119,22 +119,22 @@ pub enum MetaCommand {
         /// As for `SetSwitch`.
         version: i64,
     },
-    /// Changes configuration entries. Since link protocol 4.
+    /// Changes config entries. Since link protocol 4.
     Config(ConfigCommand),
     /// The `Config` commands that a node has collected. Since link protocol 4.
     ConfigBatch(ConfigBatch),
-    /// Upgrades the settings for good. They then have a history of configuration entries and higher
+    /// Upgrades the settings for good. They then have a history of config entries and higher
     /// limits, and take large commands in pieces. Only the first such command takes effect.
     Upgrade(HistoryCursor),
     /// A `ConfigBatch` whose changes enter the history. It needs upgraded settings.
     RecordedBatch(ConfigBatch, BatchContext),
-    /// Like `Upgrade`, but also stores configuration entries as records for good, which gray versions
+    /// Like `Upgrade`, but also stores config entries as records for good, which gray versions
     /// need. Since link protocol 9.
     UseRecords(HistoryCursor),
 }
 
 impl MetaCommand {
-    /// Returns whether the command is about configuration entries.
+    /// Returns whether the command is about config entries.
     pub fn is_config(&self) -> bool {
         matches!(self, Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..))
     }
@@ -153,7 +153,7 @@ impl MetaCommand {
         }
     }
 
-    /// The batch of writes to configuration entries, if the command is one.
+    /// The batch of writes to config entries, if the command is one.
     pub fn config_batch(&self) -> Option<(&ConfigBatch, Option<&BatchContext>)> {
         match self {
             Self::ConfigBatch(batch) => Some((batch, None)),
@@ -168,7 +168,7 @@ impl MetaCommand {
             .is_ok_and(|bytes| bytes > crate::limits::COMMAND_PIECE_BYTES as u64)
     }
 
-    /// Returns the keys of the configuration entries that the command may change.
+    /// Returns the keys of the config entries that the command may change.
     pub fn config_keys(&self) -> Vec<ConfigKey> {
         self.config_commands().iter().flat_map(ConfigCommand::keys).cloned().collect()
     }
@@ -327,12 +327,12 @@ pub struct AppliedCommand {
 }
 
 impl AppliedCommand {
-    /// The result of commands about configuration entries.
+    /// The result of commands about config entries.
     pub fn of_configs(results: Arc<[ConfigResult]>) -> Self {
         Self { version: 0, provided: None, effect: Effect::Configs(results) }
     }
 
-    /// The result of each command about configuration entries.
+    /// The result of each command about config entries.
     pub fn config_results(&self) -> &[ConfigResult] {
         match &self.effect {
             Effect::Configs(results) => results,
@@ -340,7 +340,7 @@ impl AppliedCommand {
         }
     }
 
-    /// The number of configuration entries that were added, changed or removed.
+    /// The number of config entries that were added, changed or removed.
     pub fn changed_configs(&self) -> usize {
         self.config_results().iter().flatten().sum()
     }
@@ -368,7 +368,7 @@ pub enum Effect {
     ClientsOpened(ClientSelector),
     /// Stop the sessions.
     Shutdown,
-    /// Nothing. Holds the result of each command about configuration entries.
+    /// Nothing. Holds the result of each command about config entries.
     Configs(Arc<[ConfigResult]>),
 }
 
@@ -411,7 +411,7 @@ pub enum MetaRefusal {
     /// disappear.
     #[error("pushes are still enabled: stop them first with /stopPushDataSwitch/open")]
     NotStopped,
-    /// A command about configuration entries was refused.
+    /// A command about config entries was refused.
     #[error(transparent)]
     Config(ConfigRefusal),
     /// A quota is full. Only upgraded settings return it.

@@ -1,4 +1,4 @@
-//! The part of the memory budget that configuration entries and stored values may take.
+//! The part of the memory budget that config entries and stored values may take.
 //!
 //! Every node holds all entries, so the smallest node sets the limit. A node gives them half of its
 //! budget at most. That leaves room for registrations, and for a second copy when it rejoins after all

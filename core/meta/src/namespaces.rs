@@ -41,7 +41,7 @@ pub fn put_command(
     })
 }
 
-/// Returns the command that removes a namespace. Its services and configuration entries stay.
+/// Returns the command that removes a namespace. Its services and config entries stay.
 pub fn remove_command(settings: &MetaState, namespace: &str) -> MetaCommand {
     let data_info_id = id(namespace);
     MetaCommand::Remove { version: version(settings, &data_info_id), data_info_id }

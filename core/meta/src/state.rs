@@ -166,12 +166,12 @@ impl MetaState {
         }
     }
 
-    /// Returns the configuration entries.
+    /// Returns the config entries.
     pub fn configs(&self) -> &ConfigStore {
         &self.configs
     }
 
-    /// Replaces the configuration entries, after both were decoded.
+    /// Replaces the config entries, after both were decoded.
     #[must_use]
     pub fn with_configs(self, configs: ConfigStore) -> Self {
         Self { is_upgraded: self.is_upgraded || configs.cursor().is_some(), configs, ..self }

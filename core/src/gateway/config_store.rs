@@ -1,4 +1,4 @@
-//! The decisions about clients of configuration entries: which requests are valid, what a search
+//! The decisions about clients of config entries: which requests are valid, what a search
 //! finds, and who is notified of a change.
 
 mod import;
@@ -78,7 +78,7 @@ impl ChosenVersion {
 
 /// The refusal of a feature of Nacos, such as "clone".
 pub fn unsupported(feature: &str) -> Refusal {
-    let message = format!("Rollcall does not support {feature} for configuration entries");
+    let message = format!("Rollcall does not support {feature} for config entries");
     Refusal::new(RefusalKind::Malformed, message)
 }
 

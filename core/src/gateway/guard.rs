@@ -131,7 +131,7 @@ impl Grant {
     }
 }
 
-/// A caller's standing toward configuration entries. Only the guard makes one, and it checks the
+/// A caller's standing toward config entries. Only the guard makes one, and it checks the
 /// grant against its current keys for each entry, so that all listeners of a request share one.
 #[derive(Clone, Debug)]
 pub struct ConfigGrant(Arc<ConfigHolder>);
@@ -350,7 +350,7 @@ impl Guard {
             || self.admin_role(principal) >= AdminRole::Read
     }
 
-    /// Whether the caller has some permission on a service or a configuration entry in a namespace,
+    /// Whether the caller has some permission on a service or a config entry in a namespace,
     /// which is given as an instance id.
     pub fn reaches_namespace(&self, caller: &Caller, instance_id: &str) -> bool {
         let (instance_id, namespace) = match instance_id {
@@ -401,7 +401,7 @@ impl Guard {
             || self.admin_role(grant.0.login.as_deref()) == AdminRole::Administer
     }
 
-    /// Whether a grant has a permission on a configuration entry.
+    /// Whether a grant has a permission on a config entry.
     pub fn covers_config(
         &self,
         grant: &ConfigGrant,
@@ -425,12 +425,12 @@ impl Guard {
         is_allowed.then_some(()).ok_or_else(|| config_denied(grant, permission, key))
     }
 
-    /// Checks that a grant may read some configuration entries.
+    /// Checks that a grant may read some config entries.
     pub fn check_config_listing(&self, grant: &ConfigGrant) -> Result<(), Refusal> {
         self.check_any_config(grant, Permission::ReadConfig)
     }
 
-    /// Checks that a grant has a permission for some configuration entries.
+    /// Checks that a grant has a permission for some config entries.
     pub fn check_any_config(
         &self,
         grant: &ConfigGrant,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-/// Maximum number of configuration entries in one page of a list, and in one request of an import.
+/// Maximum number of config entries in one page of a list, and in one request of an import.
 pub const CONFIG_REQUEST_ENTRIES_MAX: usize = 1_000;
-/// Maximum size of an admin request that carries configuration entries. It holds the largest entry
+/// Maximum size of an admin request that carries config entries. It holds the largest entry
 /// in Base64, and fits in the memory that a port has for requests.
 pub const CONFIG_REQUEST_BYTES_MAX: usize = super::CONFIG_CONTENT_BYTES_MAX / 4 * 7;
 const _: () = assert!(CONFIG_REQUEST_BYTES_MAX < super::HTTP_ADMIN_PARTIAL_BYTES_MAX);

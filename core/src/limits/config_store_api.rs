@@ -1,4 +1,4 @@
-//! Limits for the clients of configuration entries: requests, listeners and notifications.
+//! Limits for the clients of config entries: requests, listeners and notifications.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::{
     GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN,
 };
 
-/// Maximum size of an HTTP request body that publishes or imports configuration entries. A form
+/// Maximum size of an HTTP request body that publishes or imports config entries. A form
 /// takes up to three bytes for each byte of content.
 pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_CONTENT_BYTES_MAX + (64 << 10);
 /// Maximum size of the body of a long poll.

@@ -59,7 +59,7 @@ pub enum ToCore {
     Apply(Ticket, MetaCommand),
     /// Replace the admin settings.
     Replace(Box<MetaState>),
-    /// Serve these configuration entries, after a write of these keys or of any.
+    /// Serve these config entries, after a write of these keys or of any.
     Configs(Ticket, Arc<ConfigStore>, Option<Arc<[ConfigKey]>>),
     /// Install a new slot table and peer list.
     Topology(Arc<ClusterTopology>),

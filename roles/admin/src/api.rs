@@ -71,7 +71,7 @@ pub(super) struct ApiCall {
 }
 
 impl ApiCall {
-    /// Changes configuration entries in the caller's name.
+    /// Changes config entries in the caller's name.
     pub(super) fn config_editor<'a>(
         &'a self,
         node: &'a dyn AdminNode,

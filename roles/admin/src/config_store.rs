@@ -1,4 +1,4 @@
-//! Reads and changes configuration entries for the admin API and the console.
+//! Reads and changes config entries for the admin API and the console.
 //!
 //! Errors and audit details reach the log, so they never repeat an entry's content.
 
@@ -35,7 +35,7 @@ use crate::settings;
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.
-pub const NO_SUCH_ENTRY: &str = "no configuration entry";
+pub const NO_SUCH_ENTRY: &str = "no config entry";
 /// How the error for a version that does not exist begins.
 pub const NO_SUCH_VERSION: &str = "no version";
 const CHANGED: &str = "was changed or deleted: its content does not have the expected MD5";
@@ -203,7 +203,7 @@ impl ConfigEditor<'_> {
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
         let (put, kept) = gray::with_base(self.node, put, kept, edit.origin.as_deref()).await;
-        let conflict = format!("configuration entry {entry} {conflict}");
+        let conflict = format!("config entry {entry} {conflict}");
         let write = ConfigWrite::new(put, self.author.clone(), self.node.wall_ms()).keeping(kept);
         let is_changed =
             self.commit_write(ConfigWrite { seen: edit.seen, ..write }, &conflict).await? > 0;
@@ -221,7 +221,7 @@ impl ConfigEditor<'_> {
             Some(md5) => ConfigCommand::RemoveIf { key: key.clone(), md5 },
             None => ConfigCommand::Remove { key: key.clone() },
         };
-        let conflict = format!("configuration entry {key} {CHANGED}");
+        let conflict = format!("config entry {key} {CHANGED}");
         match self.commit(command, KeptAttributes::default(), &conflict).await? {
             0 => Err(no_such_entry(key)),
             _ => Ok(()),

@@ -50,7 +50,7 @@ pub(super) struct FakeCore {
     pub(super) configurators: Vec<ConfiguratorRow>,
     pub(super) datums: Vec<DatumRow>,
     pub(super) connections: Vec<ConnectionRow>,
-    /// The listeners of every configuration entry.
+    /// The listeners of every config entry.
     pub(super) listeners: Vec<ListenerRow>,
     pub(super) stats: Stats,
 }

@@ -113,7 +113,7 @@ pub trait AdminNode: 'static {
     /// reflect it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>>;
 
-    /// Like [`Self::propose`], for configuration entries. Each change is audited and becomes a version.
+    /// Like [`Self::propose`], for config entries. Each change is audited and becomes a version.
     fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>>;
 
     /// A page of the history, with every change that `meta` reflects. A node that was away lacks some
@@ -196,7 +196,7 @@ pub struct NodeFacts {
     pub sofa_format: SofaFormat,
     /// How the node verifies other data centers, if it has a certificate authority.
     pub trust: Option<Arc<TlsClientFiles>>,
-    /// The configuration entries.
+    /// The config entries.
     pub configs: ConfigStoreFacts,
     /// The history of changes, unless it is off.
     pub history: Option<HistoryStore>,
@@ -407,7 +407,7 @@ pub enum ProposalError {
     /// The command was not processed in time.
     #[error("{0}")]
     NoResponse(QueryError),
-    /// An edit of a configuration entry was applied, and has replaced an attribute that its author had not seen.
+    /// An edit of a config entry was applied, and has replaced an attribute that its author had not seen.
     #[error(
         "your edit is stored, but it has replaced an attribute that someone else changed at the same moment; the entry's history has their version"
     )]

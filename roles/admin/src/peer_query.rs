@@ -165,7 +165,7 @@ pub enum Survey {
     Scan(ScanRequest),
     /// The version and the instance counts of each of these services.
     Health(Vec<DataInfoId>),
-    /// The listeners of a configuration entry.
+    /// The listeners of a config entry.
     Listeners(ConfigKey),
     /// What limits the node at present.
     Pressure,

@@ -35,11 +35,11 @@ pub(crate) struct DatabaseSpec {
     pub(crate) file: &'static str,
     /// The format version that this build writes, which earlier releases read too.
     pub(crate) format: u32,
-    /// The version that it writes instead once a cluster has configuration entries.
+    /// The version that it writes instead once a cluster has config entries.
     pub(crate) format_with_configs: u32,
     /// The version for upgraded settings.
     pub(crate) upgraded_format: u32,
-    /// The version once configuration entries are stored as records.
+    /// The version once config entries are stored as records.
     pub(crate) record_format: u32,
     /// The version once the cluster commits rounds.
     pub(crate) round_format: u32,

@@ -2,7 +2,7 @@
 //! stored.
 //!
 //! One file holds a state and a log of the commands after it. When the log outgrows the state, the
-//! resulting state replaces both. Configuration entries are in neither, but in their own table, and so are their earlier versions.
+//! resulting state replaces both. Config entries are in neither, but in their own table, and so are their earlier versions.
 
 mod config_store;
 mod failure;
@@ -380,7 +380,7 @@ impl SettingsStore {
     }
 }
 
-/// The content of the file. Only the configuration entries are decoded.
+/// The content of the file. Only the config entries are decoded.
 struct StoredSettings {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,

@@ -1,7 +1,7 @@
 //! The node's admin settings: switches, blacklist, persistent data, disabled clients and
-//! configuration entries.
+//! config entries.
 //!
-//! The data cores share the configuration entries, and each holds a replica of the rest.
+//! The data cores share the config entries, and each holds a replica of the rest.
 //! Commands reach the cores over ordered channels, so all
 //! replicas apply the same commands in the same order. A standalone node validates a command and
 //! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
@@ -169,7 +169,7 @@ impl AdminSettings {
         self.send_to_cores(&command)
     }
 
-    /// The replies arrive when all cores serve the current configuration entries.
+    /// The replies arrive when all cores serve the current config entries.
     pub(crate) fn sync_cores(&self) -> CoreReplies {
         self.send_to_cores(&MetaCommand::Config(ConfigCommand::PutAll {
             entries: Vec::new(),

@@ -34,7 +34,7 @@ pub use super::http_port::HttpSources;
 /// The configuration of the gateway and its front ends.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
-    /// The source of configuration entries of each core.
+    /// The source of config entries of each core.
     pub config_feeds: Vec<Arc<ConfigStoreFeed>>,
     /// The node's memory for large requests and responses.
     pub transfer_memory: Arc<TransferMemory>,

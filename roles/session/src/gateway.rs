@@ -2,7 +2,7 @@
 //!
 //! It gives the table the time, carries out its effects and wakes the worker. A front end reaches the
 //! table only with a grant from the core's guard. The gateway also holds the channel to the control
-//! executor, and the configuration entries.
+//! executor, and the config entries.
 
 pub(crate) mod access;
 mod admission;

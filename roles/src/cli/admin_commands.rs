@@ -39,7 +39,7 @@ struct AddedKey {
     secret_key: Option<String>,
     #[serde(default)]
     has_password: bool,
-    /// Absent if the node ignores the permissions for configuration entries.
+    /// Absent if the node ignores the permissions for config entries.
     read_config: Option<Value>,
 }
 

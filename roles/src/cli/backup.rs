@@ -69,7 +69,7 @@ fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {
     let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
     if sections.contains_key(OMITTED) {
         warn(
-            "this backup lacks the configuration entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them without this warning, use --without-configs",
+            "this backup lacks the config entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them without this warning, use --without-configs",
         );
     }
     if json.contains(HIDDEN_HASH) {
@@ -112,7 +112,7 @@ pub fn restore(
     restore_file(client, &read(path, with_configs)?)
 }
 
-/// The configuration entries come last, after the keys that protect them.
+/// The config entries come last, after the keys that protect them.
 fn restore_file(client: &CommandClient, file: &BackupFile) -> Result<Output, StatusError> {
     preview::warn_about_secrets(client, &file.settings)?;
     let mut report = match restore_settings(client, &file.settings)? {
@@ -122,7 +122,7 @@ fn restore_file(client: &CommandClient, file: &BackupFile) -> Result<Output, Sta
     if !file.configs.is_empty() {
         let entries = restore_entries(client, &file.configs).map_err(|error| {
             error.with_consequence(
-                "the settings were restored, but not all configuration entries; for a node whose release has none, use --without-configs",
+                "the settings were restored, but not all config entries; for a node whose release has none, use --without-configs",
             )
         })?;
         report += &format!(" and {entries}");
@@ -139,12 +139,12 @@ fn restore_entries(
     let replaced = stored.actions.iter().filter(|it| **it == ImportAction::Overwrite);
     if let count @ 1.. = replaced.count() {
         warn(&format!(
-            "existing configuration entries were replaced, and their listeners notified: {count}"
+            "existing config entries were replaced, and their listeners notified: {count}"
         ));
     }
     Ok(match configs.len() {
-        1 => "1 configuration entry".to_owned(),
-        count => format!("{count} configuration entries"),
+        1 => "1 config entry".to_owned(),
+        count => format!("{count} config entries"),
     })
 }
 

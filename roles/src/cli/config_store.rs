@@ -1,4 +1,4 @@
-//! `rollcall config`: reads, changes and lists configuration entries through the admin API.
+//! `rollcall config`: reads, changes and lists config entries through the admin API.
 
 mod export;
 pub(super) mod gray;
@@ -284,7 +284,7 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         let [namespace, group, named] = filters;
         let wanted = ScopedName::entry(named, namespace, group);
         let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
-        warn(&format!("no configuration entry matches{scope}{near}"));
+        warn(&format!("no config entry matches{scope}{near}"));
     }
     if args.json {
         let list = Value::Object([("configs".to_owned(), configs.into())].into_iter().collect());

@@ -1,4 +1,4 @@
-//! `rollcall demo`: runs local nodes with configuration entries, and providers that start, stop and crash.
+//! `rollcall demo`: runs local nodes with config entries, and providers that start, stop and crash.
 //!
 //! The demo contacts only the session HTTP port of a node that it started. A node does not run
 //! without that port, so no other registry can receive the invented data.
@@ -28,7 +28,7 @@ use processes::{DemoNodes, Process, rollcall};
 
 const SERVICES: [&str; 3] = ["com.example.Orders", "com.example.Payments", "com.example.Search"];
 const PROVIDERS: usize = 9;
-/// The configuration entries, each with its content up to a number that changes.
+/// The config entries, each with its content up to a number that changes.
 const ENTRIES: [(&str, &str); 2] =
     [("orders.yaml", "timeout-ms: "), ("payments.properties", "batch.size=")];
 /// The number of steps between two changes of an entry.

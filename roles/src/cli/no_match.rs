@@ -21,7 +21,7 @@ pub(super) use scoped_name::ScopedName;
 
 /// How long a listing may delay the command.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many pages of configuration entries are compared.
+/// How many pages of config entries are compared.
 const ENTRY_PAGES_MAX: usize = 20;
 
 #[derive(Deserialize)]
@@ -69,7 +69,7 @@ impl CommandClient {
         among(wanted, addresses.filter(|it| it.starts_with(prefix)))
     }
 
-    /// The configuration entries that resemble `wanted`.
+    /// The config entries that resemble `wanted`.
     pub(super) fn near_entries(&self, wanted: &ScopedName) -> String {
         let mut known = self.entries_named(&wanted.name);
         if known.is_empty() && !wanted.name.is_empty() {

@@ -1,4 +1,4 @@
-//! Configuration entries in a backup, and the other files that `rollcall restore` takes.
+//! Config entries in a backup, and the other files that `rollcall restore` takes.
 
 use rollcall_core::limits;
 use rollcall_tests::{Cluster, Rollcall, http};
@@ -32,7 +32,7 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
         None => target.succeeds("restore INPUT", backup.as_bytes()),
     };
 
-    assert_eq!(report, "Restored 1 setting and 1201 configuration entries\n");
+    assert_eq!(report, "Restored 1 setting and 1201 config entries\n");
     assert!(backup == target.succeeds("backup", b""));
     let line = "config get cipher-最大 --json";
     assert!(source.json(line) == target.json(line));
@@ -86,7 +86,7 @@ fn a_dry_run_names_what_would_change_and_single_entries_are_restored_alone() {
 
     let table = operator.succeeds("restore INPUT --dry-run", &backup);
     let one = operator.succeeds("restore INPUT --dry-run --entry changed", &backup);
-    let missing = ["no configuration entry public/DEFAULT_GROUP/lost", "dev/DEFAULT_GROUP/lost"];
+    let missing = ["no config entry public/DEFAULT_GROUP/lost", "dev/DEFAULT_GROUP/lost"];
     operator.fails("restore INPUT --entry changed --entry lost", &backup, 1, &missing);
     operator.fails("restore INPUT --namespace dev", &backup, 64, &["--entry"]);
 
@@ -95,7 +95,7 @@ WOULD BE     KIND          NAME                          DETAILS
 created      value         flag#@#I#@#G
 overwritten  config entry  public/DEFAULT_GROUP/changed
 created      config entry  dev/DEFAULT_GROUP/lost
-Dry run: 1 setting and 2 configuration entries would change; nothing was changed
+Dry run: 1 setting and 2 config entries would change; nothing was changed
 ";
     assert_eq!(table, expected);
     assert!(one.contains("/changed") && !one.contains("flag") && !one.contains("lost"), "{one}");
@@ -103,7 +103,7 @@ Dry run: 1 setting and 2 configuration entries would change; nothing was changed
 
     let report = operator.succeeds("restore INPUT --entry lost --namespace dev", &backup);
 
-    assert_eq!(report, "Restored 1 configuration entry\n");
+    assert_eq!(report, "Restored 1 config entry\n");
     assert_eq!(operator.succeeds("config get lost --namespace dev", b""), "old");
     assert_eq!(operator.succeeds("config get changed", b""), "new");
     assert_eq!(operator.json("backup")["values"], json!([]));

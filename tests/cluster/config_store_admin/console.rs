@@ -136,7 +136,7 @@ fn imports_copies_and_exports_need_the_permissions_of_the_commands() {
     for (fields, status, text) in [
         ("entry=dev/G/shop&entry=dev/G/secret&namespace=dev&group=H", 403, "--read-config"),
         ("entry=dev/G/shop&namespace=prod", 403, "--write-config"),
-        ("entry=dev/H/shop&namespace=dev", 404, "no configuration entry"),
+        ("entry=dev/H/shop&namespace=dev", 404, "no config entry"),
         ("entry=dev/G/shop&namespace=", 400, "namespace is missing"),
         ("entry=shop&namespace=dev", 400, "select the entries"),
     ] {

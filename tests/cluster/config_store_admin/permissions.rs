@@ -1,4 +1,4 @@
-//! Who may read and change configuration entries on the admin ports, and what reaches the log.
+//! Who may read and change config entries on the admin ports, and what reaches the log.
 
 use rollcall_tests::{Options, Rollcall, eventually, http};
 use serde_json::json;
@@ -56,7 +56,7 @@ fn assert_backup_warns(author: Operator<'_>, admin: Operator<'_>) {
     for output in [&taken, &restored] {
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{stderr}");
-        assert!(stderr.contains("lacks the configuration entries"), "{stderr}");
+        assert!(stderr.contains("lacks the config entries"), "{stderr}");
     }
     let backup: serde_json::Value = serde_json::from_slice(&taken.stdout).expect("JSON");
     assert_eq!(backup["omitted"][0], "configs");

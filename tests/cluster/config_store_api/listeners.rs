@@ -1,4 +1,4 @@
-//! Changes of configuration entries reach gRPC listeners and long polls.
+//! Changes of config entries reach gRPC listeners and long polls.
 
 use rollcall_tests::config_store::{self, GROUP, LISTENER, LongPoll, V1, poll_form};
 use rollcall_tests::grpc::NacosGrpcClient;

@@ -1,4 +1,4 @@
-//! The rows for configuration entries: every way in, against every action and identity.
+//! The rows for config entries: every way in, against every action and identity.
 
 use rollcall_tests::config_store::{self, GROUP, LISTENER, LongPoll, V1, poll_form};
 use rollcall_tests::grpc::NacosGrpcClient;

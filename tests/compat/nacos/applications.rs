@@ -52,7 +52,7 @@ impl Dubbo {
     }
 
     /// Starts a second application for each interface. In instance mode, a consumer finds it only
-    /// through a push of the changed mapping, and reads its metadata from a configuration entry.
+    /// through a push of the changed mapping, and reads its metadata from a config entry.
     fn assert_new_providers_are_called_and_no_call_has_failed(&mut self) {
         for mode in MODES {
             let address = self.provide("second", mode, "remote");

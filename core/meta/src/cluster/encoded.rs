@@ -1,4 +1,4 @@
-//! The bytes of a snapshot, without a copy of the configuration entries.
+//! The bytes of a snapshot, without a copy of the config entries.
 //!
 //! The entries are most of a large state. They are held decoded, so the live state shares them, and
 //! each is encoded only when its bytes are read.

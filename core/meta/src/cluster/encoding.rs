@@ -26,7 +26,7 @@ const WITH_ROUNDS: u8 = 5;
 const PARTS_MAX: usize = 6;
 
 impl ClusterState {
-    /// Whether an encoded state needs a release that supports configuration entries.
+    /// Whether an encoded state needs a release that supports config entries.
     pub fn has_configs(encoded: &[u8]) -> bool {
         protocol_of(encoded) >= CONFIG_PROTOCOL
     }

@@ -1,4 +1,4 @@
-//! The writes of configuration entries.
+//! The writes of config entries.
 
 use std::sync::Arc;
 

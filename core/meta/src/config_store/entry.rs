@@ -1,4 +1,4 @@
-//! One configuration entry.
+//! One config entry.
 
 mod base;
 mod encoding;

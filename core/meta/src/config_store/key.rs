@@ -1,4 +1,4 @@
-//! The name of a configuration entry, with the rules of Nacos.
+//! The name of a config entry, with the rules of Nacos.
 
 use std::fmt;
 

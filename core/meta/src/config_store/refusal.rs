@@ -1,4 +1,4 @@
-//! Why a write of configuration entries is refused.
+//! Why a write of config entries is refused.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-/// The first link protocol whose nodes can read configuration entries.
+/// The first link protocol whose nodes can read config entries.
 pub const CONFIG_PROTOCOL: u8 = 4;
 /// The first link protocol whose nodes can read entries that are stored as records, and so gray versions.
 pub const RECORD_PROTOCOL: u8 = 9;

@@ -1,4 +1,4 @@
-//! The configuration entries as a deterministic state machine.
+//! The config entries as a deterministic state machine.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::limits;
 /// The [`ConfigBatch::writer`] that all nodes share for edits. Those of processes are random.
 const EDIT_WRITER: u64 = u64::from_be_bytes(*b"reviewed");
 
-/// All configuration entries. A clone shares their memory, and takes microseconds.
+/// All config entries. A clone shares their memory, and takes microseconds.
 ///
 /// A method sees only the ordinary versions, unless it mentions gray ones.
 #[derive(Clone, Default)]

@@ -1,4 +1,4 @@
-//! Tests of the store of configuration entries.
+//! Tests of the store of config entries.
 
 mod gray;
 mod history;

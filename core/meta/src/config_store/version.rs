@@ -1,4 +1,4 @@
-//! The versions of configuration entries.
+//! The versions of config entries.
 //!
 //! The replicated state only counts them. Each node derives the same versions from the commands, and
 //! keeps them on its disk.

@@ -1,4 +1,4 @@
-//! A command about configuration entries, with what is known about its request.
+//! A command about config entries, with what is known about its request.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Limits for the store of configuration entries. They are separate from those of the stored values.
+//! Limits for the store of config entries. They are separate from those of the stored values.
 //!
 //! Every node enforces the limits on sizes and counts when it applies a command, so nodes with
 //! different values would diverge. Changing one needs a new link protocol.
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::NODES_MAX;
 
-/// Maximum number of configuration entries and gray versions.
+/// Maximum number of config entries and gray versions.
 pub const CONFIG_ENTRIES_MAX: usize = 128 << 10;
 /// Maximum size of the content of one entry.
 pub const CONFIG_CONTENT_BYTES_MAX: usize = 8 << 20;

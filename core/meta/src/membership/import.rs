@@ -2,7 +2,7 @@
 //!
 //! They are imported if the cluster has none of its own, or only a part of these, as after an
 //! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup. A node
-//! with configuration entries waits until all nodes of the cluster support them.
+//! with config entries waits until all nodes of the cluster support them.
 //!
 //! The node records its id for the time of the import. It then resumes after a restart whatever
 //! others have written, and no node joins a new cluster that has only a part of the settings.
@@ -29,7 +29,7 @@ pub(super) struct SettingsImport {
     unanswered: usize,
     /// The record of the import is being removed, or has been.
     is_ending: bool,
-    /// The last logged reason why the cluster takes no configuration entries yet.
+    /// The last logged reason why the cluster takes no config entries yet.
     obstacle: Option<ClusterRefusal>,
 }
 

@@ -30,7 +30,7 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// How many commands may be in flight, with this one. Those with configuration entries are large.
+    /// How many commands may be in flight, with this one. Those with config entries are large.
     fn window(self, command: &ClusterCommand) -> usize {
         match self {
             Self::Import if command.protocol() == 1 => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,

@@ -43,7 +43,7 @@ impl MetaState {
                     check("application name", app.len(), limits::NAME_BYTES_MAX)
                 })
             }
-            // `apply` has all limits of configuration entries.
+            // `apply` has all limits of config entries.
             MetaCommand::Config(_)
             | MetaCommand::ConfigBatch(_)
             | MetaCommand::RecordedBatch(..)

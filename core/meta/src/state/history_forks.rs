@@ -1,4 +1,4 @@
-//! Keeps the history of configuration entries the same on all nodes after a recovery.
+//! Keeps the history of config entries the same on all nodes after a recovery.
 //!
 //! A recovery can lose the last changes, whose numbers later changes then get. A node that has the lost
 //! ones must drop exactly those. So the history continues under another random number, and a stored

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum size of a gRPC message from a client: the largest configuration entry with room for its
+/// Maximum size of a gRPC message from a client: the largest config entry with room for its
 /// JSON escapes. Nacos allows 10 MiB.
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 12 << 20;
 /// Maximum size of a message on a client's stream, which carries only its responses.

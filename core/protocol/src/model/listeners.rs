@@ -1,4 +1,4 @@
-//! The clients that listen to one configuration entry, as operators see them.
+//! The clients that listen to one config entry, as operators see them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

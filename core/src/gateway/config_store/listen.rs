@@ -1,4 +1,4 @@
-//! A client's request to listen to configuration entries, checked against the guard.
+//! A client's request to listen to config entries, checked against the guard.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The clients of one core that listen to configuration entries, and the notifications that they are
+//! The clients of one core that listen to config entries, and the notifications that they are
 //! owed.
 //!
 //! A notification names an entry and carries no content. Each listen has at most one in flight, and

@@ -1,4 +1,4 @@
-//! Selects the configuration entries that a client lists.
+//! Selects the config entries that a client lists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Backup and restore of the operator settings and the configuration entries as one JSON document.
+//! Backup and restore of the operator settings and the config entries as one JSON document.
 
 pub mod preview;
 
@@ -90,7 +90,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         out.values("{\"values\":[", values).await;
         out.values("],\"clientsOff\":[", clients).await;
         match &configs {
-            // A release without configuration entries refuses even an empty section.
+            // A release without config entries refuses even an empty section.
             Some(configs) if configs.is_empty() => {}
             Some(configs) => {
                 out.raw("],\"configs\":[").await;
@@ -112,7 +112,7 @@ async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
     caught_up.map_err(|_| "a majority of the meta nodes has not confirmed its state".to_owned())
 }
 
-/// All configuration entries, or an empty store if the caller asks for none. A backup never has only
+/// All config entries, or an empty store if the caller asks for none. A backup never has only
 /// some. `None` if the caller may not read them all: a backup job with the role `read` must keep
 /// working when a client writes the first entry.
 fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
@@ -122,7 +122,7 @@ fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<Confi
         _ if configs.is_empty() || call.configs.may_read_all() => Ok(Some(configs)),
         None => Ok(None),
         Some(true) => Err(ApiError::Forbidden {
-            why: "a backup of the configuration entries needs the admin token, the role administer, or a key with --read-config '*'",
+            why: "a backup of the config entries needs the admin token, the role administer, or a key with --read-config '*'",
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! Sends settings and configuration entries as JSON in chunks, so that a response copies no content.
+//! Sends settings and config entries as JSON in chunks, so that a response copies no content.
 
 use std::time::Duration;
 

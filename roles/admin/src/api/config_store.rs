@@ -1,4 +1,4 @@
-//! The admin API for configuration entries.
+//! The admin API for config entries.
 
 pub(crate) mod gray;
 pub(crate) mod history;

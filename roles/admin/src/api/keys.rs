@@ -1,4 +1,4 @@
-//! Manages access keys, which grant permissions for services, for configuration entries and on the
+//! Manages access keys, which grant permissions for services, for config entries and on the
 //! admin ports. A key's secret is returned only by the request that adds or rotates the key.
 
 mod input;

@@ -47,7 +47,7 @@ impl Restrictions {
         let mut warnings = Vec::new();
         if self.keys.is_empty() && !requires_keys && !was_open {
             warnings.push(
-                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, read and write every configuration entry, and read the admin API"
+                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, read and write every config entry, and read the admin API"
                     .to_owned(),
             );
         }
@@ -137,8 +137,8 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
     for (verb, permission) in [
         ("publish", Permission::Publish),
         ("subscribe to", Permission::Subscribe),
-        ("read the configuration entries", Permission::ReadConfig),
-        ("write the configuration entries", Permission::WriteConfig),
+        ("read the config entries", Permission::ReadConfig),
+        ("write the config entries", Permission::WriteConfig),
     ] {
         let (now, before) = (key.patterns(permission), earlier.patterns(permission));
         if had_all_services || now == before {
@@ -385,8 +385,8 @@ mod tests {
         assert_eq!(
             now.warnings(&keys(&[("a", "")]), false),
             [
-                "access is widened: key a may now read the configuration entries *",
-                "access is widened: key a may now write the configuration entries a.*",
+                "access is widened: key a may now read the config entries *",
+                "access is widened: key a may now write the config entries a.*",
             ]
         );
     }

@@ -27,7 +27,7 @@ use super::route_policy::RoutePolicy;
 pub(crate) struct AdminGrant {
     method: AuthMethod,
     pub(crate) admin_role: AdminRole,
-    /// Empty unless the route uses configuration entries.
+    /// Empty unless the route uses config entries.
     pub(crate) configs: ConfigRights,
 }
 

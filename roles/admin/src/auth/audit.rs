@@ -187,7 +187,7 @@ fn format_body(body: &[u8]) -> String {
     }
 }
 
-/// The request fields that hold a stored value or configuration entries. An MD5 gives away a short content.
+/// The request fields that hold a stored value or config entries. An MD5 gives away a short content.
 const VALUE_FIELDS: [&str; 4] = ["data", "content", "configs", "ifMd5"];
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.

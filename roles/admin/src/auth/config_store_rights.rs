@@ -1,4 +1,4 @@
-//! What the caller of an admin port may do with configuration entries.
+//! What the caller of an admin port may do with config entries.
 //!
 //! Entries often hold passwords, so an admin role below the highest grants only their names.
 
@@ -88,11 +88,11 @@ impl ConfigRights {
 
 /// The refusal to show the content of an entry.
 pub(crate) const READ_DENIED: ApiError = ApiError::Forbidden {
-    why: "reading a configuration entry needs the admin token, the role administer, or a key whose --read-config matches it",
+    why: "reading a config entry needs the admin token, the role administer, or a key whose --read-config matches it",
 };
-/// The refusal of a change of configuration entries.
+/// The refusal of a change of config entries.
 pub(super) const WRITE_DENIED: ApiError = ApiError::Forbidden {
-    why: "changing configuration entries needs the admin token, the role administer, or a key whose --write-config matches them all",
+    why: "changing config entries needs the admin token, the role administer, or a key whose --write-config matches them all",
 };
 
 fn covers(patterns: &[Pattern], key: &ConfigKey) -> bool {

@@ -12,12 +12,12 @@ pub(crate) struct RoutePolicy {
     pub(crate) is_change: bool,
     /// Whether the body may hold a password, a hash or a signing key.
     pub(crate) carries_secrets: bool,
-    /// If this is set, the handler gets the caller's rights to configuration entries, and checks
+    /// If this is set, the handler gets the caller's rights to config entries, and checks
     /// them for each entry.
     pub(crate) configs: Option<ConfigUse>,
 }
 
-/// What a route does with configuration entries.
+/// What a route does with config entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigUse {
     /// Shows them in a console page or a backup. The caller needs the route's role.
@@ -47,7 +47,7 @@ impl RoutePolicy {
         Self { required_role, is_change: true, ..Self::READ }
     }
 
-    /// The permission for configuration entries that admits a caller without the route's role.
+    /// The permission for config entries that admits a caller without the route's role.
     pub(crate) fn config_permission(self) -> Option<Permission> {
         match self.configs? {
             ConfigUse::Show => None,
@@ -56,7 +56,7 @@ impl RoutePolicy {
         }
     }
 
-    /// Whether the body may hold the content of configuration entries.
+    /// Whether the body may hold the content of config entries.
     pub(crate) fn carries_configs(self) -> bool {
         self.configs == Some(ConfigUse::Write)
     }

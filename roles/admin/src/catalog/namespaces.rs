@@ -1,4 +1,4 @@
-//! The namespaces that were created, and those that services or configuration entries use.
+//! The namespaces that were created, and those that services or config entries use.
 
 use std::collections::BTreeMap;
 

@@ -312,7 +312,7 @@ impl ConfigEditor<'_> {
         md5: Option<&str>,
         change: GrayChange,
     ) -> Result<usize, ApiError> {
-        let conflict = format!("configuration entry {key} or its gray version {name} {CHANGED}");
+        let conflict = format!("config entry {key} or its gray version {name} {CHANGED}");
         let expected = condition(md5, false)?;
         let command = ConfigCommand::Gray { key: key.clone(), name: name.into(), expected, change };
         self.commit(command, KeptAttributes::default(), &conflict).await

@@ -1,4 +1,4 @@
-//! Stores a batch of configuration entries, or finds out what that would do.
+//! Stores a batch of config entries, or finds out what that would do.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ pub(crate) fn check(
     for entry in entries {
         rights.check_write(entry.key())?;
         if !keys.insert(entry.id()) {
-            return Err(invalid(format!("configuration entry {entry} is repeated")));
+            return Err(invalid(format!("config entry {entry} is repeated")));
         }
     }
     let memory_limit = node.facts().configs.memory_limit;
@@ -47,7 +47,7 @@ pub(crate) async fn store(
     let report = check(editor.node, editor.rights, &entries, on_conflict)?;
     let mut actions = entries.iter().zip(&report.actions);
     if let Some((entry, _)) = actions.find(|(_, action)| **action == ImportAction::Abort) {
-        let why = format!("configuration entry {entry} exists and differs");
+        let why = format!("config entry {entry} exists and differs");
         return Err(ApiError::Conflict { why });
     }
     let commands = ConfigCommand::put_all(entries, on_conflict == ImportAction::Overwrite);

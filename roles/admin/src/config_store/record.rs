@@ -1,4 +1,4 @@
-//! A configuration entry as backups and imports carry it, and the checks that it must pass.
+//! A config entry as backups and imports carry it, and the checks that it must pass.
 
 use std::sync::Arc;
 
@@ -147,7 +147,7 @@ pub(crate) fn to_entries(
 ) -> Result<Vec<Arc<ConfigEntry>>, String> {
     let entries = records.iter().zip(1_usize..).map(|(record, number)| {
         let entry = record.to_entry(now_ms).map(Arc::new);
-        entry.map_err(|why| format!("configuration entry number {number}: {why}"))
+        entry.map_err(|why| format!("config entry number {number}: {why}"))
     });
     entries.collect()
 }

@@ -82,7 +82,7 @@ impl Rollback {
         let current = versions.into_iter().find(|it| it.gray_name() == gray_name);
         let expected = condition(current.as_ref().map(|it| it.md5()), current.is_none())?;
         let why = format!(
-            "configuration entry {key} has changed meanwhile, so it was not rolled back; check its history"
+            "config entry {key} has changed meanwhile, so it was not rolled back; check its history"
         );
         let is_expected = self.expected == ConfigCondition::Any || self.expected == expected;
         if !is_expected || find_version(node, key, gray_name).ok() != current {

@@ -1,4 +1,4 @@
-//! Finds one page of configuration entries, in the order of their keys.
+//! Finds one page of config entries, in the order of their keys.
 
 use std::sync::Arc;
 use std::time::Duration;

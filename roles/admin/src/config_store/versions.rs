@@ -1,4 +1,4 @@
-//! Finds and loads the versions of configuration entries that a caller may read.
+//! Finds and loads the versions of config entries that a caller may read.
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;

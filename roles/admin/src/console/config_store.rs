@@ -1,4 +1,4 @@
-//! The pages that list, show and delete configuration entries.
+//! The pages that list, show and delete config entries.
 
 mod batch;
 mod comparison;
@@ -76,7 +76,7 @@ pub(crate) async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             }
         }
         @if found.entries.is_empty() {
-            p.none { @if store.is_empty() { "No configuration entries are stored." } @else { "No entry matches." } }
+            p.none { @if store.is_empty() { "No config entries are stored." } @else { "No entry matches." } }
         } @else { (table(context, &found.entries)) }
         (parts::pagination(search.after.is_some(), page_after(""), found.next.as_deref().map(page_after)))
         @if !context.configs.has_any(Permission::WriteConfig) { (permission_notice(context, Permission::WriteConfig)) }

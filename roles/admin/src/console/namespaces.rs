@@ -11,7 +11,7 @@ use rollcall_core::protocol::nacos::tools::{instance_id, namespace_name};
 use super::PageContext;
 use super::choice::{Choice, OPTIONS_MAX, choice, required_choice};
 
-/// How the namespace of a service or a configuration entry is spelled.
+/// How the namespace of a service or a config entry is spelled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Namespace {
     /// As an instance id.

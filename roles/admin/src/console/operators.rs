@@ -130,7 +130,7 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, Api
     let rows = Vec::from_iter(&keys);
     let (shown, links) = KEYS.page(context, &rows)?;
     let content = html! {
-        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service, and read and write every configuration entry." } }
+        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service, and read and write every config entry." } }
         @if anonymous.is_some_and(|key| [&key.publish, &key.subscribe, &key.read_config, &key.write_config].iter().any(|it| !it.is_empty())) {
             p.notice { "Anyone, even without a key, has the permissions of " code { (ANONYMOUS) } "." }
         }

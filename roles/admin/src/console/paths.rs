@@ -1,4 +1,4 @@
-//! The console's paths for instances and configuration entries.
+//! The console's paths for instances and config entries.
 
 /// The page of one instance. A POST changes its override.
 pub(crate) const INSTANCE: &str = "/console/instance";

@@ -1,4 +1,4 @@
-//! The metrics of the configuration entries.
+//! The metrics of the config entries.
 
 use super::Exposition;
 use crate::ConfigStoreFacts;

@@ -32,7 +32,7 @@ pub(crate) struct Route {
     pub(super) produces: Produces,
     /// Whether the route is unavailable while the node is starting.
     pub(super) needs_cores: bool,
-    /// Whether the body may be as large as an import of configuration entries.
+    /// Whether the body may be as large as an import of config entries.
     pub(super) accepts_large_body: bool,
     /// The cause that the history gives for the publishers that this route removes.
     pub(super) removal_cause: Option<Cause>,
@@ -117,7 +117,7 @@ impl Route {
         self
     }
 
-    /// Marks a route that uses configuration entries.
+    /// Marks a route that uses config entries.
     fn configs(mut self, usage: ConfigUse) -> Self {
         self.policy.configs = Some(usage);
         self.accepts_large_body |= self.policy.carries_configs();

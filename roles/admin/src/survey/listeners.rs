@@ -1,4 +1,4 @@
-//! The listeners of a configuration entry, on all session nodes.
+//! The listeners of a config entry, on all session nodes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use super::error::{Error, quoted};
 use crate::admin_client::port_hint::PortHint;
 
 /// The longest response that is read: room for a backup of the largest settings and
-/// configuration entries, in which a byte may take six.
+/// config entries, in which a byte may take six.
 const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
 /// How many warnings of one response are kept.
 const WARNINGS_MAX: usize = 4;

@@ -30,9 +30,9 @@ pub struct NacosConfig {
     pub compress_pushes: bool,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
-    /// Whether configuration entries may be changed through this node.
+    /// Whether config entries may be changed through this node.
     pub config_api: bool,
-    /// How long earlier versions of configuration entries are kept.
+    /// How long earlier versions of config entries are kept.
     pub config_history_days: u64,
     /// The disk space for those versions; 0 keeps none.
     pub config_history_bytes_max: u64,

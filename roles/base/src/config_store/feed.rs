@@ -1,4 +1,4 @@
-//! Takes the configuration entries to a data core, and wakes it only if it has listeners of a written entry.
+//! Takes the config entries to a data core, and wakes it only if it has listeners of a written entry.
 //!
 //! The control executor leaves each version here, and the core picks it up before a read. A version that a listener
 //! waits for goes through the core's channel instead. So do all later ones until the core has received it, which

@@ -1,4 +1,4 @@
-//! The types of configuration entries, as people and file names spell them.
+//! The types of config entries, as people and file names spell them.
 
 /// Nacos's types, each with its other file extension.
 pub const KINDS: [(&str, &str); 7] = [

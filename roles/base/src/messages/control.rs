@@ -78,9 +78,9 @@ control_queries! {
     ResolveNames(names: Vec<NameSearch>) -> Vec<NameMatch>;
     /// Changes a persistent instance or the settings of a service.
     WriteStored(request: Box<StoreRequest>) -> Result<(), Refusal>;
-    /// Changes a configuration entry for a caller that may write it.
+    /// Changes a config entry for a caller that may write it.
     WriteConfig(write: Box<ClientConfigWrite>) -> Result<ConfigOutcome, Refusal>;
-    /// Lists one page of the versions of a configuration entry.
+    /// Lists one page of the versions of a config entry.
     ListConfigVersions(query: Box<VersionQuery>) -> Result<VersionPage, Refusal>;
     /// Reads the version with this id, unless it has expired.
     ReadConfigVersion(id: u64) -> Result<Option<Box<ConfigVersion>>, Refusal>;
@@ -101,7 +101,7 @@ control_queries! {
     SearchHistory(filter: Box<HistoryFilter>) -> Result<String, String>;
 }
 
-/// A change of configuration entries that the guard has allowed.
+/// A change of config entries that the guard has allowed.
 #[derive(Debug)]
 pub struct ClientConfigWrite {
     /// The client that requests the change.

@@ -1,4 +1,4 @@
-//! The leader's decisions about writes of configuration entries, before they enter the log.
+//! The leader's decisions about writes of config entries, before they enter the log.
 //!
 //! A write that changes nothing is answered without a log entry. Only the leader can tell, because
 //! any other replica may be behind. The first gray version excludes release 0.5.0, so all nodes must be

@@ -193,7 +193,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
             disk: self.disk.clone(),
             events: Rc::clone(&self.events),
             last_event: self.events.borrow().last_index(),
-            // The clone shares the stored values and the configuration entries.
+            // The clone shares the stored values and the config entries.
             applied: self.replica.applied.borrow().clone(),
         }
     }

@@ -1,4 +1,4 @@
-//! The configuration entries in the settings file.
+//! The config entries in the settings file.
 //!
 //! They have their own table with one row each, so a write costs only what it changes, and a
 //! release without them ignores them.

@@ -1,4 +1,4 @@
-//! The versions of configuration entries in the settings file.
+//! The versions of config entries in the settings file.
 //!
 //! A version is written in the transaction that changes its entry. Ids have no gaps, so a node that
 //! has skipped commands sees which versions it lacks. Below the highest id that it has deleted, gaps

@@ -515,7 +515,7 @@ fn the_first_gray_version_migrates_the_entries_of_release_0_5() {
     assert_eq!(stored.configs().gray_versions(&key).count(), 1);
 }
 
-/// Writes a configuration entry, or removes it.
+/// Writes a config entry, or removes it.
 fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
     let key = ConfigKey::new("", "group", data_id).expect("a valid key");
     let Some(content) = content else {

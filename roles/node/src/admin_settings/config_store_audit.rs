@@ -1,4 +1,4 @@
-//! Logs one audit line for each configuration entry that a request changes, whatever its port.
+//! Logs one audit line for each config entry that a request changes, whatever its port.
 
 use rollcall_admin::{ProposalError, ProposalOutcome};
 use rollcall_core::gateway::config_store::size_warning;

@@ -1,4 +1,4 @@
-//! This node's copy of the history of configuration entries.
+//! This node's copy of the history of config entries.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

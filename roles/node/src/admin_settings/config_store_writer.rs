@@ -1,4 +1,4 @@
-//! Commits this node's writes of configuration entries.
+//! Commits this node's writes of config entries.
 //!
 //! Small and large writes have a queue each, because a large one takes long on a slow link. Each queue
 //! commits one batch at a time. [Edits](ConfigWrite::seen) have a third queue, because each is checked

@@ -1,4 +1,4 @@
-//! Commits clients' changes of configuration entries, and reads their history.
+//! Commits clients' changes of config entries, and reads their history.
 
 use rollcall_admin::audit::audit_change;
 use rollcall_admin::config_store::{gray, warnings};

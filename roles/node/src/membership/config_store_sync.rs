@@ -1,4 +1,4 @@
-//! What nodes exchange about configuration entries outside the log: the versions that a node has
+//! What nodes exchange about config entries outside the log: the versions that a node has
 //! missed, and how much memory each has for the entries.
 
 use std::collections::BTreeMap;

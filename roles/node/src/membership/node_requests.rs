@@ -62,7 +62,7 @@ enum NodeRequestKind {
     Retired,
     /// The response is [`NodePorts`].
     Ports,
-    /// The response is the memory that the node gives to configuration entries.
+    /// The response is the memory that the node gives to config entries.
     ConfigShare,
     /// The response is a list of [`VersionBytes`].
     ConfigVersions(VersionsRequest),

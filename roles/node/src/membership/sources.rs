@@ -76,7 +76,7 @@ impl ConsensusSources {
         let Some(pending) = self.pending.borrow_mut().remove(&proposal) else {
             return;
         };
-        // A write that changes no configuration entry is answered without a commit.
+        // A write that changes no config entry is answered without a commit.
         let is_committed = match outcome {
             // Each piece of a large command has been counted.
             _ if pending.admin_command.as_ref().is_some_and(MetaCommand::is_large) => false,

@@ -1,4 +1,4 @@
-//! Reads, searches and writes of configuration entries, from any core. Each checks the guard.
+//! Reads, searches and writes of config entries, from any core. Each checks the guard.
 //!
 //! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
@@ -32,7 +32,7 @@ use listeners::ListenerDriver;
 
 pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
 
-/// The configuration entries as one core serves them.
+/// The config entries as one core serves them.
 pub(super) struct ServedConfigs {
     feed: Arc<ConfigStoreFeed>,
     /// The version that this core has seen last.

@@ -145,7 +145,7 @@ impl ControlClient {
         self.reads.acquire(client).await
     }
 
-    /// Sends a client's change of configuration entries. Admission control limits those.
+    /// Sends a client's change of config entries. Admission control limits those.
     pub(super) async fn write_config<Q: ControlQuery>(
         &self,
         request: Q,

@@ -33,8 +33,7 @@ const DEREGISTER: &str =
     "`rollcall instance offline SERVICE ADDRESS` takes an instance out of all lists";
 const JOIN: &str = "a node joins with `rollcall serve --meta HOSTS`, and `rollcall meta add NODE` makes it a Raft member";
 const LEAVE: &str = "run `rollcall drain NODE` and stop the node; if it is down, use `rollcall forget NODE` or `rollcall meta remove NODE`";
-const SET: &str =
-    "`rollcall config set DATA_ID --file FILE` creates or replaces a configuration entry";
+const SET: &str = "`rollcall config set DATA_ID --file FILE` creates or replaces a config entry";
 const CHECK: &str =
     "`rollcall check-config --config FILE` checks and prints the settings of a node";
 const NAMESPACES: &str =
@@ -70,10 +69,7 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
     ("config use-context|set-context|get-contexts|current-context", NODE),
     ("member|members|node|nodes|cluster|peers|leader|raft|operator|endpoint|alarm", STATUS),
     ("service|services|svc|catalog|naming|describe|inspect|lookup|resolve|query|search", SERVICES),
-    (
-        "get",
-        "use `rollcall config get DATA_ID` for a configuration entry, or `rollcall show SERVICE`",
-    ),
+    ("get", "use `rollcall config get DATA_ID` for a config entry, or `rollcall show SERVICE`"),
     ("put|set|apply|create|edit", SET),
     (
         "del|delete|rm|remove",

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 /// The section of the stored values, which every backup has.
 pub(super) const VALUES: &str = "values";
-/// The section of the configuration entries.
+/// The section of the config entries.
 const CONFIGS: &str = "configs";
 /// The list of the sections that the backup's author could not read.
 pub(super) const OMITTED: &str = "omitted";
@@ -46,7 +46,7 @@ impl BackupFile {
             match section {
                 Value::Array(items) if kind == CONFIGS => file.configs = records(items)?,
                 Value::Array(_) if kind == OMITTED => file.warnings.push(
-                    "this backup lacks the configuration entries, because its author could not read them"
+                    "this backup lacks the config entries, because its author could not read them"
                         .to_owned(),
                 ),
                 Value::Array(settings) => drop(file.settings.insert(kind, settings)),
@@ -75,13 +75,13 @@ impl BackupFile {
     }
 }
 
-/// The configuration entries of a backup, which must all be valid.
+/// The config entries of a backup, which must all be valid.
 fn records(items: Vec<Value>) -> Result<Vec<ConfigRecord>, String> {
     let records = items.into_iter().zip(1_usize..).map(|(item, number)| {
         let record = serde_json::from_value::<ConfigRecord>(item);
         let record = record.map_err(|error| record::without_value(&error));
         let record = record.and_then(|record| record.to_entry(0).map(|_| record));
-        record.map_err(|why| format!("configuration entry number {number}: {why}"))
+        record.map_err(|why| format!("config entry number {number}: {why}"))
     });
     records.collect()
 }

@@ -134,7 +134,7 @@ fn entry_rows(client: &CommandClient, configs: &[ConfigRecord]) -> Result<Vec<Ro
     let plan = upload::check(client, configs, OnConflict::Overwrite)?;
     plan.warnings.iter().for_each(|it| warn(it));
     if let Some(why) = plan.lack_of_room() {
-        warn(&format!("the configuration entries do not fit: {why}"));
+        warn(&format!("the config entries do not fit: {why}"));
     }
     let rows = configs.iter().zip(plan.actions).filter_map(|(record, action)| {
         let action = match action {
@@ -157,7 +157,7 @@ fn summary(settings: usize, entries: usize) -> String {
     let settings_noun = if settings == 1 { "setting" } else { "settings" };
     let entries_noun = if entries == 1 { "entry" } else { "entries" };
     format!(
-        "Dry run: {settings} {settings_noun} and {entries} configuration {entries_noun} would change; nothing was changed"
+        "Dry run: {settings} {settings_noun} and {entries} config {entries_noun} would change; nothing was changed"
     )
 }
 

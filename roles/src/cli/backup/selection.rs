@@ -1,4 +1,4 @@
-//! Selects the configuration entries that `rollcall restore --entry` names.
+//! Selects the config entries that `rollcall restore --entry` names.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn missing(key: &ConfigKey, available: &BTreeSet<ConfigKey>) -> String {
         let likeness = Likeness::of(key.data_id(), other.data_id());
         (likeness != Likeness::Unrelated).then(|| (likeness, other.to_string()))
     });
-    format!("the backup has no configuration entry {key}{}", near_matches::hint(near))
+    format!("the backup has no config entry {key}{}", near_matches::hint(near))
 }
 
 #[cfg(test)]

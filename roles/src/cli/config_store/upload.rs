@@ -1,4 +1,4 @@
-//! Sends any number of configuration entries to a node, in requests of a bounded size.
+//! Sends any number of config entries to a node, in requests of a bounded size.
 
 use rollcall_admin::config_store::content::request_json;
 use rollcall_admin::config_store::import::ImportReport;
@@ -40,7 +40,7 @@ pub(in crate::cli) fn store(
         }
         Err(error) if total.actions.is_empty() => Err(error),
         Err(error) => Err(error.with_consequence(&format!(
-            "only {} of {} configuration entries are done; it is safe to run the command again",
+            "only {} of {} config entries are done; it is safe to run the command again",
             total.actions.len(),
             records.len()
         ))),

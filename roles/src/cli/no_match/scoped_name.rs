@@ -1,4 +1,4 @@
-//! The name of a service or a configuration entry, as messages and hints write it.
+//! The name of a service or a config entry, as messages and hints write it.
 
 use rollcall_base::text::near_matches::{Likeness, hint};
 use rollcall_core::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};

@@ -74,7 +74,7 @@ pub struct NamespaceView {
     pub info: Option<NamespaceInfo>,
     /// The number of services.
     pub services: usize,
-    /// The number of configuration entries.
+    /// The number of config entries.
     pub configs: usize,
 }
 

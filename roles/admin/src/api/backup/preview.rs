@@ -69,7 +69,7 @@ pub enum SettingAction {
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let backup = super::parse(call)?;
     if !backup.configs.is_empty() {
-        let why = "has configuration entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true";
+        let why = "has config entries; preview them with /api/configs/import?onConflict=overwrite&dryRun=true";
         return Err(ApiError::Body { why: why.to_owned() });
     }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();

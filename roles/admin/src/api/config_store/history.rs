@@ -1,4 +1,4 @@
-//! The admin API for the versions of configuration entries.
+//! The admin API for the versions of config entries.
 
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;

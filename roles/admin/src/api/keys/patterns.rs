@@ -1,7 +1,7 @@
 //! Turns the patterns of a request into those that a key stores.
 //!
 //! Stored patterns are literal, and the default namespace is `DEFAULT_INSTANCE_ID` for services and
-//! `public` for configuration entries. A pattern that names it in another way is stored together
+//! `public` for config entries. A pattern that names it in another way is stored together
 //! with that spelling. Every release therefore reads a stored key in the same way.
 
 use rollcall_core::auth::{AccessKey, Pattern, Permission};

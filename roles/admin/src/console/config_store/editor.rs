@@ -1,4 +1,4 @@
-//! The form that creates or edits a configuration entry, or a gray version of one.
+//! The form that creates or edits a config entry, or a gray version of one.
 //!
 //! A review shows the differences from the current entry, and publishing replaces only that entry.
 //! After a failure the form is shown again with the user's text.
@@ -171,7 +171,7 @@ async fn review_section(context: &PageContext<'_>, draft: &Draft<'_>) -> Result<
     context.configs.check_write(&key)?;
     let [current, base] = stored(context, &key, draft)?;
     if let Some(current) = current.as_ref().filter(|_| draft.md5.is_empty()) {
-        let why = format!("configuration entry {current} already exists");
+        let why = format!("config entry {current} already exists");
         return Err(ApiError::Conflict { why });
     }
     if base.is_some() {

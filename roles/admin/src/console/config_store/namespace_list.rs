@@ -1,4 +1,4 @@
-//! The page that lists the namespaces of configuration entries, and creates a namespace.
+//! The page that lists the namespaces of config entries, and creates a namespace.
 
 use std::collections::BTreeMap;
 

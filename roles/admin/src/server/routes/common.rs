@@ -61,7 +61,7 @@ pub(super) fn services() -> Vec<Route> {
     ]
 }
 
-/// Access keys, data centers, backups and configuration entries.
+/// Access keys, data centers, backups and config entries.
 pub(super) fn settings() -> Vec<Route> {
     vec![
         get("/api/nacos/last-ref-time", time_scale::show),

@@ -1,4 +1,4 @@
-//! Reads and writes one configuration entry over HTTP.
+//! Reads and writes one config entry over HTTP.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Lists configuration entries over HTTP.
+//! Lists config entries over HTTP.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! The parameters of HTTP requests for configuration entries, whose names differ between the
+//! The parameters of HTTP requests for config entries, whose names differ between the
 //! versions of the API.
 
 use hyper::StatusCode;

@@ -1,4 +1,4 @@
-//! Writes of configuration entries through all nodes, during random faults.
+//! Writes of config entries through all nodes, during random faults.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
