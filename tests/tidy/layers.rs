@@ -69,6 +69,7 @@ const BELOW_ADMIN_SERVER: &[&str] = &[
     "ProposalError",
     "audit",
     "catalog",
+    "config_checks",
     "copies",
     "dns_names",
     "gather",

@@ -2,7 +2,6 @@
 //!
 //! Errors and audit details reach the log, so they never repeat an entry's content.
 
-pub(super) mod background;
 pub mod content;
 pub mod diff;
 pub mod export;
@@ -11,27 +10,22 @@ pub mod import;
 pub mod record;
 pub(super) mod rollback;
 pub(super) mod search;
-pub(super) mod syntax;
 pub(super) mod versions;
-pub mod warnings;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigStore, ConfigWrite, GrayRule, KeptAttributes,
 };
-use rollcall_io::executor::rt;
 
 use super::auth::config_store_rights::ConfigRights;
 use super::node::AdminNode;
-use crate::node::{LargeResponsePermit, split_refusal};
-use crate::settings;
+use crate::config_checks::with_base;
+use crate::node::split_refusal;
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.
@@ -39,7 +33,6 @@ pub const NO_SUCH_ENTRY: &str = "no config entry";
 /// How the error for a version that does not exist begins.
 pub const NO_SUCH_VERSION: &str = "no version";
 const CHANGED: &str = "was changed or deleted: its content does not have the expected MD5";
-const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Changes entries in the name of one caller.
 pub(super) struct ConfigEditor<'a> {
@@ -122,27 +115,6 @@ pub(super) fn condition(md5: Option<&str>, if_absent: bool) -> Result<ConfigCond
     }
 }
 
-/// Tries to catch up with the cluster, for a read that must also work without a majority.
-pub(super) async fn may_be_stale(node: &dyn AdminNode) -> bool {
-    let caught_up = rt::timeout(limits::CONFIG_HISTORY_CATCH_UP_WAIT, settings::catch_up(node));
-    caught_up.await != Some(Ok(()))
-}
-
-/// Waits a while for a permit that another request may have.
-pub(super) async fn wait_for_permit(
-    take: impl Fn() -> Option<LargeResponsePermit>,
-) -> Option<LargeResponsePermit> {
-    let taken = async {
-        loop {
-            match take() {
-                Some(permit) => return permit,
-                None => rt::sleep(PERMIT_POLL_INTERVAL).await,
-            }
-        }
-    };
-    rt::timeout(limits::CONFIG_TURN_WAIT, taken).await
-}
-
 impl ConfigEdit {
     /// The version that the edit replaces. A new gray version starts from the ordinary one.
     pub(super) fn base(&self, node: &dyn AdminNode, key: &ConfigKey) -> Option<Arc<ConfigEntry>> {
@@ -202,7 +174,7 @@ impl ConfigEditor<'_> {
             _ => CHANGED,
         };
         let put = ConfigCommand::Put { entry: Arc::clone(&entry), expected: edit.expected };
-        let (put, kept) = gray::with_base(self.node, put, kept, edit.origin.as_deref()).await;
+        let (put, kept) = with_base(self.node, put, kept, edit.origin.as_deref()).await;
         let conflict = format!("config entry {entry} {conflict}");
         let write = ConfigWrite::new(put, self.author.clone(), self.node.wall_ms()).keeping(kept);
         let is_changed =

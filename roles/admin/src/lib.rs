@@ -8,7 +8,7 @@
 //! `api` or `console`. `survey` runs the cluster-wide queries that the API and the console share.
 //!
 //! The reads and changes themselves lie below the server and never import it, because clients need
-//! them too: `catalog`, `dns_names`, `overrides`, `history`, `scan` and `settings`.
+//! them too: `catalog`, `config_checks`, `dns_names`, `overrides`, `history`, `scan` and `settings`.
 //!
 //! This crate is internal to the `rollcall` binary and may change in any release.
 //! It may use the `core` crates, `rollcall-io`, `rollcall-base` and `rollcall-meta`.
@@ -18,6 +18,7 @@ pub mod api;
 pub mod audit;
 mod auth;
 pub mod catalog;
+pub mod config_checks;
 pub mod config_store;
 pub mod console;
 mod copies;

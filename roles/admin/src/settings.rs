@@ -8,6 +8,7 @@ use rollcall_core::gateway::stored::{StoredWriter, WriteStep};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState};
+use rollcall_io::executor::rt;
 
 use crate::node::{AdminNode, ProposalError, split_refusal};
 
@@ -107,4 +108,10 @@ pub async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
         Ok(_) | Err(ProposalError::Refused(_)) => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+/// Tries to catch up with the cluster, for a read that must also work without a majority.
+pub(super) async fn may_be_stale(node: &dyn AdminNode) -> bool {
+    let caught_up = rt::timeout(limits::CONFIG_HISTORY_CATCH_UP_WAIT, catch_up(node));
+    caught_up.await != Some(Ok(()))
 }

@@ -85,7 +85,7 @@ fn parse_list(text: &str, is_allowed: fn(&str) -> bool) -> Result<String, String
     let addresses: Vec<_> = parts.collect();
     match addresses.iter().find(|it| it.parse::<IpAddr>().is_err() && !is_allowed(it)) {
         Some(other) => Err(format!(
-            "{other:?} is not an IP address; a beta takes no host names, ports or ranges"
+            "{other:?} is not an IP address; list each client's address, without a port or a range"
         )),
         None if addresses.is_empty() => Err("a beta needs an address".to_owned()),
         None => Ok(addresses.join(",")),

@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, chunked, keys, meta, openness};
 use crate::auth::audit::with_detail;
+use crate::config_checks::warnings;
 use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
-use crate::config_store::warnings;
 use crate::node::AdminNode;
 use crate::settings;
 

@@ -21,11 +21,12 @@ use serde_json::json;
 use super::ApiCall;
 use super::chunked::{self, TimerPacing};
 use crate::auth::audit::with_detail;
+use crate::config_checks::warnings;
 use crate::config_store::export::ExportSelection;
 use crate::config_store::import::{self, ImportAction, ImportReport};
 use crate::config_store::record::{self, ConfigRecord};
 use crate::config_store::search::ConfigSearch;
-use crate::config_store::{self, ConfigEdit, ConfigEditor, content, warnings};
+use crate::config_store::{self, ConfigEdit, ConfigEditor, content};
 use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
@@ -159,7 +160,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
 pub(crate) async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["namespace", "group"])?;
     let mut selection = ExportSelection::from_params(&call.params, &call.configs)?;
-    let is_stale = config_store::may_be_stale(node).await;
+    let is_stale = settings::may_be_stale(node).await;
     let store = node.meta().configs().clone();
     chunked::respond(async move |out| {
         out.raw("{\"configs\":[").await;

@@ -14,9 +14,8 @@ use rollcall_core::model::listeners::GrayListeners;
 use rollcall_core::model::names::Name;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CHANGED, ConfigEditor, condition, find, find_version, invalid, may_be_stale, warnings,
-};
+use super::{CHANGED, ConfigEditor, condition, find, find_version, invalid};
+use crate::config_checks::warnings;
 use crate::node::AdminNode;
 use crate::settings;
 use crate::survey::listeners::cluster_listeners;
@@ -189,29 +188,6 @@ pub(crate) async fn outdated_warning(
     ordinary: Option<&ConfigEntry>,
 ) -> Option<String> {
     PromotionRisk::of(node, gray, ordinary).await.warning(gray.gray_name(), ordinary)
-}
-
-/// Gives the gray version that a command publishes its base. A restore and a rollback skip this,
-/// because their versions bring their own.
-pub async fn with_base(
-    node: &dyn AdminNode,
-    mut command: ConfigCommand,
-    mut kept: KeptAttributes,
-    origin: Option<&str>,
-) -> (ConfigCommand, KeptAttributes) {
-    if let ConfigCommand::Put { entry, .. } = &mut command
-        && entry.gray().is_some()
-    {
-        // A stale replica gives an earlier base, which only makes a promotion ask for confirmation.
-        may_be_stale(node).await;
-        let store = node.meta().configs().clone();
-        let ordinary = store.get(entry.key()).map(Arc::as_ref);
-        let previous = store.find(entry.id()).map(Arc::as_ref);
-        *entry =
-            Arc::new(ConfigEntry::clone(entry).with_base(ordinary, previous, origin, kept.tags));
-        kept.tags = false;
-    }
-    (command, kept)
 }
 
 /// The name in the parameter `gray`, if there is one.

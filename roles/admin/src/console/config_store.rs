@@ -28,8 +28,9 @@ use super::{
     PageContext, account_menu, figures, html_response, layout, link, parts, paths, redirect,
 };
 use crate::api::ApiCall;
+use crate::config_checks::{background, warnings};
+use crate::config_store;
 use crate::config_store::search::ConfigSearch;
-use crate::config_store::{self, background, warnings};
 use crate::node::AdminNode;
 
 /// The title of all these pages.

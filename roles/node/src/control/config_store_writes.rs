@@ -1,7 +1,7 @@
 //! Commits clients' changes of config entries, and reads their history.
 
 use rollcall_admin::audit::audit_change;
-use rollcall_admin::config_store::{gray, warnings};
+use rollcall_admin::config_checks::{warnings, with_base};
 use rollcall_admin::{AdminNode, ProposalError};
 use rollcall_base::messages::ClientConfigWrite;
 use rollcall_core::auth::AccessKey;
@@ -30,7 +30,7 @@ impl Control {
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
         };
-        let (command, kept) = gray::with_base(self, command, kept, None).await;
+        let (command, kept) = with_base(self, command, kept, None).await;
         let write = ConfigWrite::new(command.clone(), author, self.wall_ms()).keeping(kept);
         match self.write_config(write).await {
             Ok(outcome) => {

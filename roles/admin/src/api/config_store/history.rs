@@ -13,6 +13,7 @@ use crate::config_store;
 use crate::config_store::rollback::Rollback;
 use crate::config_store::versions::{self, VersionSearch};
 use crate::node::AdminNode;
+use crate::settings;
 
 const DEFAULT_LIMIT: usize = 100;
 
@@ -22,7 +23,7 @@ pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let limit = limit_in(&call.params, DEFAULT_LIMIT, limits::CONFIG_VERSIONS_PAGE_MAX)?;
     let search = VersionSearch::from_params(&call.params)?;
     search.check(&call.configs)?;
-    let is_stale = search.below.is_none() && config_store::may_be_stale(node).await;
+    let is_stale = search.below.is_none() && settings::may_be_stale(node).await;
     let found = search.run(node, &call.configs, limit).await?;
     chunked::respond(async move |out| {
         let rows = found.versions.iter().map(|version| {
@@ -46,7 +47,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     let id = versions::id_in(&call.params, "version")?;
     call.configs.check_read(&key)?;
     let is_applied = id.is_some_and(|id| id <= versions::last_id(node));
-    let is_stale = !is_applied && config_store::may_be_stale(node).await;
+    let is_stale = !is_applied && settings::may_be_stale(node).await;
     let loaded = versions::load(node, &call.configs, &key, id).await?;
     chunked::respond(async move |out| {
         let version = &loaded.version;

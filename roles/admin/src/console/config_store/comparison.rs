@@ -12,7 +12,8 @@ use rollcall_core::meta::config_store::{ConfigEntry, GrayRule};
 
 use self::differences::differences;
 use super::background;
-use crate::config_store::{record, syntax};
+use crate::config_checks::syntax;
+use crate::config_store::record;
 
 /// The warnings and the differences.
 pub(super) struct Comparison {

@@ -8,8 +8,8 @@ use rollcall_core::meta::namespaces;
 
 use super::{BatchFields, EntryBatch};
 use crate::auth::config_store_rights::ConfigRights;
+use crate::config_checks::warnings;
 use crate::config_store::import::{self, ImportAction, ImportReport};
-use crate::config_store::warnings;
 use crate::console::PageContext;
 use crate::settings;
 

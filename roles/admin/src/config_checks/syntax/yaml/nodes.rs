@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
 use super::cursor::{Cursor, is_line_end};
-use crate::config_store::syntax::Finding;
+use crate::config_checks::syntax::Finding;
 
 /// A node as it is written, before its tag applies.
 pub(super) enum Content {

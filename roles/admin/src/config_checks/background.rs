@@ -1,11 +1,14 @@
 //! Runs the slow part of a request on another thread, for one request at a time.
 
+use std::time::Duration;
+
 use futures_channel::oneshot;
 use rollcall_base::http::reply::ApiError;
 use rollcall_io::executor::rt;
 
-use crate::config_store::wait_for_permit;
 use crate::node::LargeResponsePermit;
+
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 thread_local! {
     /// The control executor serves all these requests.
@@ -26,4 +29,19 @@ pub(crate) async fn run<T: Send + 'static>(
         drop((sender.send(outcome), permit));
     });
     result.await.ok().flatten().ok_or_else(busy)
+}
+
+/// Waits a while for a permit that another request may have.
+pub(crate) async fn wait_for_permit(
+    take: impl Fn() -> Option<LargeResponsePermit>,
+) -> Option<LargeResponsePermit> {
+    let taken = async {
+        loop {
+            match take() {
+                Some(permit) => return permit,
+                None => rt::sleep(PERMIT_POLL_INTERVAL).await,
+            }
+        }
+    };
+    rt::timeout(limits::CONFIG_TURN_WAIT, taken).await
 }

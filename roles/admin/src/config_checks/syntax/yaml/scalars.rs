@@ -3,7 +3,7 @@
 use std::iter;
 
 use super::cursor::{Cursor, is_blank, is_line_end};
-use crate::config_store::syntax::Finding;
+use crate::config_checks::syntax::Finding;
 
 /// The letters that may follow a backslash, and the characters that they stand for.
 const ESCAPES: [&str; 2] =

@@ -108,7 +108,7 @@ fn no_edited_or_truncated_yaml_causes_a_panic() {
 
 /// Runs SnakeYAML, and rewrites the file of verdicts: `+` for a text that loads, and `-` otherwise.
 fn record_verdicts(jar: &str, texts: &[String]) -> String {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config_store/syntax/tests");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config_checks/syntax/tests");
     let mut java = Command::new("java");
     java.args(["-cp", jar, &format!("{folder}/Verdicts.java")]);
     let mut java = java.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java starts");

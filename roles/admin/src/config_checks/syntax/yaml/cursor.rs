@@ -2,7 +2,7 @@
 
 use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 
-use crate::config_store::syntax::{Finding, broken_at};
+use crate::config_checks::syntax::{Finding, broken_at};
 
 /// Stands for the end of the text, which cannot contain this character.
 const END: char = '\0';
