@@ -39,6 +39,9 @@ const SCAN_PATHS: [&str; 6] = [
 pub const HTTPS: &str = "https://";
 /// The path that every admin port serves without credentials.
 const LIVENESS_PATH: &str = "/livez";
+/// A request that changes nothing and reveals no credentials.
+const PROBE: Request<'static> =
+    Request { method: "GET", path: LIVENESS_PATH, body: "", content_type: "", token: None };
 /// The largest body that is sent without a request that finds the right port first.
 const UNANNOUNCED_BODY_BYTES_MAX: usize = 32 << 10;
 /// How many addresses of a host name are tried.
@@ -144,9 +147,7 @@ impl AdminClient {
             return Ok(response);
         }
         // Behind a port mapping, another node may have that port. It must not get the request or the token.
-        let probe =
-            Request { method: "GET", path: LIVENESS_PATH, body: "", content_type, token: None };
-        match self.send_to(Some(hint.port), &probe) {
+        match self.send_to(Some(hint.port), &PROBE) {
             Ok(probed) if probed.hint == Some(hint) => {
                 self.send_to(Some(*self.session_port.get_or_init(|| hint.port)), &request)
             }
@@ -161,6 +162,11 @@ impl AdminClient {
     pub fn check_reachable(&self) -> Result<(), Error> {
         let (host, port) = self.host_and_port()?;
         self.connect(host, port).map(drop)
+    }
+
+    /// Whether the node sends any response. A frozen node still accepts connections.
+    pub fn check_responsive(&self) -> Result<(), Error> {
+        self.send_to(None, &PROBE).map(drop)
     }
 
     /// Makes the next request start with another address of the host name.

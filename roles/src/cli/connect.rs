@@ -99,16 +99,19 @@ pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
         .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
 }
 
-/// A client for the first node that accepts a connection, or else for the last.
+/// A client for the first node that responds, or else for the last.
 pub fn open(flags: Flags, http: &[String], listener: Listener) -> Result<CommandClient, Error> {
-    let mut nodes = open_all(flags, http, listener)?;
+    open_all(flags, http, listener).map(first_responsive)
+}
+
+fn first_responsive(mut nodes: Vec<CommandClient>) -> CommandClient {
     while nodes.len() > 1
-        && let Err(error) = nodes[0].check_reachable()
+        && let Err(error) = nodes[0].check_responsive()
     {
         nodes.remove(0);
         warn(&format!("{error}; trying {}", nodes[0].address));
     }
-    Ok(nodes.swap_remove(0))
+    nodes.swap_remove(0)
 }
 
 /// A client for each node, of which there is at least one. `http` has the values of `--http`.
@@ -244,6 +247,16 @@ mod tests {
         ] {
             assert_eq!(found(http, &[("NODE__BIND", "10.0.0.1")], Listener::Meta), expected);
         }
+    }
+
+    #[test]
+    fn a_node_that_accepts_connections_but_is_silent_is_skipped() {
+        let ports = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let http = ports.each_ref().map(|it| it.local_addr().unwrap().to_string());
+        let mut nodes = clients(&http, &Config::default(), Listener::Meta);
+        nodes[0].timeout = Some(Duration::from_millis(50));
+
+        assert_eq!(first_responsive(nodes).address, http[1]);
     }
 
     #[test]
