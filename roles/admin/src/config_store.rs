@@ -13,19 +13,22 @@ pub(super) mod search;
 pub(super) mod versions;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config_store::{
     ConfigAuthor, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
     ConfigStore, ConfigWrite, GrayRule, KeptAttributes,
 };
+use rollcall_io::executor::rt;
 
 use super::auth::config_store_rights::ConfigRights;
 use super::node::AdminNode;
 use crate::config_checks::with_base;
-use crate::node::split_refusal;
+use crate::node::{LargeResponsePermit, split_refusal};
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.
@@ -33,6 +36,7 @@ pub const NO_SUCH_ENTRY: &str = "no config entry";
 /// How the error for a version that does not exist begins.
 pub const NO_SUCH_VERSION: &str = "no version";
 const CHANGED: &str = "was changed or deleted: its content does not have the expected MD5";
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Changes entries in the name of one caller.
 pub(super) struct ConfigEditor<'a> {
@@ -113,6 +117,21 @@ pub(super) fn condition(md5: Option<&str>, if_absent: bool) -> Result<ConfigCond
             Err(invalid("a request must not have both ifMd5 and ifAbsent".to_owned()))
         }
     }
+}
+
+/// Waits a while for a permit that another request may have.
+pub(super) async fn wait_for_permit(
+    take: impl Fn() -> Option<LargeResponsePermit>,
+) -> Option<LargeResponsePermit> {
+    let taken = async {
+        loop {
+            match take() {
+                Some(permit) => return permit,
+                None => rt::sleep(PERMIT_POLL_INTERVAL).await,
+            }
+        }
+    };
+    rt::timeout(limits::CONFIG_TURN_WAIT, taken).await
 }
 
 impl ConfigEdit {

@@ -1,18 +1,40 @@
 //! Runs the slow part of a request on another thread, for one request at a time.
 
-use std::time::Duration;
+use std::cell::RefCell;
 
 use futures_channel::oneshot;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits;
 use rollcall_io::executor::rt;
 
 use crate::node::LargeResponsePermit;
 
-const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 thread_local! {
     /// The control executor serves all these requests.
     static PERMIT: LargeResponsePermit = LargeResponsePermit::default();
+    // Bounded by the requests in progress.
+    static WAITING: RefCell<Vec<oneshot::Sender<()>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Every write of a config entry may wait here, so polling would limit their rate.
+async fn acquire() -> LargeResponsePermit {
+    loop {
+        if let Some(permit) = PERMIT.with(LargeResponsePermit::take) {
+            return permit;
+        }
+        let (sender, released) = oneshot::channel();
+        WAITING.with_borrow_mut(|waiting| {
+            waiting.retain(|it| !it.is_canceled());
+            waiting.push(sender);
+        });
+        // Dropping the sender is the signal.
+        let _ = released.await;
+    }
+}
+
+/// Wakes all waiting requests, because the first may be canceled before it runs.
+fn release(permit: LargeResponsePermit) {
+    drop((permit, WAITING.take()));
 }
 
 pub(crate) async fn run<T: Send + 'static>(
@@ -20,28 +42,33 @@ pub(crate) async fn run<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let busy =
         || ApiError::Unavailable { why: "the node is busy with other pages; try again".to_owned() };
-    let permit =
-        wait_for_permit(|| PERMIT.with(LargeResponsePermit::take)).await.ok_or_else(busy)?;
+    let permit = rt::timeout(limits::CONFIG_TURN_WAIT, acquire()).await.ok_or_else(busy)?;
     let (sender, result) = oneshot::channel();
     // The task keeps the permit until the thread ends, even if the browser has left.
     rt::spawn(async move {
         let outcome = rt::on_thread(work).await;
-        drop((sender.send(outcome), permit));
+        release(permit);
+        drop(sender.send(outcome));
     });
     result.await.ok().flatten().ok_or_else(busy)
 }
 
-/// Waits a while for a permit that another request may have.
-pub(crate) async fn wait_for_permit(
-    take: impl Fn() -> Option<LargeResponsePermit>,
-) -> Option<LargeResponsePermit> {
-    let taken = async {
-        loop {
-            match take() {
-                Some(permit) => return permit,
-                None => rt::sleep(PERMIT_POLL_INTERVAL).await,
-            }
-        }
-    };
-    rt::timeout(limits::CONFIG_TURN_WAIT, taken).await
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_waiting_request_gets_a_released_permit_without_a_delay() {
+        let mut context = Context::from_waker(Waker::noop());
+        let held = PERMIT.with(LargeResponsePermit::take).unwrap();
+        let mut next = pin!(acquire());
+        assert!(next.as_mut().poll(&mut context).is_pending());
+
+        release(held);
+
+        assert!(next.poll(&mut context).is_ready());
+    }
 }

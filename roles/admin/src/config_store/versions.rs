@@ -9,9 +9,8 @@ use rollcall_core::meta::config_store::{
 };
 
 use super::search::ConfigSearch;
-use super::{NO_SUCH_VERSION, key_in};
+use super::{NO_SUCH_VERSION, key_in, wait_for_permit};
 use crate::auth::config_store_rights::{ConfigRights, READ_DENIED};
-use crate::config_checks::background::wait_for_permit;
 use crate::node::{AdminNode, LargeResponsePermit};
 
 /// Selects versions.

@@ -13,8 +13,8 @@ use rollcall_io::http::HttpResponse;
 
 use super::{background, entry_count, heading, permission_notice};
 use crate::api::ApiCall;
-use crate::config_checks::background::wait_for_permit;
 use crate::config_store::export::{self, ExportOmissions, ExportSelection};
+use crate::config_store::wait_for_permit;
 use crate::console::namespaces::Namespace;
 use crate::console::{PageContext, link, paths, with_security_headers};
 use crate::node::LargeResponsePermit;
