@@ -177,6 +177,8 @@ fn read_instances(
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
 
     fn returning(parameters: &str) -> ReturningInstance {
@@ -212,6 +214,20 @@ mod tests {
                 ..returning(parameters)
             };
             assert_eq!(it.needs_update(), expected, "{it:?}");
+        }
+    }
+
+    #[test]
+    fn the_script_reads_a_password_file_from_any_editor() {
+        for file in [
+            "p 1 ",
+            r"\357\273\277p 1 \r\n \r\n",
+            r"\377\376p\000 \0001\000 \000\r\000\n\000",
+            r"\376\377\000p\000 \0001\000 ",
+        ] {
+            let script = format!("{FUNCTIONS}printf %s \"$(printf '{file}' | read_password)\"");
+            let output = Command::new("sh").args(["-c", &script]).output().expect("sh starts");
+            assert_eq!(output.stdout, b"p 1 ", "{file}: {output:?}");
         }
     }
 
