@@ -251,8 +251,9 @@ mod tests {
 
     #[test]
     fn a_node_that_accepts_connections_but_is_silent_is_skipped() {
-        let ports = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-        let http = ports.each_ref().map(|it| it.local_addr().unwrap().to_string());
+        let ports =
+            [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let http = ports.each_ref().map(|it| it.local_addr().expect("an address").to_string());
         let mut nodes = clients(&http, &Config::default(), Listener::Meta);
         nodes[0].timeout = Some(Duration::from_millis(50));
 

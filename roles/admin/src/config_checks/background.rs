@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_waiting_request_gets_a_released_permit_without_a_delay() {
         let mut context = Context::from_waker(Waker::noop());
-        let held = PERMIT.with(LargeResponsePermit::take).unwrap();
+        let held = PERMIT.with(LargeResponsePermit::take).expect("a free permit");
         let mut next = pin!(acquire());
         assert!(next.as_mut().poll(&mut context).is_pending());
 
