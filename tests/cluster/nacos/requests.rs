@@ -77,18 +77,14 @@ fn a_call_without_the_stream_gets_an_error_that_makes_every_sdk_reconnect() {
 fn no_call_waits_for_the_stream_once_the_client_is_told_to_reconnect() {
     let node = node(1);
     let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
+    client.open_stream();
     assert_eq!(client.subscribe("shop")["errorCode"], 301);
 
-    // A server check never waits, so its round trip keeps the setup out of the health check's read.
-    client.start_call("HealthCheckRequest", &json!({}));
-    client.start_call("ServerCheckRequest", &json!({}));
-    let first = client.response();
     // If the health check waited, this setup would make it succeed.
-    client.open_stream();
+    client.start_call("HealthCheckRequest", &json!({}));
     client.set_up("shop");
 
-    let responses = [first, client.response()];
-    assert!(responses.iter().any(|it| it["errorCode"] == 500), "{responses:?}");
+    assert_eq!(client.response()["errorCode"], 500);
     assert_eq!(client.call("HealthCheckRequest", &json!({}))["success"], true);
 }
 
