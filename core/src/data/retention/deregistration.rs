@@ -5,6 +5,7 @@
 //! to a claim that hides its own replacement, because the clock of its node was ahead.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::cluster::exchange::{Removal, ToSession};
 use crate::cluster::resync;
@@ -175,20 +176,29 @@ pub(in crate::data) fn end_outdated_claims<T: Topology>(
     hidden: &Publisher,
     out: &mut Vec<Effect>,
 ) {
-    // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
-    // moved on since, so the other claim can be the newer one.
-    let backdated_ms =
-        hidden.registered.wall_ms().cast_signed().saturating_sub(hidden.precedence.timestamp);
     let connection = hidden.holder.connect_id;
     let has_client = connection.is_grpc()
         || connection.is_gateway() && is_lease(hidden) && !is_overdue_lease(hidden);
-    if !has_client || backdated_ms >= limits::DEREGISTRATION_SKEW_MS {
+    if !has_client {
         return;
     }
+    // A session backdates a request that has waited for the end of a stall or a partition. Its client may have
+    // moved on since, so the other claim can be the newer one, unless its session was lost before that wait.
+    let backdated_ms =
+        hidden.registered.wall_ms().cast_signed().saturating_sub(hidden.precedence.timestamp);
+    let (retention, slot) = (&writer.state.retention, writer.topology.slot_of(service));
+    let lost_for = |holder| {
+        retention.lost_sessions.elapsed(now.monotonic, slot?, holder, retention.session_grace)
+    };
+    let is_older = |holder| {
+        backdated_ms < limits::DEREGISTRATION_SKEW_MS
+            || lost_for(holder) > Some(Duration::from_millis(backdated_ms.unsigned_abs()))
+    };
     let datum = writer.state.datums.get(service).into_iter();
     let outdated: Vec<_> = datum
         .flat_map(|it| it.claims_to(&hidden.register_id))
         .filter(|it| it.holder != Holder::OWNER && it.precedence > hidden.precedence)
+        .filter(|it| is_older(it.holder))
         .map(|it| (it.holder, it.precedence, it.looks_the_same_as(hidden)))
         .collect();
     let sender = NodeCore { node: hidden.holder.node, core: connection.core };

@@ -205,6 +205,18 @@ impl LostSessions {
         of_slot.map(|(_, deadline)| deadline).or_else(|| self.lost.get(&group)).copied()
     }
 
+    /// How much of its grace period has passed, if the session of `holder` is lost. The loss is at least that long ago.
+    pub(super) fn elapsed(
+        &self,
+        now: Instant,
+        slot: Slot,
+        holder: Holder,
+        grace: Duration,
+    ) -> Option<Duration> {
+        let group = GraceGroup::of(holder);
+        Some(group.length(grace).saturating_sub(self.deadline(slot, group)?.since(now)))
+    }
+
     /// Whether the session of `holder` has a grace period in this slot.
     pub(super) fn contains(&self, slot: Slot, holder: Holder) -> bool {
         self.deadline(slot, GraceGroup::of(holder)).is_some()

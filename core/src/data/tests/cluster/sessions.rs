@@ -1,6 +1,7 @@
 //! Tests of how owners handle resyncs, digests and lost sessions.
 
 use super::*;
+use crate::model::lifetime::{Lifetime, Registered};
 use crate::model::names::ConnectId;
 use crate::model::publisher::Precedence;
 use crate::model::tombstones::Tombstones;
@@ -272,5 +273,43 @@ fn only_a_recent_registration_replaces_a_later_one_of_a_lost_node() {
         let datum = nodes.data(A).datum(&id("s")).expect("a list");
         let listed = Vec::from_iter(datum.publishers().iter().map(|it| it.holder.node));
         assert_eq!(listed, [listed_at]);
+    }
+}
+
+#[test]
+fn a_registration_that_waited_for_a_stall_replaces_only_the_claim_of_a_node_lost_before_it() {
+    const STALL_MS: i64 = 5_000;
+    for (lost_for_s, listed_at) in [(3, C), (8, B)] {
+        let mut nodes = TestDataNodes::new();
+        let registered = Registered::new(nodes.now.wall_ms, Lifetime::Default);
+        let wall_ms = registered.wall_ms().cast_signed();
+        let put = |nodes: &mut TestDataNodes, node, content, timestamp| {
+            let publisher = published(node, "p", content);
+            let connect_id = ConnectId {
+                core: CoreId(0),
+                slot: ConnectId::FIRST_GATEWAY_SLOT,
+                generation: ConnectId::GRPC_GENERATION_BIT,
+            };
+            let publisher = Arc::new(Publisher {
+                holder: Holder { connect_id, ..publisher.holder },
+                precedence: Precedence { version: 1, timestamp, ..publisher.precedence },
+                registered,
+                ..publisher
+            });
+            let put = ToData::Put { data_info_id: id("s"), publisher, token: Token(1) };
+            nodes.send(node, A, PeerPayload::ToData(put));
+            nodes.deliver();
+        };
+        put(&mut nodes, C, 1, wall_ms);
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&[A, B], |_| {});
+        nodes.deliver();
+
+        nodes.now.monotonic = nodes.now.monotonic + Duration::from_secs(lost_for_s);
+        put(&mut nodes, B, 2, wall_ms - STALL_MS);
+
+        let datum = nodes.data(A).datum(&id("s")).expect("a list");
+        let listed = Vec::from_iter(datum.publishers().iter().map(|it| it.holder.node));
+        assert_eq!(listed, [listed_at], "lost for {lost_for_s} s");
     }
 }
