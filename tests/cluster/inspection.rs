@@ -109,6 +109,11 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     assert!(nobody.contains("no provider has published"), "{nobody}");
     let clients = wait_for_output(asked, "clients", &["n0", "n1"]);
     assert!(has_line(&clients, &["bolt", "n0", "anonymous"]), "{clients}");
+    assert_a_first_key_names_the_clients_of_all_nodes(&nodes);
+}
+
+fn assert_a_first_key_names_the_clients_of_all_nodes(nodes: &[Rollcall]) {
+    let asked = &nodes[2];
     let cut_offs = [
         "would cut off 4 clients",
         "node n0) loses its registration of shop, and 1 more",
@@ -119,6 +124,11 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     let refusal = run(&nodes[0], "access add-key first").expect_err("the node has a client");
     assert!(refusal.contains(cut_offs[2]), "{refusal}");
     wait_for_json(asked, "clients --json", &["\"node\":\"n1\""]);
+    // The node ids decide where the lease lives, and it counts as a client there.
+    http::request(nodes[1].nacos(), "DELETE", "/v1/services/shop/10.0.0.3:80?group=east", None);
+    eventually("the asked node has no client", || {
+        !wait_for_output(asked, "clients --json", &[]).contains("\"node\":\"n2\"")
+    });
     let added = Cli::line("access add-key first").at(asked.addresses.session).output();
     let is_warned = String::from_utf8_lossy(&added.stderr).contains(cut_offs[2]);
     assert!(added.status.success() && is_warned, "{added:?}");
