@@ -13,6 +13,7 @@
 //! `ShardWriter` for every change that this node makes as the owner.
 
 mod addresses;
+mod batches;
 mod capacity;
 mod claim_sums;
 mod claims;
@@ -47,7 +48,7 @@ use crate::cluster::exchange::ToSession;
 use crate::cluster::peer_message::PeerMessage;
 pub use crate::cluster::slots::OwnerReport;
 use crate::cluster::slots::SlotTable;
-use crate::machine::{Instant, Machine, Now};
+use crate::machine::{Instant, Machine, Now, earliest};
 use crate::meta::membership::AbsentNode;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
@@ -307,7 +308,7 @@ impl Machine for Data {
             state.tombstones.next_timeout(),
             state.versions.next_renewal(),
         ];
-        timeouts.into_iter().flatten().min()
+        earliest(timeouts)
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {

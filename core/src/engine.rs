@@ -25,7 +25,7 @@ use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::slots::SlotTable;
 use crate::data::{self, Data};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
+use crate::machine::{Instant, Machine, Now, earliest};
 use crate::meta::membership::silent_session_nodes;
 use crate::model::names::{ConnectId, DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::session::{self, Session};
@@ -402,7 +402,7 @@ impl<O: Observer> Engine<O> {
 
     /// When something is due next, unless an input comes first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        [self.session.next_timeout(), self.data.next_timeout()].into_iter().flatten().min()
+        earliest([self.session.next_timeout(), self.data.next_timeout()])
     }
 
     /// Whether an event, an effect or output is left that only another turn would handle.

@@ -88,6 +88,9 @@ impl<K: Ord> Deadlines<K> {
 
     #[inline]
     fn first(&self, obstacles: Obstacles) -> Option<(Instant, ClientTimes)> {
+        if self.is_empty() {
+            return None;
+        }
         let firsts = self.0.iter().filter_map(|(&client, queue)| Some((queue.first()?.0, client)));
         firsts.map(|(deadline, client)| (obstacles.expiry(deadline, client), client)).min()
     }

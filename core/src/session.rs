@@ -32,7 +32,7 @@ use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
 use crate::history::Cause;
-use crate::machine::{Instant, Machine, Now};
+use crate::machine::{Instant, Machine, Now, earliest};
 use crate::meta::MetaState;
 use crate::model::clients::ClientSelector;
 use crate::model::memory::SessionMemory;
@@ -316,6 +316,12 @@ impl Session {
                 let check = side.on_lease_check(now, context, connection, origin, info, boxes);
                 return check.map_or((), |check| self.forward(now, check, out));
             }
+            ClientRequest::BatchPart(info, part) => {
+                return match side.on_batch_part(now, context, connection, origin, info, *part) {
+                    Ok(message) => self.forward(now, message, out),
+                    Err(response) => out.push(Effect::respond(origin, response)),
+                };
+            }
             ClientRequest::Deregister(info) => return self.on_deregister(now, origin, info, out),
             ClientRequest::Withdraw(info, cause) => {
                 let message = side.on_withdraw(context, origin, info, cause);
@@ -560,7 +566,7 @@ impl Machine for Session {
 
     fn next_timeout(&self) -> Option<Instant> {
         let sides = [self.connection_side.next_timeout(), self.service_side.next_timeout()];
-        sides.into_iter().flatten().min()
+        earliest(sides)
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {

@@ -36,7 +36,7 @@ use crate::engine::ClientEffect;
 use crate::gateway::list_times::ListClock;
 use crate::gateway::{Guard, Refusal, RefusalKind, answers};
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, Interner, Name};
@@ -284,7 +284,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// When [`Self::handle_timeout`] is due.
     pub fn next_timeout(&self) -> Option<Instant> {
         let timeouts = [self.sweeps_at(), self.lists.next_timeout(), self.leases.due_at];
-        timeouts.into_iter().flatten().min()
+        earliest(timeouts)
     }
 
     /// Handles what is due. After a stall, [`Self::on_stall`] must come first.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use crate::engine::{ClientEffect, Output};
 use crate::gateway::leases::LeaseEvent;
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::session::core_message::CoreMessage;
 use crate::{data, session};
 
@@ -247,7 +247,7 @@ impl<R> WorkerMachine<R> {
             self.probe_rounds.next_timeout(),
             self.stops_at,
         ];
-        timeouts.into_iter().flatten().min()
+        earliest(timeouts)
     }
 
     /// Whether work is left that neither new input nor [`Self::next_timeout`] would start a turn
@@ -305,17 +305,22 @@ impl<R> WorkerMachine<R> {
             worked |= self.read_channels(host);
         }
         worked |= self.read_clients(host);
-        worked |= self.peers.poll(host);
-        worked | self.read_channels(host)
+        worked | self.read_peers_and_channels(host)
     }
 
     fn read_without_clients(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
         let mut worked = read_disk(host);
-        worked |= self.peers.poll(host);
-        // With several cores, even this core's own share of the messages takes a channel.
-        host.flush_channels();
-        worked |= self.read_channels(host);
+        worked |= self.read_peers_and_channels(host);
         worked | self.gateway.poll(host)
+    }
+
+    fn read_peers_and_channels(&mut self, host: &mut impl WorkerHost<Request = R>) -> bool {
+        let has_arrivals = self.peers.poll(host);
+        if has_arrivals {
+            // With several cores, even this core's own share of the messages takes a channel.
+            host.flush_channels();
+        }
+        has_arrivals | self.read_channels(host)
     }
 
     /// Passes the input of clients and other data centers to the session.

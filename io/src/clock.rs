@@ -3,16 +3,16 @@
 use std::cell::Cell;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rollcall_cluster::limits;
 use rollcall_protocol::machine::{Instant, Now};
 
-use crate::sys;
+use crate::sys::{self, wall_ms};
 
 /// The time of this process's first reading. Monotonic time starts there at one second, so that no
 /// deadline is negative.
-static START: LazyLock<Duration> = LazyLock::new(sys::time_since_boot);
+static START: LazyLock<u64> = LazyLock::new(sys::time_since_boot_nanos);
 /// The last stamp issued.
 static LAST_STAMP: AtomicU64 = AtomicU64::new(0);
 /// Low bits of a stamp that count within one millisecond.
@@ -20,7 +20,7 @@ const STAMP_COUNTER_BITS: u32 = 16;
 
 thread_local! {
     /// This thread's core clock after its last tick.
-    static LAST_TICK: Cell<CoreClock> = Cell::default();
+    static LAST_TICK: Cell<CoreClock> = const { Cell::new(CoreClock { ticked_at: None, stalled_nanos: 0 }) };
 }
 
 /// The clocks of this host.
@@ -36,8 +36,7 @@ impl Clock {
     /// Monotonic time. It keeps advancing while the machine is suspended.
     pub fn monotonic() -> Instant {
         let start = *START;
-        let nanoseconds = sys::time_since_boot().saturating_sub(start).as_nanos();
-        Instant(u64::try_from(nanoseconds).unwrap_or(u64::MAX).saturating_add(1_000_000_000))
+        Instant(sys::time_since_boot_nanos().saturating_sub(start) + 1_000_000_000)
     }
 
     /// The CPU time of the calling thread.
@@ -85,7 +84,7 @@ impl Clock {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CoreClock {
     ticked_at: Option<Instant>,
-    stalled_total: Duration,
+    stalled_nanos: u64,
 }
 
 /// One reading of a [`CoreClock`].
@@ -119,17 +118,13 @@ impl CoreClock {
     }
 
     fn tick_at(&mut self, time: Instant) -> (Instant, Option<Duration>) {
-        let since = self.ticked_at.replace(time).map(|before| time.since(before));
-        let pause = since.filter(|since| *since >= limits::STALL_THRESHOLD);
-        self.stalled_total += pause.unwrap_or_default();
-        let nanos = u64::try_from(self.stalled_total.as_nanos()).unwrap_or(u64::MAX);
-        (Instant(time.0.saturating_sub(nanos)), pause)
+        let before = self.ticked_at.replace(time).unwrap_or(time);
+        let is_stall = time >= before + limits::STALL_THRESHOLD;
+        if is_stall {
+            self.stalled_nanos += time.0 - before.0;
+        }
+        (Instant(time.0.saturating_sub(self.stalled_nanos)), is_stall.then(|| time.since(before)))
     }
-}
-
-fn wall_ms() -> u64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

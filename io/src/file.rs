@@ -183,19 +183,24 @@ impl AsyncDirectory {
         }
     }
 
-    /// The operations completed since the last call.
-    pub fn finished(&mut self) -> impl Iterator<Item = DiskCompletion> + use<> {
-        let stepped = self.poll_steps();
-        let [turn, background] =
-            [DiskQueue::Foreground, DiskQueue::Background].map(|queue| self.poll_blocking(queue));
-        [stepped, turn, background].into_iter().flatten()
+    /// Takes the completed operations, one at a time.
+    #[inline]
+    pub fn finished(&mut self) -> impl Iterator<Item = DiskCompletion> {
+        std::iter::from_fn(move || self.next_finished())
+    }
+
+    fn next_finished(&mut self) -> Option<DiskCompletion> {
+        self.poll_steps()
+            .or_else(|| self.poll_blocking(DiskQueue::Foreground))
+            .or_else(|| self.poll_blocking(DiskQueue::Background))
     }
 
     /// Makes the next completion wake the core. Returns false if one is already waiting.
     pub fn prepare_sleep(&mut self) -> bool {
         let has_ended =
             |state: &RefCell<BlockingState>| matches!(*state.borrow(), BlockingState::Ended(..));
-        !self.blocking.iter().any(|state| has_ended(state)) && self.steps.prepare_sleep()
+        !self.blocking.iter().any(|state| has_ended(state))
+            && (self.stepped.is_none() || self.steps.prepare_sleep())
     }
 
     /// Starts the next step.
@@ -225,6 +230,7 @@ impl AsyncDirectory {
     }
 
     fn poll_steps(&mut self) -> Option<DiskCompletion> {
+        self.stepped.as_ref()?;
         let ended = self.steps.poll()?;
         let mut current = self.stepped.take().expect("a completed step has a current operation");
         match self.on_step_result(&mut current, ended) {

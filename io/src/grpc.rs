@@ -12,6 +12,7 @@ mod send_queue;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
@@ -20,7 +21,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rollcall_cluster::stats::Stats;
 use rollcall_protocol::bolt::Measured;
 use rollcall_protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
@@ -66,7 +66,12 @@ pub trait GrpcService: 'static {
     /// The client presented a certificate.
     fn on_certificate(&self, _connection: &Self::Connection, _certificate: &PeerCertificate) {}
     /// Takes a unary request. It must get one [`GrpcSendQueue::respond`], at once or later.
-    fn on_request(self: &Rc<Self>, connection: &Rc<Self::Connection>, call: u32, message: Bytes);
+    fn on_request(
+        self: &Rc<Self>,
+        connection: &Rc<Self::Connection>,
+        call: u32,
+        message: Cow<'_, [u8]>,
+    );
     /// The client sent a message on its stream.
     fn on_stream_message(&self, connection: &Self::Connection, message: &[u8]);
     /// The transport has refused a call or the whole connection, and has told the client.
@@ -161,9 +166,11 @@ impl<S: GrpcService> GrpcServer<S> {
 
     /// Sends the queued messages, and closes the connections marked for closing.
     pub fn flush(&mut self) {
-        for id in self.clients.flush_list.take() {
+        let scheduled = self.clients.flush_list.take();
+        for &id in &scheduled {
             self.flush_client(id);
         }
+        self.clients.flush_list.recycle(scheduled);
         if self.clients.memory.compressor().is_some_and(|mut it| it.advance()) {
             for id in std::mem::take(&mut self.compressing) {
                 self.flush_client(id);

@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_cluster::stats::Stats;
-use rollcall_protocol::machine::{Instant, Now};
+use rollcall_protocol::machine::{Instant, Now, earliest};
 use rollcall_protocol::model::names::{ConnectId, CoreId};
 use rollcall_protocol::model::traffic::ClientTraffic;
 
@@ -352,13 +352,13 @@ impl<F: Framing> Net<F> {
 
     /// When to poll if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let others = [
+        let timeouts = [
+            self.slots.next_timeout(),
             self.accepting.retry_at(),
             self.deferred_closes.caught_up_at(),
             self.handshakes.next_timeout(),
         ];
-        let own = self.slots.next_timeout();
-        others.into_iter().chain([own]).flatten().min()
+        earliest(timeouts)
     }
 
     /// Makes the next event wake the core, at the latest at `deadline` or the next timeout.
@@ -372,7 +372,7 @@ impl<F: Framing> Net<F> {
         if waits || ends || !self.writable.is_empty() || !self.long_sends.is_empty() {
             return false;
         }
-        let deadline = [deadline, self.next_timeout()].into_iter().flatten().min();
+        let deadline = earliest([deadline, self.next_timeout()]);
         if deadline.is_some_and(|deadline| deadline <= now.monotonic) {
             return false;
         }

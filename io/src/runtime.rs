@@ -16,6 +16,8 @@ use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::panic::resume_unwind;
+use std::pin::Pin;
+use std::rc::Rc;
 
 pub(crate) use alarm::ReadinessAlarm;
 pub(crate) use counter::Readable;
@@ -26,6 +28,11 @@ pub(crate) use task::{TaskHandle, Timer, spawn, spawn_blocking, yield_now, yield
 
 use crate::locked_memory::RingSizes;
 use crate::sys;
+
+/// The main task of an executor. It is boxed, so that the scheduling loops are compiled once, and optimized with this crate.
+type MainTask = Pin<Box<dyn Future<Output = ()>>>;
+/// Creates the main task on its executor.
+type MainFactory<'a> = Box<dyn FnOnce() -> MainTask + 'a>;
 
 /// A runtime, with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,18 +74,25 @@ impl RuntimeBackend {
         T: Future + 'static,
     {
         CURRENT.set(self);
+        let output = Rc::new(Cell::new(None));
+        let result = Rc::clone(&output);
+        let main: MainFactory<'_> = Box::new(move || main_task(Box::pin(main()), result));
         match self {
-            Self::IoUring(sizes) => driver::run(name, cpu, sizes, main),
-            Self::Epoll => run_on_epoll(name, cpu, main),
+            Self::IoUring(sizes) => driver::run(name, cpu, sizes, main)?,
+            Self::Epoll => run_on_epoll(name, cpu, main)?,
         }
+        output.take().ok_or_else(|| io::Error::other("the main task was cancelled"))
     }
 }
 
-fn run_on_epoll<T: Future + 'static>(
-    name: &str,
-    cpu: Option<usize>,
-    main: impl FnOnce() -> T,
-) -> io::Result<T::Output> {
+fn main_task<T: Future + 'static>(
+    main: Pin<Box<T>>,
+    result: Rc<Cell<Option<T::Output>>>,
+) -> MainTask {
+    Box::pin(async move { result.set(Some(main.await)) })
+}
+
+fn run_on_epoll(name: &str, cpu: Option<usize>, main: MainFactory<'_>) -> io::Result<()> {
     let all_cpus = sys::allowed_cpus()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
@@ -102,5 +116,5 @@ fn run_on_epoll<T: Future + 'static>(
     });
     // Blocking work may be stuck on a failing disk, and must not keep the process from exiting.
     runtime.shutdown_background();
-    Ok(ended.unwrap_or_else(|error| resume_unwind(error.into_panic())))
+    ended.map_err(|error| resume_unwind(error.into_panic()))
 }

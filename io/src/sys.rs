@@ -51,23 +51,38 @@ pub(crate) fn own_completed(fd: RawFd) -> OwnedFd {
 }
 
 /// The time since boot, including time spent suspended.
-pub(crate) fn time_since_boot() -> Duration {
-    clock(libc::CLOCK_BOOTTIME)
+#[inline]
+pub(crate) fn time_since_boot_nanos() -> u64 {
+    clock::<1>(libc::CLOCK_BOOTTIME)
+}
+
+/// The clock of the kernel's timeouts, which stops while the machine is suspended.
+#[inline]
+pub(crate) fn monotonic_us() -> u64 {
+    clock::<1_000>(libc::CLOCK_MONOTONIC)
+}
+
+/// Unix time in milliseconds.
+#[inline]
+pub(crate) fn wall_ms() -> u64 {
+    clock::<1_000_000>(libc::CLOCK_REALTIME)
 }
 
 /// The CPU time of this thread.
 pub(crate) fn thread_cpu_time() -> Duration {
-    clock(libc::CLOCK_THREAD_CPUTIME_ID)
+    Duration::from_nanos(clock::<1>(libc::CLOCK_THREAD_CPUTIME_ID))
 }
 
-fn clock(which: libc::clockid_t) -> Duration {
+/// Reads a clock in units of `UNIT_NANOS`. A negative time counts as zero.
+#[inline]
+fn clock<const UNIT_NANOS: u64>(which: libc::clockid_t) -> u64 {
     let mut time = timespec(Duration::ZERO);
     // SAFETY: `time` lives across the call.
     let read = unsafe { libc::clock_gettime(which, &raw mut time) };
     assert_eq!(read, 0, "these clocks are available since Linux 2.6.39");
-    let seconds = u64::try_from(time.tv_sec).expect("neither clock is negative");
-    let nanos = u32::try_from(time.tv_nsec).expect("the nanoseconds are below one second");
-    Duration::new(seconds, nanos)
+    let fraction = time.tv_nsec as u64 / UNIT_NANOS;
+    u64::try_from(time.tv_sec)
+        .map_or(0, |seconds| seconds * (1_000_000_000 / UNIT_NANOS) + fraction)
 }
 
 /// Creates an eventfd. Its reads block, which io_uring turns into an asynchronous wait.

@@ -320,6 +320,12 @@ fn a_deregistration_that_reaches_only_the_next_owner_spares_a_later_lease() {
 #[test]
 fn a_refused_call_changes_no_list() {
     holds(8, |_| true, world::run_refusals);
+    holds(4, |_| true, world::run_partial_refusals);
+}
+
+#[test]
+fn batches_with_unchanged_instances_survive_cut_links_and_a_failover() {
+    holds(4, |_| true, world::run_batch_faults);
 }
 
 #[test]

@@ -15,6 +15,38 @@ use rollcall_protocol::model::version::DatumVersion;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
+impl Token {
+    /// Marks a `Put` of a gRPC batch that does not repeat its unchanged instances. It may not use
+    /// their room.
+    pub const PARTIAL: u64 = 1 << 30;
+    /// Added in `Done` if a partial `Put` has changed nothing, and the owner lists all of that
+    /// connection's claims on the service. Release 0.6.0 never adds it.
+    pub const ALL_LISTED: u64 = 1 << 29;
+    /// With `ALL_LISTED`, these bits hold a checksum of those claims.
+    const CHECKSUM: u64 = Self::ALL_LISTED - (1 << 16);
+
+    /// Adds `ALL_LISTED` and the checksum of a connection's claims, unless the token needs those bits.
+    pub fn with_listed<'a>(self, claims: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
+        if self.has(Self::CHECKSUM) {
+            return self;
+        }
+        let sum = claims.map(|it| it.digest()).fold(0, u64::wrapping_add);
+        Self(self.0 | Self::ALL_LISTED | (sum & Self::CHECKSUM))
+    }
+
+    /// Returns the token without the marks of a batch.
+    pub fn without_batch_marks(self) -> Self {
+        let checksum = if self.has(Self::ALL_LISTED) { Self::CHECKSUM } else { 0 };
+        Self(self.0 & !(Self::PARTIAL | Self::ALL_LISTED | checksum))
+    }
+
+    /// Returns whether the token has a mark.
+    #[inline]
+    pub fn has(self, mark: u64) -> bool {
+        self.0 & mark != 0
+    }
+}
+
 /// A message from a session's home core to the shard that owns the dataInfoId.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToData {

@@ -16,7 +16,9 @@ use crate::deadlines::SlotDeadlines;
 use crate::digest::SlotDigests;
 use crate::exchange::{ToData, ToSession};
 use crate::history::CauseHint;
-use crate::replication::{Position, ReplicationGap, StreamResume, ToReplica};
+use crate::replication::{
+    Position, ReplicationGap, ShortList, StreamResume, ToReplica, short_list,
+};
 use crate::resync::{Resync, VisibleList};
 use crate::slots::{Epoch, Slot, TableVersion};
 use rollcall_protocol::model::names::{DataInfoId, Incarnation};
@@ -115,7 +117,8 @@ pub enum PeerPayload {
         /// The position after these entries.
         to: Position,
         /// The changed entries.
-        entries: Vec<RetainedEntry>,
+        #[serde(with = "short_list")]
+        entries: ShortList<RetainedEntry>,
     },
     /// Owner to replica: continue without a snapshot. If lost, the next message shows a gap.
     Resume(StreamResume),

@@ -7,11 +7,35 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::slots::Epoch;
 use rollcall_protocol::model::names::{DataInfoId, RegisterId, brief};
 use rollcall_protocol::model::publisher::{Precedence, Publisher};
 use rollcall_protocol::model::version::DatumVersion;
+
+/// A list that usually has one item, and then needs no allocation.
+pub type ShortList<T> = SmallVec<[T; 1]>;
+
+/// Encodes a short list like a vector.
+pub(crate) mod short_list {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::ShortList;
+
+    pub(crate) fn serialize<T: Serialize, S: Serializer>(
+        items: &ShortList<T>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        items.as_slice().serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'a, T: Deserialize<'a>, D: Deserializer<'a>>(
+        deserializer: D,
+    ) -> Result<ShortList<T>, D::Error> {
+        Vec::<T>::deserialize(deserializer).map(ShortList::from_vec)
+    }
+}
 
 /// The number of entries that a slot's owner has replicated in one epoch.
 #[derive(
@@ -108,7 +132,8 @@ pub struct ReplicatedRegistration {
     /// The highest precedence removed.
     pub tombstone: Option<Precedence>,
     /// The claims to the id.
-    pub claims: Vec<ReplicatedClaim>,
+    #[serde(with = "short_list")]
+    pub claims: ShortList<ReplicatedClaim>,
 }
 
 impl ReplicatedRegistration {
@@ -117,7 +142,7 @@ impl ReplicatedRegistration {
         Self {
             register_id: publisher.register_id.clone(),
             tombstone: None,
-            claims: vec![ReplicatedClaim { publisher, is_superseded: false, is_held: false }],
+            claims: [ReplicatedClaim { publisher, is_superseded: false, is_held: false }].into(),
         }
     }
 

@@ -81,6 +81,12 @@ impl SendQueue {
         self.messages.is_empty()
     }
 
+    /// Whether a message is queued, or taken and not yet written.
+    #[inline]
+    pub fn has_backlog(&self) -> bool {
+        self.writing_since.is_some() || !self.messages.is_empty()
+    }
+
     /// Whether the link has fallen behind, so that messages are merged.
     pub fn is_merging(&self) -> bool {
         self.merging.is_some()

@@ -102,6 +102,12 @@ impl SlotCount {
     pub fn slots(self) -> impl Iterator<Item = Slot> {
         (0..self.get()).map(Slot)
     }
+
+    /// Iterates in order over the slots of one core, on a node with this many cores.
+    #[inline]
+    pub fn slots_of(self, core: CoreId, cores: u16) -> impl Iterator<Item = Slot> {
+        (core.0..self.get()).step_by(usize::from(cores)).map(Slot)
+    }
 }
 
 impl Default for SlotCount {
@@ -171,6 +177,14 @@ mod tests {
         assert_eq!(SlotCount::try_from(16), Ok(SlotCount::new(16)));
         for count in [0, 1, 3, 16_383] {
             assert!(SlotCount::try_from(count).is_err(), "{count}");
+        }
+    }
+
+    #[test]
+    fn a_core_iterates_over_exactly_its_slots() {
+        for (core, cores) in [(CoreId(0), 1), (CoreId(2), 3), (CoreId(31), 32)] {
+            let expected = SlotCount::DEFAULT.slots().filter(|it| it.core(cores) == core);
+            assert!(SlotCount::DEFAULT.slots_of(core, cores).eq(expected));
         }
     }
 }

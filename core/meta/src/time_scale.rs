@@ -4,6 +4,8 @@
 //! release has served has no stored value and keeps the legacy scale, a new one stores
 //! `milliseconds` before its first list, and only an operator lowers the scale. Raising it is safe.
 
+use std::sync::LazyLock;
+
 use rollcall_protocol::model::names::DataInfoId;
 use rollcall_protocol::nacos::ref_time::TimeScale;
 
@@ -16,7 +18,8 @@ pub fn id() -> DataInfoId {
 
 /// The stored scale, if there is one.
 pub fn stored(settings: &MetaState) -> Option<TimeScale> {
-    settings.provided(&id())?.value.as_deref()?.parse().ok()
+    static ID: LazyLock<DataInfoId> = LazyLock::new(id);
+    settings.provided(&ID)?.value.as_deref()?.parse().ok()
 }
 
 /// The scale in effect.

@@ -26,6 +26,8 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 pub use connection::GrpcConnection;
@@ -41,8 +43,8 @@ pub enum GrpcEvent<'a> {
     Request {
         /// The HTTP/2 stream id of the call.
         call: u32,
-        /// The request message.
-        message: Bytes,
+        /// The request message. It is borrowed if it arrived in one frame.
+        message: Cow<'a, [u8]>,
     },
     /// A message on the bidirectional stream.
     StreamMessage(&'a [u8]),

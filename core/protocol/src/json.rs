@@ -67,32 +67,58 @@ pub fn encode_providers(publisher: &Publisher) -> Box<[u8]> {
             zone: Cow::Borrowed(&publisher.zone),
             app: Cow::Borrowed(&publisher.app),
         };
-        append_element(&mut json, &provider);
+        append_value(&mut json, &provider);
+        json.push(b',');
     }
     json.into()
 }
 
-/// Appends an element of an array, and a comma.
-pub(crate) fn append_element(json: &mut Vec<u8>, element: &impl Serialize) {
-    serde_json::to_writer(&mut *json, element)
-        .expect("strings and numbers always serialize to JSON");
-    json.push(b',');
+/// Appends the JSON of a value.
+pub(crate) fn append_value(json: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(json, value).expect("strings and numbers always serialize to JSON");
 }
 
-/// Encodes an object whose last field is an empty array, with these elements in that array, and then `suffix`.
+/// Appends an escaped text to a string whose quotes the caller writes.
+pub(crate) fn append_text(json: &mut Vec<u8>, text: &str) {
+    if !needs_escaping(text.as_bytes()) {
+        return json.extend_from_slice(text.as_bytes());
+    }
+    let opening_quote = json.len();
+    append_value(json, &text);
+    json.pop();
+    json.remove(opening_quote);
+}
+
+/// Tests eight bytes at a time. Most texts are too short for a vectorized loop.
+fn needs_escaping(text: &[u8]) -> bool {
+    let Some(last) = text.last_chunk::<8>() else {
+        return text.iter().any(|&byte| matches!(byte, 0..=0x1f | b'"' | b'\\'));
+    };
+    has_special_byte(*last) || text.as_chunks::<8>().0.iter().any(|it| has_special_byte(*it))
+}
+
+#[inline]
+fn has_special_byte(bytes: [u8; 8]) -> bool {
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    let word = u64::from_le_bytes(bytes);
+    // A subtraction sets the high bit of the first ASCII byte that is too low for it.
+    let equal = |byte: u8| (word ^ each(byte)).wrapping_sub(each(1));
+    let borrows = word.wrapping_sub(each(b' ')) | equal(b'"') | equal(b'\\');
+    (borrows & !word & each(0x80)) != 0
+}
+
+/// Joins `head`, which opens an array, with elements that each end with a comma, and with `end`.
 pub(crate) fn with_elements<'a>(
-    object: &impl Serialize,
+    head: &[u8],
     elements: impl Iterator<Item = &'a [u8]> + Clone,
-    suffix: &[u8],
+    end: &[u8],
 ) -> Vec<u8> {
-    const END: &[u8] = b"]}";
-    let mut json =
-        serde_json::to_vec(object).expect("strings and numbers always serialize to JSON");
-    json.reserve_exact(elements.clone().map(<[u8]>::len).sum::<usize>() + suffix.len());
-    json.truncate(json.len() - END.len());
+    let element_bytes: usize = elements.clone().map(<[u8]>::len).sum();
+    let mut json = Vec::with_capacity(head.len() + element_bytes + end.len());
+    json.extend_from_slice(head);
     elements.for_each(|it| json.extend_from_slice(it));
     json.pop_if(|last| *last == b',');
-    json.extend(END.iter().chain(suffix));
+    json.extend_from_slice(end);
     json
 }
 
@@ -109,7 +135,9 @@ pub fn assemble<'a>(
         version: version.number().to_string(),
         providers: Vec::new(),
     };
-    with_elements(&list, providers, b"")
+    let empty = serde_json::to_vec(&list).expect("strings and numbers always serialize to JSON");
+    let (head, end) = empty.split_at(empty.len() - "]}".len());
+    with_elements(head, providers, end)
 }
 
 /// The registration id for a provider name. Every node derives the same one.
@@ -122,6 +150,17 @@ pub fn register_id(provider: &str) -> RegisterId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_byte_that_needs_escaping_is_found_at_every_position() {
+        for (length, at) in (1..20).flat_map(|length| (0..length).map(move |at| (length, at))) {
+            for byte in 0..=u8::MAX {
+                let mut text = vec![b'a'; length];
+                text[at] = byte;
+                assert_eq!(needs_escaping(&text), byte < b' ' || byte == b'"' || byte == b'\\');
+            }
+        }
+    }
 
     #[test]
     fn a_service_that_nobody_provides_is_an_empty_list() {

@@ -43,6 +43,7 @@ pub struct Instant(pub u64);
 
 impl Instant {
     /// Returns the time since `earlier`, or zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -58,6 +59,7 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Self;
 
+    #[inline]
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -66,7 +68,31 @@ impl Add<Duration> for Instant {
 impl Sub<Duration> for Instant {
     type Output = Self;
 
+    #[inline]
     fn sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
+    }
+}
+
+/// The earliest of some timeouts. A timeout at the last instant never expires, and counts as none.
+///
+/// Each turn asks every machine for its timeout, and `flatten().min()` takes several times the instructions.
+#[inline(always)]
+pub fn earliest<const N: usize>(timeouts: [Option<Instant>; N]) -> Option<Instant> {
+    let mut first = u64::MAX;
+    for timeout in &timeouts {
+        first = first.min(timeout.map_or(u64::MAX, |at| at.0));
+    }
+    (first != u64::MAX).then_some(Instant(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_earliest_timeout_ignores_those_that_never_expire() {
+        assert_eq!(earliest([Some(Instant(7)), None, Some(Instant(0))]), Some(Instant(0)));
+        assert_eq!(earliest([None, Some(Instant(u64::MAX))]), None);
     }
 }

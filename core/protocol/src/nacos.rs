@@ -9,10 +9,13 @@ pub mod config_store;
 pub mod context_path;
 pub mod credentials;
 pub mod datagram;
+mod digits;
 mod edit;
+mod envelope;
 pub mod failure;
 pub mod form;
 pub mod instance;
+mod json_reader;
 pub mod metadata;
 mod metadata_map;
 mod multipart;
@@ -32,6 +35,10 @@ pub mod service_info;
 pub mod settings;
 pub mod timers;
 pub mod tools;
+
+use std::ops::Deref;
+
+use smallvec::SmallVec;
 
 use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 
@@ -93,10 +100,13 @@ pub fn register_id(instance: &Instance) -> RegisterId {
 
 /// The [`register_id`] of the instance at an address.
 pub fn register_id_at(ip: &str, port: u16, cluster: &str) -> RegisterId {
-    // `format!` would grow its string several times.
-    let mut id = String::with_capacity(ip.len() + "#65535#".len() + cluster.len());
-    id.extend([ip, "#", &port.to_string(), "#", cluster]);
-    RegisterId::new(&id)
+    let (port, mut id) = (digits::DecimalDigits::of(port.into()), SmallVec::<[u8; 64]>::new());
+    for part in [ip.as_bytes(), port.as_bytes()] {
+        id.extend_from_slice(part);
+        id.push(b'#');
+    }
+    id.extend_from_slice(cluster.as_bytes());
+    RegisterId::new(str::from_utf8(&id).expect("texts and digits are UTF-8"))
 }
 
 /// The registration id of an instance whose batch has had its address and cluster `repeat` times
@@ -109,9 +119,10 @@ pub fn repeated_register_id(instance: &Instance, repeat: usize) -> RegisterId {
     }
 }
 
-/// Splits `group@@name`. Most names have no `@`, and a search for one character is much cheaper.
+/// Splits `group@@name`. A search for one character is much cheaper than one for two.
 fn split_group(name: &str) -> Option<(&str, &str)> {
-    if name.contains('@') { name.split_once(GROUP_SEPARATOR) } else { None }
+    let mut marks = memchr::memchr_iter(b'@', name.as_bytes());
+    marks.find_map(|at| Some((&name[..at], name[at..].strip_prefix(GROUP_SEPARATOR)?)))
 }
 
 /// The `repeat` in a registration id.
@@ -119,6 +130,9 @@ fn repeat_of(register_id: &RegisterId) -> usize {
     let RegisterId::Text(text) = register_id else {
         return 0;
     };
+    if memchr::memchr(b'+', text.as_bytes()).is_none() {
+        return 0;
+    }
     let repeat = text.split('#').nth(1).and_then(|it| it.split_once('+'));
     repeat.and_then(|(_, it)| it.parse().ok()).unwrap_or(0)
 }
@@ -135,16 +149,28 @@ fn cluster_of(register_id: &RegisterId) -> Option<&str> {
 
 /// The name of a service as a client sent it. Omitted parts are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NacosService {
+pub struct NacosService<Text = String> {
     /// The namespace, also called the tenant.
-    pub namespace: String,
+    pub namespace: Text,
     /// The group.
-    pub group: String,
+    pub group: Text,
     /// The name within the group.
-    pub name: String,
+    pub name: Text,
 }
 
-impl NacosService {
+impl<Text: Into<String>> NacosService<Text> {
+    /// The same name, independent of the request that it may borrow from.
+    pub fn into_owned<Owned: From<String>>(self) -> NacosService<Owned> {
+        let own = |text: Text| Owned::from(Into::<String>::into(text));
+        NacosService {
+            namespace: own(self.namespace),
+            group: own(self.group),
+            name: own(self.name),
+        }
+    }
+}
+
+impl<Text: Deref<Target = str>> NacosService<Text> {
     /// The id of this service in the registry.
     pub fn id(&self) -> DataInfoId {
         DataInfoId::new(&self.name, self.instance_id(), &self.group)
@@ -156,7 +182,7 @@ impl NacosService {
     }
 
     fn instance_id(&self) -> &str {
-        match self.namespace.as_str() {
+        match &*self.namespace {
             PUBLIC_NAMESPACE => "",
             namespace => namespace,
         }

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use crate::cluster::exchange::{DatumChange, OwnerLimit, Removal, ToSession};
-use crate::cluster::replication::ReplicatedClaim;
+use crate::cluster::replication::{ReplicatedClaim, ShortList};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
@@ -315,7 +315,7 @@ impl Datum {
     }
 
     /// All claims to an id, for a replica.
-    pub(super) fn export_claims(&self, register_id: &RegisterId) -> Vec<ReplicatedClaim> {
+    pub(super) fn export_claims(&self, register_id: &RegisterId) -> ShortList<ReplicatedClaim> {
         let extras = self.extras.as_ref();
         let hidden = extras.and_then(|extras| extras.hidden.get(register_id));
         let listed = self.publishers.find(register_id).map(|listed| ReplicatedClaim {
@@ -323,8 +323,9 @@ impl Datum {
             is_superseded: false,
             is_held: extras.is_some_and(|extras| extras.held.contains(register_id)),
         });
-        let hidden = hidden.into_iter().flat_map(Claims::export);
-        listed.into_iter().chain(hidden).collect()
+        let mut claims = listed.map_or_else(ShortList::new, |it| ShortList::from_buf([it]));
+        hidden.into_iter().for_each(|it| claims.extend(it.export()));
+        claims
     }
 
     /// Replaces the claims to an id with replicated ones. Returns the listed publisher before and
@@ -332,7 +333,7 @@ impl Datum {
     pub(super) fn import_claims(
         &mut self,
         register_id: &RegisterId,
-        replicated: Vec<ReplicatedClaim>,
+        replicated: ShortList<ReplicatedClaim>,
     ) -> (Option<Arc<Publisher>>, Option<Arc<Publisher>>) {
         // A replica checks no limit. It counts the list if it becomes the owner.
         self.meter = ListMeter::default();

@@ -32,7 +32,7 @@ mod version_limit;
 use std::time::Duration;
 
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::memory;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
@@ -388,10 +388,7 @@ impl Journal {
             Some(_) => None,
             None => self.write_due_at(),
         };
-        [self.gate.next_timeout(), self.speed.next_timeout(), write, self.next_task_at()]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest([self.gate.next_timeout(), self.speed.next_timeout(), write, self.next_task_at()])
     }
 
     /// When to write pending records that nothing waits for: after a short delay, or at once if

@@ -65,7 +65,11 @@ pub(super) fn check_room(
 }
 
 #[cold]
-fn admit_renewal(state: &mut ShardState, service: &DataInfoId, publisher: &Publisher) -> bool {
+pub(super) fn admit_renewal(
+    state: &mut ShardState,
+    service: &DataInfoId,
+    publisher: &Publisher,
+) -> bool {
     let Some(datum) = state.datums.get_mut(service) else {
         return false;
     };

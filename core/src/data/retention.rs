@@ -18,7 +18,7 @@ use crate::cluster::deadlines::{GraceGroup, SlotDeadlines};
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::expiry::Obstacles;
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::meta::membership::AbsentNode;
 use crate::model::names::DataInfoId;
 use crate::model::publisher::{Holder, Publisher};
@@ -171,7 +171,7 @@ impl Retention {
     /// When withheld lists are released, or something is due for an awaited publisher.
     pub(super) fn restart_timeout(&self) -> Option<Instant> {
         let withheld = self.withheld.as_ref().and_then(WithheldLists::deadline);
-        withheld.into_iter().chain(self.awaited_timeout()).min()
+        earliest([withheld, self.awaited_timeout()])
     }
 
     fn awaited_timeout(&self) -> Option<Instant> {
@@ -182,7 +182,7 @@ impl Retention {
             return Some(Instant::default());
         }
         let comeback = self.comeback.map(|it| it.expiry(self.obstacles));
-        comeback.into_iter().chain(self.countdowns.next_timeout(self.obstacles)).min()
+        earliest([comeback, self.countdowns.next_timeout(self.obstacles)])
     }
 
     fn is_time_running(&self) -> bool {

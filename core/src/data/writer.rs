@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
+use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
 use crate::history::{Cause, HintKind, ListEvent};
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, NodeCore, RegisterId};
@@ -17,7 +17,7 @@ use super::retention::deregistration::{Deregistration, end_outdated_claims, repo
 use super::retention::restart::RestartHandler;
 use super::retention::{self, countdowns, expiry, protection};
 use super::topology::Topology;
-use super::{Effect, Event, ShardState, memory, replacement};
+use super::{Effect, Event, ShardState, batches, memory, replacement};
 
 /// Borrows a shard for one event.
 pub(super) struct ShardWriter<'a, T> {
@@ -85,6 +85,11 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     ) {
         let slot = self.topology.slot_of(request.data_info_id());
         let (token, refused) = match request {
+            ToData::Put { data_info_id, publisher, token }
+                if publisher.holder.connect_id.is_gateway() && token.has(Token::PARTIAL) =>
+            {
+                batches::on_partial_put(self, now, data_info_id, publisher, token, out)
+            }
             // The check of a listed lease costs no replication and no journal record.
             ToData::Put { data_info_id, publisher, token }
                 if publisher.holder.connect_id.is_gateway()

@@ -49,13 +49,30 @@ impl HeldRegistration {
     }
 }
 
-/// The service, the kind of registration, the owner of a publisher, and the client's id.
-type GrantKey = (DataInfoId, Permission, Option<OwnerTag>, RegisterId);
+/// The first two fields decide most comparisons, so a search rarely dereferences other services.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GrantKey {
+    kind: Permission,
+    /// The upper half of the service's ring hash, which fits in the padding of `kind`.
+    hash: u32,
+    service: DataInfoId,
+    /// The owner of a publisher.
+    owner: Option<OwnerTag>,
+    /// The client's id.
+    id: RegisterId,
+}
+
+impl GrantKey {
+    fn unowned(service: &DataInfoId, kind: Permission, id: &RegisterId) -> Self {
+        let hash = (service.ring_hash() >> 32) as u32;
+        Self { kind, hash, service: service.clone(), owner: None, id: id.clone() }
+    }
+}
 
 fn key_of(grant: &Grant, id: &RegisterId) -> GrantKey {
     let permission = grant.permission();
     let owner = grant.owner_tag().filter(|_| permission == Permission::Publish);
-    (grant.service().clone(), permission, owner, id.clone())
+    GrantKey { owner, ..GrantKey::unowned(grant.service(), permission, id) }
 }
 
 #[derive(Debug)]
@@ -112,9 +129,19 @@ impl GrantTable {
         id: &RegisterId,
         held: HeldRegistration,
     ) -> Option<HeldRegistration> {
+        self.pending.insert(number, key_of(&held.grant, id));
+        self.insert_untracked(number, id, held)
+    }
+
+    /// Like `insert`, for a caller that remembers the request, and passes its answer to `on_answer`.
+    pub(crate) fn insert_untracked(
+        &mut self,
+        number: u32,
+        id: &RegisterId,
+        held: HeldRegistration,
+    ) -> Option<HeldRegistration> {
         let key = key_of(&held.grant, id);
-        self.lost.remove(&(key.0.clone(), key.1));
-        self.pending.insert(number, key.clone());
+        self.lost.remove(&(key.service.clone(), key.kind));
         let new = GrantEntry {
             held,
             number,
@@ -153,11 +180,26 @@ impl GrantTable {
             // An emptied map keeps a node, and most connections make one request.
             self.pending = BTreeMap::new();
         }
-        if let Some(entry) = self.entries.get_mut(&key).filter(|it| it.has_request(number)) {
+        self.settle(number, &key, is_stored);
+    }
+
+    /// Like `on_response`, for an untracked request.
+    pub(crate) fn on_answer(
+        &mut self,
+        number: u32,
+        grant: &Grant,
+        id: &RegisterId,
+        is_stored: bool,
+    ) {
+        self.settle(number, &key_of(grant, id), is_stored);
+    }
+
+    fn settle(&mut self, number: u32, key: &GrantKey, is_stored: bool) {
+        if let Some(entry) = self.entries.get_mut(key).filter(|it| it.has_request(number)) {
             entry.unanswered -= 1;
             entry.is_stored |= is_stored;
             if !entry.is_stored && entry.unanswered == 0 {
-                self.entries.remove(&key);
+                self.entries.remove(key);
             }
         }
     }
@@ -176,6 +218,17 @@ impl GrantTable {
         }
     }
 
+    /// Puts a publisher under the grant of a call that keeps it. Returns false if it was removed.
+    pub(crate) fn renew(&mut self, grant: &Grant, id: &RegisterId) -> bool {
+        let key = key_of(grant, id);
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return false;
+        };
+        entry.held.grant = grant.clone();
+        self.lost.remove(&(key.service, key.kind));
+        true
+    }
+
     /// The recorded text of a publisher.
     pub fn text(&self, grant: &Grant, id: &RegisterId) -> Option<&str> {
         self.entries.get(&key_of(grant, id)).map(|it| &*it.text)
@@ -188,7 +241,8 @@ impl GrantTable {
 
     /// Whether the grant's service has a publisher besides the one that its caller names `id`.
     pub fn has_others(&self, grant: &Grant, id: &RegisterId) -> bool {
-        self.publishers_of(grant.service()).any(|key| key.2 != grant.owner_tag() || key.3 != *id)
+        self.publishers_of(grant.service())
+            .any(|key| key.owner != grant.owner_tag() || key.id != *id)
     }
 
     /// The number of the latest request for a publisher, unless it was removed since.
@@ -198,7 +252,7 @@ impl GrantTable {
 
     /// A subscription.
     pub fn subscription(&self, service: &DataInfoId, id: &RegisterId) -> Option<&HeldRegistration> {
-        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        let key = GrantKey::unowned(service, Permission::Subscribe, id);
         self.entries.get(&key).map(|it| &it.held)
     }
 
@@ -208,7 +262,7 @@ impl GrantTable {
         service: &DataInfoId,
         id: &RegisterId,
     ) -> Option<&mut ListTimes> {
-        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        let key = GrantKey::unowned(service, Permission::Subscribe, id);
         self.entries.get_mut(&key).map(|it| &mut it.times)
     }
 
@@ -234,7 +288,7 @@ impl GrantTable {
         service: &DataInfoId,
         id: &RegisterId,
     ) -> Option<HeldRegistration> {
-        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        let key = GrantKey::unowned(service, Permission::Subscribe, id);
         self.entries.remove(&key).map(|it| it.held)
     }
 
@@ -246,9 +300,9 @@ impl GrantTable {
         keep: impl Fn(&RegisterId) -> bool,
     ) -> Vec<(HeldRegistration, bool)> {
         let (keys, owner) = (self.publishers_of(grant.service()), grant.owner_tag());
-        let others = keys.filter(|key| key.2 != owner || !keep(&key.3));
+        let others = keys.filter(|key| key.owner != owner || !keep(&key.id));
         let others: Vec<_> = others.cloned().collect();
-        let remove = |key: GrantKey| Some((self.remove(&key)?, keep(&key.3)));
+        let remove = |key: GrantKey| Some((self.remove(&key)?, keep(&key.id)));
         others.into_iter().filter_map(remove).collect()
     }
 
@@ -263,9 +317,9 @@ impl GrantTable {
 
     fn keys_of(&self, service: &DataInfoId, kind: Permission) -> impl Iterator<Item = &GrantKey> {
         let lowest_id = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
-        let first = (service.clone(), kind, None, lowest_id);
+        let first = GrantKey::unowned(service, kind, &lowest_id);
         let keys = self.entries.range(first..).map(|(key, _)| key);
-        keys.take_while(move |key| key.0 == *service && key.1 == kind)
+        keys.take_while(move |key| key.service == *service && key.kind == kind)
     }
 
     /// The grants of all registrations.
@@ -276,11 +330,11 @@ impl GrantTable {
     /// Removes and returns the registrations that `guard` does not allow.
     pub fn revoke(&mut self, guard: &Guard) -> Vec<HeldRegistration> {
         let mut revoked = Vec::new();
-        self.entries.retain(|(service, permission, ..), entry| {
+        self.entries.retain(|key, entry| {
             let is_allowed = guard.still_allows(&entry.held.grant);
             if !is_allowed {
                 let grant = entry.held.grant.clone();
-                self.lost.insert((service.clone(), *permission), grant);
+                self.lost.insert((key.service.clone(), key.kind), grant);
                 self.text_bytes -= entry.text.capacity();
                 revoked.push(entry.held.clone());
             }
@@ -349,6 +403,12 @@ mod tests {
     fn publish(table: &mut GrantTable, number: u32, grant: &Grant, id: &str) {
         let id = RegisterId::new(id);
         table.insert(number, &id, HeldRegistration::publisher(grant, &id));
+    }
+
+    #[test]
+    fn the_hash_in_a_key_takes_no_memory() {
+        let without = size_of::<(DataInfoId, Permission, Option<OwnerTag>, RegisterId)>();
+        assert_eq!(size_of::<GrantKey>(), without);
     }
 
     #[test]

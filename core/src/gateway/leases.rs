@@ -509,6 +509,10 @@ impl Leases {
     /// Handles the responses that this core has sent to itself, from `out[first]` on.
     fn deliver_own(&mut self, now: Instant, first: usize, out: &mut Effects) {
         let me = self.homes().me().core;
+        if !out[first..].iter().any(|it| matches!(it, LeaseEffect::ToCore(core, _) if *core == me))
+        {
+            return;
+        }
         let mut pending = out.split_off(first);
         while !pending.is_empty() {
             for effect in std::mem::take(&mut pending) {

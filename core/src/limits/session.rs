@@ -105,6 +105,9 @@ pub const LIST_BYTES_PER_MS: usize = 128 << 10;
 pub const PUSH_PACING: Duration = Duration::from_millis(400);
 /// Lists smaller than this are pushed after every change.
 pub const PACED_LIST_BYTES_MIN: usize = 16 << 10;
+/// Between two pushes, a long list is encoded for new subscribers at most once in this time. It is well
+/// below `LIST_CALL_CHECK_INTERVAL`, so that their wait does not look like a silent owner.
+pub const FIRST_LIST_INTERVAL: Duration = Duration::from_millis(100);
 /// A core asks for the latest version of a long list if its copy is this old when a Bolt subscriber needs a first list.
 pub const PACED_BODY_AGE_MAX: Duration = Duration::from_millis(2);
 /// Maximum number of reads that wait for a version of one long list. Others ask again after

@@ -10,6 +10,8 @@ use bytes::Bytes;
 
 use crate::gateway::Revocation;
 use crate::history::{Cause, CauseHint};
+use crate::machine::Instant;
+use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
@@ -104,10 +106,21 @@ pub enum BarrierKind {
 pub struct ListRead {
     /// The form of the list.
     pub projection: Projection,
-    /// The client waits for a change, so it is paced like a subscriber.
-    pub is_long_poll: bool,
+    /// How long it may wait for a paced list.
+    pub kind: ReadKind,
     /// Set once the client has waited too long for the owner.
     pub fallback: Option<Fallback>,
+}
+
+/// How a read gets a version that pacing holds back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadKind {
+    /// It is encoded at once.
+    Query,
+    /// New subscribers that closely follow each other share one encoding.
+    Subscription,
+    /// The client waits for a change, and gets the next push.
+    LongPoll,
 }
 
 /// The nodes whose copy of a list may answer a read.
@@ -145,6 +158,24 @@ pub enum BarrierResult {
     LookedUp(Option<Bytes>),
 }
 
+/// The purpose of a registration in a gRPC batch that sends only its changed instances.
+#[derive(Debug)]
+pub enum BatchRole {
+    /// It changes nothing, and asks whether these instances of its connection, among them its own,
+    /// are confirmed and listed.
+    Check(Box<[(RegisterId, Boxes)]>),
+    /// It may not use the room of its connection's other instances.
+    Addition,
+}
+
+impl BatchRole {
+    /// The version in the response to a check that has passed. The request has version 1.
+    pub const PASSED_VERSION: i64 = 2;
+    /// The version in the response to a part that has found no free room. That is no refusal yet,
+    /// because the whole batch is sent next.
+    pub const NO_ROOM_VERSION: i64 = -1;
+}
+
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
 #[derive(Debug)]
 pub enum ToHome {
@@ -159,6 +190,8 @@ pub enum ToHome {
     },
     /// Like [`Self::Register`] if a lease is not listed. Otherwise only the credit is returned.
     CheckLease(RequestOrigin, DataInfoId, Arc<Publisher>),
+    /// Like [`Self::Register`], for a part of a batch.
+    BatchPart(RequestOrigin, DataInfoId, Arc<Publisher>, BatchRole),
     /// A client unregisters a publisher, whichever connection holds it.
     Unregister {
         /// The request to answer.
@@ -344,11 +377,19 @@ pub struct BodyVersions {
     pub released: Option<DatumVersion>,
     /// Subscribers that await a renewal need it if they had registered by this time, in Unix milliseconds.
     pub renews_until_ms: u64,
+    /// When new subscribers can get the later version that is held back from them. The default if there is none.
+    pub outdated_until: Instant,
 }
 
 impl BodyVersions {
     /// A version that all subscribers need at once.
     pub fn for_all(version: DatumVersion) -> Self {
-        Self { version, changed: version, released: None, renews_until_ms: 0 }
+        Self {
+            version,
+            changed: version,
+            released: None,
+            renews_until_ms: 0,
+            outdated_until: Instant::default(),
+        }
     }
 }

@@ -15,6 +15,7 @@ use crate::protocol::sofa::{
 
 use crate::auth::Permission;
 
+use super::core_message::BatchRole;
 use super::refusal::{RefusalReason, RefusedRegistration};
 use super::response::RegistrationKind;
 
@@ -30,6 +31,8 @@ pub enum ClientRequest {
     },
     /// Publishes a lease again if it is not listed. The request may get no response.
     CheckLease(RegistrationInfo, Boxes),
+    /// Publishes or checks an instance of a gRPC batch. The box keeps all requests small.
+    BatchPart(RegistrationInfo, Box<(Boxes, BatchRole)>),
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
     /// The response has a version only if a deregistration has ended a claim without a connection.
     Withdraw(RegistrationInfo, Cause),
@@ -216,6 +219,7 @@ impl ClientRequest {
         match self {
             Self::Publisher { info, .. }
             | Self::CheckLease(info, _)
+            | Self::BatchPart(info, _)
             | Self::Withdraw(info, _)
             | Self::Deregister(info)
             | Self::Subscriber { info, .. }

@@ -68,6 +68,9 @@ impl ServiceHandler<'_> {
                 self.on_register(origin, data_info_id, publisher)
             }
             ToHome::CheckLease(origin, id, lease) => self.on_lease_check(origin, id, lease),
+            ToHome::BatchPart(origin, id, publisher, role) => {
+                self.on_batch_part(origin, id, publisher, role)
+            }
             ToHome::Unregister { origin, data_info_id, register_id, precedence } => {
                 self.on_unregister(origin, data_info_id, register_id, precedence)
             }
@@ -442,7 +445,7 @@ impl ServiceHandler<'_> {
         let mut actions = std::mem::take(&mut self.side.registration_actions);
         for action in actions.drain(..) {
             match action {
-                registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
+                registrations::RegistrationAction::ToOwner(message) => self.send_change(message),
                 registrations::RegistrationAction::Cause(id, hint) => self.send_cause(&id, hint),
                 registrations::RegistrationAction::ReturnCredit { core, credit } => {
                     self.side.owe_credit(core, credit);

@@ -25,6 +25,9 @@ use crate::support::budget::RemovalAllowance;
 use super::requests::{Outcome, Pending, Submitted, closed};
 use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
 
+/// Most events have no more effects than this.
+const USUAL_EFFECTS: usize = 4;
+
 /// The lease machine, and the state around it.
 pub(super) struct LeaseState<C> {
     pub(super) machine: Leases,
@@ -33,6 +36,8 @@ pub(super) struct LeaseState<C> {
     /// By ticket. The machine replies to every request, at once if it has too many.
     calls: Slab<LeaseCall<C>>,
     pub(super) outgoing: Vec<(LeaseRoute, Box<LeaseMessage>)>,
+    /// An empty list, whose memory the next event reuses.
+    spare_effects: Vec<LeaseEffect>,
     /// The machine's next timeout.
     pub(super) due_at: Option<Instant>,
 }
@@ -57,6 +62,7 @@ impl<C> LeaseState<C> {
             connections: BTreeMap::new(),
             calls: Slab::new(),
             outgoing: Vec::new(),
+            spare_effects: Vec::new(),
             due_at: None,
         }
     }
@@ -126,16 +132,16 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     fn run_leases(&mut self, step: impl FnOnce(&mut Leases, &mut Vec<LeaseEffect>)) {
-        let mut effects = Vec::new();
+        let mut effects = std::mem::take(&mut self.leases.spare_effects);
         step(&mut self.leases.machine, &mut effects);
         self.leases.due_at = self.leases.machine.next_timeout();
         self.perform_lease_effects(effects);
     }
 
     /// The responses that follow a deregistration wait until the owner has it.
-    pub(super) fn perform_lease_effects(&mut self, effects: Vec<LeaseEffect>) {
+    pub(super) fn perform_lease_effects(&mut self, mut effects: Vec<LeaseEffect>) {
         let (mut deregistration, mut responses, mut refused) = (None, Vec::new(), Vec::new());
-        for effect in effects {
+        for effect in effects.drain(..) {
             match effect {
                 response if deregistration.is_some() && response.is_response() => {
                     responses.push(response)
@@ -177,6 +183,8 @@ impl<H: GatewayHost> GatewayTable<H> {
                 }
             }
         }
+        effects.shrink_to(USUAL_EFFECTS);
+        self.leases.spare_effects = effects;
         if let Some(request) = deregistration {
             self.pending.insert(request, Pending::LeaseEnd(responses));
         }

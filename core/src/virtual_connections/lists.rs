@@ -18,7 +18,9 @@ use crate::model::traffic::ClientTraffic;
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::{InstanceFilter, ref_time};
 use crate::session::Event;
-use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
+use crate::session::core_message::{
+    Barrier, BarrierKind, Fallback, ListRead, Projection, ReadKind,
+};
 use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::{Connections, SubscriptionId};
@@ -495,11 +497,15 @@ fn barrier(
         ListFormat::Json => Projection::Json,
         ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
     };
-    let is_long_poll = kind == ListCallKind::Watch { is_long_poll: true };
+    let kind = match kind {
+        ListCallKind::Subscribe => ReadKind::Subscription,
+        ListCallKind::Watch { is_long_poll: true } => ReadKind::LongPoll,
+        ListCallKind::Query | ListCallKind::Poll | ListCallKind::Watch { .. } => ReadKind::Query,
+    };
     Barrier {
         number,
         service: grant.service().clone(),
-        kind: BarrierKind::Read(ListRead { projection, is_long_poll, fallback }),
+        kind: BarrierKind::Read(ListRead { projection, kind, fallback }),
     }
 }
 

@@ -2,12 +2,15 @@
 
 use crate::auth::Permission;
 use crate::gateway::leases::{LeaseEffect, LeaseReply};
-use crate::gateway::{Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name};
+use crate::gateway::{
+    Grant, GrantTable, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
+};
 use crate::history::{Cause, CauseHint};
 use crate::limits::{self, ClientTimes};
+use crate::model::boxes::Boxes;
 use crate::model::lifetime::Lifetime;
 use crate::model::names::{ClientClass, ConnectId, DataInfoId, Name, RegisterId};
-use crate::session::core_message::{Barrier, BarrierKind, BarrierResult};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, BatchRole};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
 use crate::session::{Event, RefusalReason};
@@ -59,23 +62,38 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     pub(super) fn on_response(&mut self, id: ConnectId, number: u32, response: ClientResponse) {
         let has_ended_claim = matches!(response, ClientResponse::Registered { version: 1.., .. });
+        let has_passed = matches!(
+            response,
+            ClientResponse::Registered { version: BatchRole::PASSED_VERSION, .. }
+        );
         let outcome = match response {
             ClientResponse::Refused(refused) => Err(refused.refusal),
+            // No client gets this reason, because the call is planned again.
+            ClientResponse::Registered { version: BatchRole::NO_ROOM_VERSION, .. } => {
+                Err(RefusalReason::TooManyRegistrations)
+            }
             _ => Ok(()),
         };
+        let pending = self.pending.remove(&number);
         if let Some(connection) = self.connections.get_mut(id) {
             let is_stored = outcome.as_ref().err().is_none_or(RefusalReason::is_stored);
-            connection.grants.on_response(number, is_stored);
+            match &pending {
+                Some(Pending::Write(_, Some(it))) => {
+                    connection.grants.on_answer(number, &it.grant, &it.name, is_stored)
+                }
+                _ => connection.grants.on_response(number, is_stored),
+            }
             if matches!(outcome, Err(RefusalReason::TooManyBytes { .. }))
                 && !self.lists.is_query(number)
             {
                 connection.reregistration.on_no_memory(self.now.monotonic);
             }
         }
-        match self.pending.remove(&number) {
+        match pending {
             Some(Pending::HomelessLeaseEnd(call)) if has_ended_claim => {
                 self.respond(call, Ok(Reply::Lease(LeaseReply::Ended)))
             }
+            Some(Pending::Write(call, None)) if has_passed => self.on_check_passed(call),
             Some(pending) => self.complete(id, number, pending, outcome),
             None => self.on_subscribed(number, outcome),
         }
@@ -128,22 +146,30 @@ impl<H: GatewayHost> GatewayTable<H> {
         name: &RegisterId,
         text: &str,
     ) -> Submitted {
-        self.publish_at(id, grant, name, text, None)
-    }
-
-    /// Like [`Self::publish`], with this timestamp instead of the current time.
-    pub(super) fn publish_at(
-        &mut self,
-        id: ConnectId,
-        grant: &Grant,
-        name: &RegisterId,
-        text: &str,
-        timestamp: Option<i64>,
-    ) -> Submitted {
         let (number, held) = (self.next_number(), HeldRegistration::publisher(grant, name));
         self.register(id, number, name, held, |info| ClientRequest::Publisher {
-            info: RegistrationInfo { timestamp: timestamp.unwrap_or(info.timestamp), ..info },
-            boxes: Some([text].into_iter().collect()),
+            info,
+            boxes: Some(Boxes::from_text(text)),
+        })
+    }
+
+    /// Publishes a part of a write call. The publication must then await the result.
+    pub(super) fn publish_part(
+        &mut self,
+        id: ConnectId,
+        publication: &Publication,
+        timestamp: i64,
+        is_addition: bool,
+    ) -> Submitted {
+        let Publication { grant, name, text } = publication;
+        let (number, held) = (self.next_number(), HeldRegistration::publisher(grant, name));
+        self.register_with(id, number, name, held, GrantTable::insert_untracked, |info| {
+            let (info, boxes) = (RegistrationInfo { timestamp, ..info }, Boxes::from_text(text));
+            if is_addition {
+                ClientRequest::BatchPart(info, Box::new((boxes, BatchRole::Addition)))
+            } else {
+                ClientRequest::Publisher { info, boxes: Some(boxes) }
+            }
         })
     }
 
@@ -229,6 +255,23 @@ impl<H: GatewayHost> GatewayTable<H> {
         held: HeldRegistration,
         request: impl FnOnce(RegistrationInfo) -> ClientRequest,
     ) -> Submitted {
+        self.register_with(id, number, name, held, GrantTable::insert, request)
+    }
+
+    fn register_with(
+        &mut self,
+        id: ConnectId,
+        number: u32,
+        name: &RegisterId,
+        held: HeldRegistration,
+        record: impl FnOnce(
+            &mut GrantTable,
+            u32,
+            &RegisterId,
+            HeldRegistration,
+        ) -> Option<HeldRegistration>,
+        request: impl FnOnce(RegistrationInfo) -> ClientRequest,
+    ) -> Submitted {
         let connection = self.connections.open_mut(id).ok_or_else(|| guarded(closed()))?;
         let permission = match held.format {
             None => Permission::Publish,
@@ -240,7 +283,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             return Err(RefusalReason::TooManyRegistrations);
         }
         let (grant, session_id) = (held.grant.clone(), held.session_id.clone());
-        let replaced = connection.grants.insert(number, name, held);
+        let replaced = record(&mut connection.grants, number, name, held);
         self.submit(id, number, grant.service(), session_id, request)?;
         if let Some(replaced) = replaced {
             self.withdraw(id, replaced, Cause::Replaced)?;

@@ -8,15 +8,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use slab::Slab;
 
+use crate::auth::Permission;
 use crate::gateway::{Grant, GrantTable, Refusal, RefusalKind, check_name};
 use crate::history::Cause;
 use crate::limits;
+use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::protocol::nacos::{Instance, register_id, repeated_register_id};
 use crate::session::RefusalReason;
+use crate::session::core_message::BatchRole;
+use crate::session::request::ClientRequest;
 use crate::support::tables::{Seed, SeededMap};
 
-use super::replacement::Replacement;
+use super::replacement::{InstanceTexts, Replacement, ReplacementStage};
 use super::requests::{Outcome, Pending, Submitted, closed, guarded};
 use super::{GatewayHost, GatewayTable, Reply};
 
@@ -70,14 +74,14 @@ impl WriteQueue {
 
 /// What a call asks for.
 struct InstanceWrite {
-    texts: BTreeMap<RegisterId, String>,
+    texts: InstanceTexts,
     /// The instance that a deregistration names.
     deregistered: Option<RegisterId>,
 }
 
 impl InstanceWrite {
     fn is_replacement(&self, held: Option<&GrantTable>, grant: &Grant) -> bool {
-        let first = self.texts.keys().next().zip(held);
+        let first = self.texts.first().map(|it| &it.0).zip(held);
         first.is_some_and(|(name, held)| self.texts.len() > 1 || held.has_others(grant, name))
     }
 }
@@ -125,7 +129,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     /// reconnected, and `instance` may still be listed from its previous connection.
     pub fn deregister(&mut self, id: ConnectId, grant: &Grant, instance: &Instance, call: H::Call) {
         let deregistered = Some(register_id(instance));
-        self.write(id, grant, InstanceWrite { texts: BTreeMap::new(), deregistered }, call);
+        self.write(id, grant, InstanceWrite { texts: InstanceTexts::new(), deregistered }, call);
     }
 
     fn write(&mut self, id: ConnectId, grant: &Grant, write: InstanceWrite, call: H::Call) {
@@ -172,9 +176,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         call.timestamp += i64::from(is_replacement && call.timestamp == connection.write_timestamp);
         connection.write_timestamp = call.timestamp;
         if is_replacement {
-            call.replacement = Some(Replacement::plan(&connection.grants, &grant, write.texts));
+            call.replacement = Some(Replacement::new(&connection.grants, &grant, write.texts));
         } else if !write.texts.is_empty() {
-            self.publish_parts(key, write.texts);
+            self.publish_parts(key, write.texts, false);
         } else if connection.grants.publishes(grant.service()) {
             self.withdraw_others(key, |_| false);
         } else if let Some(name) = write.deregistered {
@@ -186,6 +190,12 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Takes the next step of a replacement whose requests are all answered.
     fn advance(&mut self, key: usize, mut replacement: Replacement) {
+        if replacement.stage == ReplacementStage::New && self.send_check(key, &replacement) {
+            replacement.stage = ReplacementStage::Checking;
+            self.writes.calls[key].replacement = Some(replacement);
+            return;
+        }
+        self.plan_if_due(key, &mut replacement);
         let call = &self.writes.calls[key];
         if call.is_refused() {
             return self.undo(key, replacement);
@@ -195,8 +205,64 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         // After a timeout, each further step would wait as long.
         let count = if call.outcome.is_ok() { 1 } else { replacement.steps.len() };
-        self.publish_parts(key, replacement.steps.drain(..count).flatten());
+        let is_addition = replacement.stage == ReplacementStage::Adding;
+        self.publish_parts(key, replacement.steps.drain(..count).flatten(), is_addition);
         self.writes.calls[key].replacement = Some(replacement);
+    }
+
+    /// Asks whether the unchanged instances of a call are listed. Returns false if it has none.
+    fn send_check(&mut self, key: usize, replacement: &Replacement) -> bool {
+        let (id, grant) = (self.writes.calls[key].id, self.writes.calls[key].grant.clone());
+        let unchanged: Box<[_]> = replacement
+            .unchanged()
+            .map(|(name, text)| (grant.scope(name), Boxes::from_text(text)))
+            .collect();
+        let Some((name, boxes)) = unchanged.first().cloned() else {
+            return false;
+        };
+        let number = self.next_number();
+        let request = self.submit(id, number, grant.service(), name, |info| {
+            ClientRequest::BatchPart(info, Box::new((boxes, BatchRole::Check(unchanged))))
+        });
+        self.add_part(id, key, request, None);
+        true
+    }
+
+    /// Lets a call skip its unchanged instances, if its grant still allows them.
+    pub(super) fn on_check_passed(&mut self, key: usize) {
+        let call = &mut self.writes.calls[key];
+        let grant = &call.grant;
+        if let Some(replacement) = &mut call.replacement
+            && replacement.stage == ReplacementStage::Checking
+            && let Some(connection) = self.connections.open_mut(call.id)
+            && self.options.guard.check(grant, Permission::Publish).is_ok()
+        {
+            let are_held = replacement.unchanged().all(|it| connection.grants.renew(grant, &it.0));
+            if are_held {
+                replacement.stage = ReplacementStage::Passed;
+            }
+        }
+        self.end_part(key, Ok(()));
+    }
+
+    /// Plans the steps after the check, and again for the whole batch if the free room is not enough.
+    fn plan_if_due(&mut self, key: usize, replacement: &mut Replacement) {
+        let call = &mut self.writes.calls[key];
+        let is_due = match replacement.stage {
+            ReplacementStage::New | ReplacementStage::Checking | ReplacementStage::Passed => true,
+            ReplacementStage::Adding => call.is_refused(),
+            ReplacementStage::Replacing => false,
+        };
+        if !is_due {
+            return;
+        }
+        if call.is_refused() {
+            call.outcome = Ok(());
+        }
+        match self.connections.get(call.id) {
+            Some(connection) => replacement.plan(&connection.grants, &call.grant),
+            None => call.outcome = Err(guarded(closed())),
+        }
     }
 
     /// Removes or restores the instances that a refused call has stored.
@@ -208,19 +274,24 @@ impl<H: GatewayHost> GatewayTable<H> {
                 continue;
             }
             if let Some(text) = previous {
-                self.publish_parts(key, [(name, text)]);
+                self.publish_parts(key, [(name, text)], false);
             } else if let Some(request) = self.remove(id, &grant, &name, Cause::Refused) {
                 self.add_part(id, key, Ok(request), None);
             }
         }
     }
 
-    fn publish_parts(&mut self, key: usize, texts: impl IntoIterator<Item = (RegisterId, String)>) {
+    fn publish_parts(
+        &mut self,
+        key: usize,
+        texts: impl IntoIterator<Item = (RegisterId, String)>,
+        is_addition: bool,
+    ) {
         for (name, text) in texts {
             let WriteCall { id, timestamp, ref grant, .. } = self.writes.calls[key];
-            let grant = grant.clone();
-            let request = self.publish_at(id, &grant, &name, &text, Some(timestamp));
-            self.add_part(id, key, request, Some(Publication { grant, name, text }));
+            let publication = Publication { grant: grant.clone(), name, text };
+            let request = self.publish_part(id, &publication, timestamp, is_addition);
+            self.add_part(id, key, request, Some(publication));
         }
     }
 
@@ -348,11 +419,10 @@ fn too_many_batches() -> Refusal {
 }
 
 /// The published text of each distinct instance, by its registration id.
-fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, Refusal> {
+fn encode_batch(instances: &[Instance]) -> Result<InstanceTexts, Refusal> {
     if let [instance] = instances {
-        let (mut texts, text) = (BTreeMap::new(), encode_instance(instance)?);
-        texts.insert(register_id(instance), text);
-        return Ok(texts);
+        let text = encode_instance(instance)?;
+        return Ok(InstanceTexts::from_buf([(register_id(instance), text)]));
     }
     let mut by_address = BTreeMap::<_, BTreeSet<_>>::new();
     let mut texts = BTreeMap::new();
@@ -364,7 +434,7 @@ fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, 
             texts.insert(repeated_register_id(instance, earlier.len() - 1), text);
         }
     }
-    Ok(texts)
+    Ok(texts.into_iter().collect())
 }
 
 /// The published text of an instance. The size of a request does not bound it, because escaping

@@ -36,10 +36,18 @@ pub async fn spawn_blocking<R: Send + 'static>(
 /// Runs long blocking work on a new thread, so that it does not delay [`spawn_blocking`]. Returns
 /// `None` if the thread cannot start or the work panics.
 pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
+    on_thread_with(thread::Builder::new(), work).await
+}
+
+/// Like [`on_thread`], on a thread with these settings.
+pub async fn on_thread_with<R: Send + 'static>(
+    builder: thread::Builder,
+    work: impl FnOnce() -> R + Send + 'static,
+) -> Option<R> {
     let done = sys::eventfd().ok()?;
     let mut notifier = done.try_clone().ok()?;
     let done = Readable::new(done).ok()?;
-    let thread = thread::Builder::new().spawn(move || {
+    let thread = builder.spawn(move || {
         let result = catch_unwind(AssertUnwindSafe(work));
         // A write to an eventfd fails only when its counter is full.
         let _ = notifier.write(&1_u64.to_ne_bytes());

@@ -17,7 +17,7 @@ use rollcall_cluster::limits;
 use rollcall_protocol::machine::Instant;
 
 use super::rt;
-use crate::runtime::{self, Readable, RuntimeBackend};
+use crate::runtime::{self, Readable, ReadinessAlarm, RuntimeBackend};
 use crate::sys::TimerFd;
 use crate::wake_handle::WakeHandle;
 
@@ -40,7 +40,7 @@ pub struct Wakeup {
     /// A read of the eventfd that outlived its sleep. It is never cancelled, because it could
     /// consume a later wake-up before the cancellation takes effect.
     read: Option<Pin<Box<dyn Future<Output = ()>>>>,
-    /// The sleeps that have ended without that read.
+    /// The sleeps that have ended since that read or an alarm showed that the reactor runs.
     local_wakes: u32,
     /// The reactor runs only when no task is ready, as on epoll. On io_uring it runs between all turns.
     reactor_needs_sleep: bool,
@@ -140,6 +140,8 @@ impl Wakeup {
         });
         if has_read.await {
             (self.read, self.local_wakes) = (None, 0);
+        } else if ReadinessAlarm::take_any_fired() {
+            self.local_wakes = 0;
         } else {
             self.local_wakes = self.local_wakes.saturating_add(1);
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use rollcall_cluster::limits;
 use rollcall_protocol::model::names::ConnectId;
 use rollcall_protocol::nacos::GrpcMessage;
+use smallvec::SmallVec;
 
 use crate::executor::WakeHandle;
 use crate::net::SocketEndedBy;
@@ -30,6 +31,14 @@ impl FlushList {
     pub(super) fn take(&self) -> Vec<ConnectId> {
         self.connections.take()
     }
+
+    /// Reuses the memory of a list that was taken.
+    pub(super) fn recycle(&self, mut taken: Vec<ConnectId>) {
+        if self.is_empty() {
+            taken.clear();
+            self.connections.replace(taken);
+        }
+    }
 }
 
 /// A message waiting to be sent.
@@ -47,7 +56,8 @@ pub struct GrpcSendQueue {
     flush_list: Rc<FlushList>,
     pub(super) connection: ConnectId,
     is_scheduled: Cell<bool>,
-    waiting: RefCell<Vec<PendingGrpcMessage>>,
+    /// Most turns have at most one message for a client.
+    waiting: RefCell<SmallVec<[PendingGrpcMessage; 1]>>,
     /// All messages that have not been written in full.
     unwritten: Backlog,
     /// The responses among them.
@@ -115,7 +125,7 @@ impl GrpcSendQueue {
     }
 
     /// Takes the queued messages and clears the scheduled flag.
-    pub(super) fn take(&self) -> Vec<PendingGrpcMessage> {
+    pub(super) fn take(&self) -> SmallVec<[PendingGrpcMessage; 1]> {
         self.is_scheduled.set(false);
         self.waiting.take()
     }

@@ -9,6 +9,7 @@ use crate::buffer_budget::tests::OtherServer;
 use crate::executor;
 use crate::net::ConnectionLimits;
 
+use bytes::Bytes;
 use rollcall_protocol::nacos::GrpcMessage;
 
 use super::*;
@@ -39,7 +40,12 @@ impl GrpcService for ListService {
         Rc::new((peer, queue))
     }
 
-    fn on_request(self: &Rc<Self>, connection: &Rc<Self::Connection>, call: u32, request: Bytes) {
+    fn on_request(
+        self: &Rc<Self>,
+        connection: &Rc<Self::Connection>,
+        call: u32,
+        request: Cow<'_, [u8]>,
+    ) {
         *self.requests.borrow_mut() += 1;
         let shared = match request.len() {
             0 => self.shared_list.clone(),

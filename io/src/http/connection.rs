@@ -15,7 +15,7 @@ use futures_io::AsyncRead;
 use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use rollcall_cluster::limits::{ADMISSION_WAIT_MAX, HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
+use rollcall_cluster::limits::{ADMISSION_WAIT_MAX, HTTP_HEAD_BYTES_MAX};
 use rollcall_protocol::proxy::{ProxyHeaderError, ProxyHeaderReader};
 
 use super::exchange::{Departure, Exchanges};
@@ -270,13 +270,13 @@ impl ConnectionOutcome {
     }
 }
 
+/// `HTTP_HEADERS_MAX` is hyper's default. Setting it would make hyper fill two arrays for each request.
 fn http1_builder(limits: &HttpLimits) -> http1::Builder {
     let mut builder = http1::Builder::new();
     builder
         .header_read_timeout(None)
         .max_buf_size(limits.head_bytes.max(HTTP_HEAD_BYTES_MAX))
         .max_header_size(limits.head_bytes)
-        .max_headers(HTTP_HEADERS_MAX)
         // A client that has closed its write side still awaits the response, and its request must
         // run to completion.
         .half_close(true);

@@ -317,6 +317,19 @@ fn an_oversize_head_is_answered_431() {
 }
 
 #[test]
+fn the_number_of_headers_is_limited() {
+    let server = TestHttpServer::start(HttpLimits::default());
+    let limit = rollcall_cluster::limits::HTTP_HEADERS_MAX;
+
+    for (count, is_refused) in [(limit, false), (limit + 1, true)] {
+        let others = "a: b\r\n".repeat(count - 1);
+        let head = format!("GET /refused HTTP/1.1\r\nconnection: close\r\n{others}\r\n");
+        let text = server.exchange(head.as_bytes());
+        assert_eq!(text.starts_with("HTTP/1.1 431 "), is_refused, "{text}");
+    }
+}
+
+#[test]
 fn an_oversize_body_is_answered_413_and_the_answer_arrives() {
     let server = TestHttpServer::start(HttpLimits { body_bytes: 1000, ..HttpLimits::default() });
     let body = "a".repeat(100_000);

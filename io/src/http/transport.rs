@@ -183,9 +183,10 @@ impl HttpProgress {
             return;
         }
         if !self.has_request_line.get() {
-            let end = bytes.iter().position(|&byte| byte == b'\n');
-            self.has_request_line.set(end.is_some());
-            if self.buffers.unfinished_bytes() + end.unwrap_or(bytes.len()) >= head_bytes_max {
+            let room = head_bytes_max.saturating_sub(self.buffers.unfinished_bytes());
+            let has_ended = bytes[..room.min(bytes.len())].contains(&b'\n');
+            self.has_request_line.set(has_ended);
+            if !has_ended && bytes.len() >= room {
                 return self.cut_off(Cutoff::LongTarget);
             }
         }

@@ -316,7 +316,8 @@ impl LinkService for PeerQueues {
 
     fn check_stream(&self, to: &Peer, link: u64, sent_bytes: u64) -> Result<Backlog, Overload> {
         let (mut outboxes, identity) = (self.outboxes.borrow_mut(), &to.hello.identity);
-        let Some(outbox) = outboxes.get_mut(&identity.node).filter(|it| it.link == link) else {
+        let outbox = outboxes.get_mut(&identity.node);
+        let Some(outbox) = outbox.filter(|it| it.link == link && it.messages.has_backlog()) else {
             return Ok(Backlog::default());
         };
         let checked = outbox.messages.check(Clock::monotonic(), sent_bytes);

@@ -441,9 +441,10 @@ impl SocketTransport for PlainSockets {
     }
 
     fn submit(&mut self) {
-        for key in std::mem::take(&mut self.to_send) {
-            self.send_some(key);
+        for index in 0..self.to_send.len() {
+            self.send_some(self.to_send[index]);
         }
+        self.to_send.clear();
     }
 
     fn prepare_sleep(&mut self, now: Instant, deadline: Option<Instant>) -> bool {

@@ -134,10 +134,15 @@ impl NetRing {
         }
     }
 
+    #[inline]
     fn arm_receives(&mut self) {
-        if self.to_arm.is_empty() {
-            return;
+        if !self.to_arm.is_empty() {
+            self.arm_listed_receives();
         }
+    }
+
+    #[inline(never)]
+    fn arm_listed_receives(&mut self) {
         for key in std::mem::take(&mut self.to_arm) {
             self.arm_receive(key);
         }
@@ -184,14 +189,22 @@ impl NetRing {
         }
     }
 
+    #[inline]
     fn arm_accepts(&mut self) {
+        if self.accepts && self.listeners.iter().any(|it| !it.is_armed) {
+            self.start_accepts();
+        }
+    }
+
+    #[cold]
+    fn start_accepts(&mut self) {
         for index in 0..self.listeners.len() {
             let key = self.listener_key(index);
             let listening = &mut self.listeners[index];
             let Some(socket) = &listening.socket else {
                 continue;
             };
-            if listening.is_armed || !self.accepts {
+            if listening.is_armed {
                 continue;
             }
             listening.is_armed = true;

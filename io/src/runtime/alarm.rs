@@ -1,8 +1,9 @@
 //! Wakes a sleeping core when one of its epoll instances has events.
 //!
-//! A core sleeps only on its eventfd, so readiness of the plain transport and of the DNS sockets
-//! must signal that eventfd.
+//! A core sleeps only on its [`WakeHandle`], so readiness of the plain transport and of the DNS sockets
+//! must signal that handle.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -16,6 +17,10 @@ use tokio::io::unix::AsyncFd;
 use super::{RuntimeBackend, counter};
 use crate::sys::{self, Epoll};
 use crate::wake_handle::WakeHandle;
+
+thread_local! {
+    static HAS_ANY_FIRED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Wakes the core once per [`ReadinessAlarm::arm`].
 pub(crate) struct ReadinessAlarm {
@@ -44,7 +49,9 @@ struct AlarmWaker {
 impl Wake for AlarmWaker {
     fn wake(self: Arc<Self>) {
         self.has_fired.store(true, Relaxed);
-        self.wake_handle.wake();
+        HAS_ANY_FIRED.set(true);
+        // A core that is awake checks its alarms before it sleeps.
+        self.wake_handle.wake_if_asleep();
     }
 }
 
@@ -67,6 +74,11 @@ impl ReadinessAlarm {
             },
         };
         Ok(Self { watcher, is_armed: false })
+    }
+
+    /// Whether this thread's epoll reactor has fired an alarm since the last call.
+    pub(crate) fn take_any_fired() -> bool {
+        HAS_ANY_FIRED.take()
     }
 
     /// Disarms the alarm if it has fired.
@@ -135,8 +147,10 @@ mod tests {
             let mut alarm = ReadinessAlarm::new(&epoll, &wake_handle)?;
             for _ in 0..2 {
                 assert!(alarm.arm());
+                wake_handle.set_asleep(true);
                 far.write_all(b"ab")?;
                 eventfd.next().await;
+                assert!(ReadinessAlarm::take_any_fired() && !wake_handle.is_asleep());
                 near.read_exact(&mut [0])?;
                 assert!(!alarm.arm(), "one byte is left");
                 near.read_exact(&mut [0])?;

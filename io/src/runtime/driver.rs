@@ -1,14 +1,16 @@
 //! Runs a glommio executor that sleeps in the ring of its [`Reactor`].
 //!
 //! glommio's own sleep enters three rings, and calls `membarrier`, which interrupts every other core. So the root task
-//! is always ready. When it runs twice in a row, no other task is ready, and it sleeps for the whole executor.
+//! is always ready. When no other task is ready, it sleeps for the whole executor.
 //! glommio would not notice a wake-up from another thread then, so each task gets a waker that signals the ring.
+//!
+//! The root task polls the main task itself, and returns to glommio only when a spawned task is ready. A wake-up of
+//! the event loop would otherwise take five passes through glommio's scheduler.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::future::{Future, poll_fn};
 use std::io::{self, Read, Write};
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{self, SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,8 +21,9 @@ use std::time::Duration;
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 use rollcall_cluster::limits;
 
-use super::reactor::{Reactor, Sleep};
+use super::reactor::{Reactor, SharedReactor, Sleep};
 use super::source::{Direction, Source};
+use super::{MainFactory, MainTask};
 use crate::locked_memory::{REGISTERED_BYTES, RingSizes, SCHEDULER_ENTRIES};
 use crate::sys;
 
@@ -33,7 +36,10 @@ const PREEMPT_AFTER: Duration = Duration::from_secs(50 * 365 * 86_400);
 const FINAL_POLLS_MAX: u32 = 10_000;
 
 thread_local! {
-    static HAS_RUN: Cell<bool> = const { Cell::new(false) };
+    /// The main task was woken since its last poll began.
+    static IS_MAIN_READY: Cell<bool> = const { Cell::new(false) };
+    /// A task was spawned or woken since the root task queued itself behind all ready tasks.
+    static HAS_READY_TASK: Cell<bool> = const { Cell::new(false) };
     /// Set when the main task has ended.
     static POLLS_LEFT: Cell<Option<u32>> = const { Cell::new(None) };
     static CURRENT: RefCell<Option<(Arc<RemoteWakes>, SyncSender<Job>)>> = const { RefCell::new(None) };
@@ -48,7 +54,8 @@ struct RemoteWakes {
 }
 
 struct TaskWaker {
-    task: Waker,
+    /// glommio's waker, or `None` for the main task.
+    task: Option<Waker>,
     executor: Arc<RemoteWakes>,
     is_queued: AtomicBool,
 }
@@ -80,10 +87,31 @@ impl RemoteWakes {
             let _ = eventfd.when(Direction::Read, |mut it| it.read(&mut [0; 8])).await;
             for waker in self.lock().drain(..) {
                 waker.is_queued.store(false, SeqCst);
-                waker.task.wake_by_ref();
+                waker.schedule();
             }
             let dropped = std::mem::take(&mut *self.dropped());
             drop(dropped);
+        }
+    }
+}
+
+impl TaskWaker {
+    fn waker_of(task: Option<Waker>) -> Waker {
+        Waker::from(Arc::new(Self {
+            task,
+            executor: current().0,
+            is_queued: AtomicBool::new(false),
+        }))
+    }
+
+    /// Must be called on the executor's thread.
+    fn schedule(&self) {
+        match &self.task {
+            Some(task) => {
+                HAS_READY_TASK.set(true);
+                task.wake_by_ref();
+            }
+            None => IS_MAIN_READY.set(true),
         }
     }
 }
@@ -95,7 +123,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if self.executor.is_current() {
-            self.task.wake_by_ref();
+            self.schedule();
         } else if !self.is_queued.swap(true, SeqCst) {
             self.executor.lock().push(Arc::clone(self));
             self.executor.signal();
@@ -105,20 +133,21 @@ impl Wake for TaskWaker {
 
 impl Drop for TaskWaker {
     fn drop(&mut self) {
-        if !self.executor.is_current() {
-            let task = std::mem::replace(&mut self.task, Waker::noop().clone());
+        if !self.executor.is_current()
+            && let Some(task) = self.task.take()
+        {
             self.executor.dropped().push(task);
             self.executor.signal();
         }
     }
 }
 
-pub(super) fn run<T: Future + 'static>(
+pub(super) fn run(
     name: &str,
     cpu: Option<usize>,
     sizes: RingSizes,
-    main: impl FnOnce() -> T,
-) -> io::Result<T::Output> {
+    main: MainFactory<'_>,
+) -> io::Result<()> {
     // The thread starts before this one is pinned, and ends with its channel.
     let (jobs, queued) = mpsc::sync_channel::<Job>(limits::BLOCKING_JOBS_MAX);
     thread::Builder::new()
@@ -140,26 +169,38 @@ pub(super) fn run<T: Future + 'static>(
     let eventfd = Source::new(remote.eventfd.try_clone()?)?;
     POLLS_LEFT.set(None);
     CURRENT.set(Some((Arc::clone(&remote), jobs)));
-    let output = executor.run(async {
+    executor.run(async {
         drop(spawn(remote.deliver(eventfd)));
-        let (mut main, reactor) = (spawn(main()), Reactor::current());
-        HAS_RUN.set(true);
-        poll_fn(|context| {
-            if let Poll::Ready(output) =
-                Pin::new(&mut main).poll(&mut Context::from_waker(Waker::noop()))
-            {
-                POLLS_LEFT.set(Some(FINAL_POLLS_MAX));
-                return Poll::Ready(output);
-            }
-            reactor.borrow_mut().turn(!HAS_RUN.take());
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await
+        let (mut main, waker, reactor) = (main(), TaskWaker::waker_of(None), Reactor::current());
+        IS_MAIN_READY.set(true);
+        // The tasks that were spawned before the main one start before it.
+        super::yield_now().await;
+        poll_fn(|root| poll_root(root, &reactor, &mut main, &waker)).await;
+        POLLS_LEFT.set(Some(FINAL_POLLS_MAX));
     });
     CURRENT.take();
     Reactor::uninstall();
-    output.ok_or_else(|| io::Error::other("the main task was cancelled"))
+    Ok(())
+}
+
+/// Alternates between the main task and the reactor, until the former ends or another task is ready.
+fn poll_root(
+    root: &Context<'_>,
+    reactor: &SharedReactor,
+    main: &mut MainTask,
+    main_waker: &Waker,
+) -> Poll<()> {
+    let mut context = Context::from_waker(main_waker);
+    loop {
+        if IS_MAIN_READY.take() && main.as_mut().poll(&mut context).is_ready() {
+            return Poll::Ready(());
+        }
+        reactor.borrow_mut().turn(!IS_MAIN_READY.get() && !HAS_READY_TASK.get());
+        if HAS_READY_TASK.take() {
+            root.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+    }
 }
 
 pub(super) fn spawn<T: Future + 'static>(future: T) -> glommio::task::JoinHandle<T::Output> {
@@ -170,16 +211,10 @@ pub(super) fn spawn<T: Future + 'static>(future: T) -> glommio::task::JoinHandle
             Some(left) => POLLS_LEFT.set(Some(left - 1)),
             None => {}
         }
-        HAS_RUN.set(true);
-        let waker = waker.get_or_insert_with(|| {
-            Waker::from(Arc::new(TaskWaker {
-                task: context.waker().clone(),
-                executor: current().0,
-                is_queued: AtomicBool::new(false),
-            }))
-        });
+        let waker = waker.get_or_insert_with(|| TaskWaker::waker_of(Some(context.waker().clone())));
         future.as_mut().poll(&mut Context::from_waker(waker))
     });
+    HAS_READY_TASK.set(true);
     let task = glommio::spawn_local_into(tracked, glommio::executor().current_task_queue());
     task.expect("the queue of the running task exists").detach()
 }
@@ -216,6 +251,23 @@ mod tests {
             });
 
             assert!(!is_preempted.expect("an executor"));
+        }
+
+        /// No periodic timer runs here, so nothing makes up for a lost wake-up.
+        #[test]
+        #[ignore = "process tier: needs io_uring"]
+        fn nested_tasks_and_other_threads_wake_the_main_task() {
+            use crate::runtime::{spawn_blocking, yield_now};
+
+            let results = crate::probe::selected().run("test", None, || async {
+                let outer = spawn(async {
+                    yield_now().await;
+                    spawn(spawn_blocking(|| 1_u8)).await.and_then(Result::ok)
+                });
+                (outer.await.flatten(), spawn_blocking(|| 2_u8).await.ok())
+            });
+
+            assert_eq!(results.expect("an executor"), (Some(1), Some(2)));
         }
     }
 }

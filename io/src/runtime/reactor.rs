@@ -6,13 +6,14 @@ use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use io_uring::{opcode, squeue, types};
 use slab::Slab;
 
 use super::ring::{Completion, Lane};
 use crate::locked_memory::RingSizes;
+use crate::sys;
 use crate::wake_handle::WakeHandle;
 
 /// A busy executor submits the queued operations at least this often. Most go with a send or a sleep.
@@ -41,7 +42,7 @@ pub(super) struct Reactor {
     timeouts: BTreeSet<u64>,
     /// Read by the kernel when a timeout is submitted.
     timeout: Box<types::Timespec>,
-    started: Instant,
+    started_us: u64,
     submitted_us: u64,
     dropped: u32,
     /// Wakes the task that uses the other lanes.
@@ -81,7 +82,7 @@ impl Reactor {
             last_timer: 0,
             timeouts: BTreeSet::new(),
             timeout: Box::default(),
-            started: Instant::now(),
+            started_us: sys::monotonic_us(),
             submitted_us: 0,
             dropped: 0,
             event_loop: None,
@@ -197,7 +198,7 @@ impl Reactor {
     }
 
     fn now_us(&self) -> u64 {
-        self.started.elapsed().as_micros() as u64
+        sys::monotonic_us().saturating_sub(self.started_us)
     }
 }
 
@@ -214,7 +215,8 @@ impl Sleep {
         let key = {
             let mut it = reactor.borrow_mut();
             it.last_timer += 1;
-            ((it.started.elapsed() + duration).as_micros() as u64 + 1, it.last_timer)
+            // Both terms are rounded down, and a timer must not end early.
+            ((Duration::from_micros(it.now_us()) + duration).as_micros() as u64 + 2, it.last_timer)
         };
         Self { reactor, key, is_registered: false }
     }

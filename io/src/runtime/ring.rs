@@ -86,7 +86,16 @@ impl Ring {
         submissions.taskrun() || submissions.cq_overflow()
     }
 
+    /// Most calls find nothing, so only the check is inlined.
+    #[inline]
     fn sort_completions(&mut self) {
+        if !self.ring.completion().is_empty() {
+            self.sort_posted();
+        }
+    }
+
+    #[inline(never)]
+    fn sort_posted(&mut self) {
         for entry in self.ring.completion() {
             if let Some(lane) = self.lanes.get_mut((entry.user_data() >> USER_BITS) as usize) {
                 // Bounded by the operations in flight, the receive buffers and the limit of open files.
@@ -172,19 +181,30 @@ impl Lane {
 
     /// Submits the entries of all lanes if this one has any, and lets the kernel post completions. Makes no system
     /// call if there are neither.
+    #[inline]
     pub(crate) fn enter(&mut self) {
-        let has_work = {
-            let mut ring = self.ring.borrow_mut();
-            self.pushed_at == Some(ring.submits) || ring.has_unposted()
-        };
-        if has_work {
+        if self.has_work() {
             self.call(0);
         }
     }
 
+    #[inline]
+    fn has_work(&self) -> bool {
+        let mut ring = self.ring.borrow_mut();
+        self.pushed_at == Some(ring.submits) || ring.has_unposted()
+    }
+
     /// Repeats [`Self::enter`] until the kernel has posted all that was ready, or its completion queue is full.
+    #[inline]
     pub(crate) fn enter_until_posted(&mut self) {
-        self.enter();
+        if self.has_work() {
+            self.call_until_posted();
+        }
+    }
+
+    #[inline(never)]
+    fn call_until_posted(&mut self) {
+        self.call(0);
         while self.ring.borrow_mut().has_unposted() {
             let before = self.posted_count();
             self.call(0);
@@ -219,6 +239,7 @@ impl Lane {
     }
 
     /// Moves posted completions to `into`, until that has `max`. Ends the effect of [`Self::prepare_sleep`].
+    #[inline(always)]
     pub(crate) fn take(&mut self, into: &mut VecDeque<Completion>, max: usize) {
         let mut ring = self.ring.borrow_mut();
         if self.signals_eventfd {
@@ -227,9 +248,17 @@ impl Lane {
         ring.sort_completions();
         let LaneState { completions, is_awaited } = &mut ring.lanes[self.index];
         *is_awaited = false;
-        if completions.is_empty() {
-            return;
+        if !completions.is_empty() {
+            Self::transfer(completions, into, max);
         }
+    }
+
+    #[inline(never)]
+    fn transfer(
+        completions: &mut VecDeque<Completion>,
+        into: &mut VecDeque<Completion>,
+        max: usize,
+    ) {
         if into.is_empty() && completions.len() <= max {
             return std::mem::swap(into, completions);
         }

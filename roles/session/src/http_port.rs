@@ -67,8 +67,7 @@ pub(super) struct HttpPort {
 enum Target {
     V1,
     StartPage,
-    /// The path of a Nacos route. It is empty if the request is outside the context path.
-    Nacos(String),
+    Nacos(NacosOperation),
 }
 
 impl Target {
@@ -79,11 +78,13 @@ impl Target {
         }
     }
 
+    /// The methods of the path, unless the path is unknown or the method needs no check.
     fn allowed_methods(&self, head: &RequestHead) -> Option<Cow<'static, str>> {
         match self {
             Self::V1 => http::allowed_methods(head.uri.path()).map(Cow::from),
             Self::StartPage => Some("GET, HEAD".into()),
-            Self::Nacos(path) => nacos::allowed_methods(path).map(Cow::from),
+            Self::Nacos(it) if it.is_served() => None,
+            Self::Nacos(it) => nacos::allowed_methods(&it.path).map(Cow::from),
         }
     }
 }
@@ -122,17 +123,17 @@ impl HttpPort {
 
     fn target(&self, head: &RequestHead) -> Target {
         let path = head.uri.path();
+        let nacos = |route| Target::Nacos(NacosOperation::find(head.method.as_str(), route));
         match self.context_path.resolve(path) {
             Some(route) if start_page::is_at(&route) => Target::StartPage,
-            Some(route) => Target::Nacos(route),
+            Some(route) => nacos(route),
             None if path == "/" => Target::StartPage,
             None if is_v1_path(path) => Target::V1,
-            None => Target::Nacos(String::new()),
+            None => nacos(String::new()),
         }
     }
 
-    /// Applies every check that needs only the head. `allowed` are the methods of its path, if that
-    /// is known.
+    /// Applies every check that needs only the head. `allowed` is from `Target::allowed_methods`.
     fn destination(
         &self,
         head: &RequestHead,
@@ -142,8 +143,8 @@ impl HttpPort {
     ) -> Result<Destination, HttpError> {
         match target {
             // The admin port checks these requests itself.
-            Target::Nacos(path) if (self.is_admin_path)(&path) => {
-                return Ok(Destination::AdminPort(path));
+            Target::Nacos(it) if !it.is_served() && (self.is_admin_path)(&it.path) => {
+                return Ok(Destination::AdminPort(it.path));
             }
             Target::StartPage if [Method::GET, Method::HEAD].contains(&head.method) => {
                 return Ok(Destination::StartPage);
@@ -163,9 +164,7 @@ impl HttpPort {
         match target {
             Target::V1 => self.http.admit(head, peer).map(Destination::V1),
             Target::StartPage => Ok(Destination::StartPage),
-            Target::Nacos(path) => {
-                Ok(Destination::Nacos(NacosOperation::find(head.method.as_str(), path)))
-            }
+            Target::Nacos(operation) => Ok(Destination::Nacos(operation)),
         }
     }
 
@@ -193,7 +192,7 @@ impl HttpPort {
         match target {
             Target::V1 => http::error_response(error),
             Target::StartPage => nacos::error_response(context_path::STANDARD, error),
-            Target::Nacos(path) => nacos::error_response(&path, error),
+            Target::Nacos(it) => nacos::error_response(&it.path, error),
         }
     }
 
@@ -271,10 +270,7 @@ impl HttpService for HttpPort {
         if head.method != Method::POST {
             return None;
         }
-        match self.target(head) {
-            Target::Nacos(path) => nacos::body_bytes_max(head.method.as_str(), &path),
-            Target::V1 | Target::StartPage => None,
-        }
+        nacos::body_bytes_max(head.method.as_str(), &self.context_path.resolve(head.uri.path())?)
     }
 
     fn transfer_memory(&self) -> Option<&Arc<TransferMemory>> {
@@ -305,12 +301,13 @@ impl HttpService for HttpPort {
             request.head.method = Method::GET;
         }
         let is_nacos = matches!(destination, Destination::Nacos(_));
+        // Without the boxes, every request would allocate and copy the largest of these futures.
         let result = match &destination {
-            Destination::V1(call) => self.http.handle(call, &request).await,
+            Destination::V1(call) => Box::pin(self.http.handle(call, &request)).await,
             Destination::Nacos(operation) => self.call_nacos(operation, &request).await,
             Destination::AdminPort(path) => Ok(self.redirect_to_admin(path, &request)),
             Destination::StartPage => {
-                Ok(start_page::respond(&self.gateway, &request, self.admin_port).await)
+                Ok(Box::pin(start_page::respond(&self.gateway, &request, self.admin_port)).await)
             }
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));

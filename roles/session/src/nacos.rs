@@ -23,13 +23,13 @@ mod setup;
 mod tools;
 mod versions;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rollcall_base::messages::PollMessage;
 use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::gateway::{Protocol, Refusal};
@@ -263,7 +263,7 @@ impl grpc::GrpcService for Nacos {
         self.gateway.on_certificate(connection, certificate);
     }
 
-    fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Bytes) {
+    fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Cow<'_, [u8]>) {
         self.admit_call(connection, call, message);
     }
 

@@ -18,7 +18,7 @@ use rollcall_base::data::history::HistoryStore;
 use rollcall_base::messages::{MeshMessage, ToControl};
 use rollcall_core::history::Recorder;
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Now};
+use rollcall_core::machine::{Instant, Now, earliest};
 use rollcall_core::model::names::CoreId;
 use rollcall_core::worker::{Turn, TurnKind, WorkerMachine, WorkerOptions};
 use rollcall_io::clock::{Clock, CoreClock, Tick};
@@ -207,7 +207,7 @@ impl Worker {
 
     fn next_timeout(&self) -> Option<Instant> {
         let dns = self.io.frontends.dns.as_ref().and_then(|dns| dns.next_timeout());
-        [self.machine.next_timeout(&self.io), dns].into_iter().flatten().min()
+        earliest([self.machine.next_timeout(&self.io), dns])
     }
 
     /// Arms every source of input to wake the core, and returns until when it sleeps at most. Returns

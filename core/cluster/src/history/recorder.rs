@@ -145,7 +145,8 @@ impl Recorder {
             return false;
         };
         self.open[series] = block;
-        self.flush_at.get_or_insert(now + limits::HISTORY_FLUSH_DELAY);
+        // All cores flush together, so that one wake-up of the writer thread can serve them.
+        self.flush_at.get_or_insert(now.next_multiple_of(limits::HISTORY_FLUSH_DELAY));
         true
     }
 }

@@ -237,7 +237,7 @@ fn blocks_that_wait_for_the_disk_are_bounded_and_charged_and_the_loss_is_counted
     drop(blocks);
     assert_eq!(history.memory.charged_bytes(), 0);
     history.add("s", "a:1");
-    let flush_at = history.now.monotonic + limits::HISTORY_FLUSH_DELAY;
+    let flush_at = Instant(0) + limits::HISTORY_FLUSH_DELAY;
     assert_eq!(history.recorder.flush_at(), Some(flush_at));
 }
 

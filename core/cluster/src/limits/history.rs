@@ -20,7 +20,7 @@ pub const HISTORY_BLOCKS_MIN: usize = 16;
 pub const HISTORY_BLOCKS_MAX: usize = 1_024;
 /// Those blocks take at most this fraction of the memory budget.
 pub const HISTORY_MEMORY_DIVISOR: usize = 16;
-/// How long a change waits for others before it is written. A crash loses about this much.
+/// The longest that a change waits for others before it is written. A crash loses about this much.
 pub const HISTORY_FLUSH_DELAY: Duration = Duration::from_millis(200);
 /// In each such period, a service's first 255 changes are kept apart from those of busy services.
 pub const HISTORY_QUOTA_PERIOD: Duration = Duration::from_secs(600);

@@ -14,6 +14,9 @@
 
 /// The size of the frame header.
 pub const HEADER_BYTES: usize = 20;
+/// Shorter frames are padded to this length for their checksum. `crc32fast` reads short input byte by byte, which
+/// takes longer than vector instructions take for the padded frame.
+const PADDED_BYTES: usize = 192;
 
 /// A frame, borrowed from the buffer it was received in, or about to be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,6 +199,17 @@ pub fn decode(
 }
 
 fn checksum(header: &[u8; HEADER_BYTES], body: &[u8]) -> u32 {
+    if let Some(start) = PADDED_BYTES.checked_sub(HEADER_BYTES - 4 + body.len()) {
+        // Leading zeros leave a register of zero unchanged. The standard register of all ones is equivalent to
+        // inverting the first four bytes.
+        let mut padded = [0; PADDED_BYTES];
+        padded[start..start + 4].copy_from_slice(&[!header[0], !header[1], !header[2], !header[3]]);
+        padded[start + 4..start + 16].copy_from_slice(&header[8..]);
+        padded[start + 16..].copy_from_slice(body);
+        let mut hasher = crc32fast::Hasher::new_with_initial(u32::MAX);
+        hasher.update(&padded);
+        return hasher.finalize();
+    }
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&header[..4]);
     hasher.update(&header[8..]);
@@ -209,6 +223,18 @@ mod tests {
     use crate::limits;
 
     const MAX: usize = limits::LINK_FRAME_BYTES_MAX;
+
+    #[test]
+    fn the_checksum_is_the_standard_crc_at_every_length() {
+        let body: Vec<u8> = (0..=u8::MAX).rev().collect();
+        for length in 0..body.len() {
+            let mut bytes = Vec::new();
+            LinkFrame { body: &body[..length], ..request() }.encode(&mut bytes);
+
+            let expected = crc32fast::hash(&[&bytes[..4], &bytes[8..]].concat());
+            assert_eq!(bytes[4..8], expected.to_le_bytes(), "{length}");
+        }
+    }
 
     fn request() -> LinkFrame<'static> {
         LinkFrame {

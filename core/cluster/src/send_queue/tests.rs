@@ -81,7 +81,8 @@ fn entries(after: u64, to: u64, publishers: &[Arc<Publisher>]) -> PeerPayload {
                 publisher: Arc::clone(publisher),
                 is_superseded: false,
                 is_held: false,
-            }],
+            }]
+            .into(),
         }),
     });
     PeerPayload::ToReplica(ToReplica::Entries {
@@ -254,4 +255,15 @@ fn an_old_message_closes_a_link_that_sends_only_heartbeats() {
 
     assert!(queue.check(limit - Duration::from_millis(1), 580).is_ok());
     assert_eq!(queue.check(limit, 600), Err(Overload::Age));
+}
+
+#[test]
+fn a_message_is_a_backlog_until_it_is_written() {
+    let mut queue = SendQueue::default();
+
+    queue.push(START, message(1, put(1)));
+    assert!(queue.has_backlog());
+    assert!(queue.pop().is_some() && queue.has_backlog());
+    queue.on_written();
+    assert!(!queue.has_backlog());
 }

@@ -120,13 +120,17 @@ pub(super) fn namespace_or_default(namespace: &str) -> &str {
 
 fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConfigKey> {
     let bytes = text.len();
-    if text.trim().is_empty() {
+    if text.chars().all(char::is_whitespace) {
         return Err(InvalidConfigKey::Missing { part });
     }
     if bytes > limit {
         return Err(InvalidConfigKey::TooLong { part, bytes, limit });
     }
-    if !text.chars().all(|it| it.is_alphanumeric() || SYMBOLS.contains(it)) {
+    // Every read checks its names, and most need not be decoded.
+    let is_plain = text
+        .bytes()
+        .all(|it| it.is_ascii_alphanumeric() || SYMBOLS.bytes().any(|symbol| symbol == it));
+    if !is_plain && !text.chars().all(|it| it.is_alphanumeric() || SYMBOLS.contains(it)) {
         return Err(InvalidConfigKey::Symbol { part });
     }
     Ok(())

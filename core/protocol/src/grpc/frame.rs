@@ -253,6 +253,7 @@ fn without_padding(flags: u8, payload: &[u8], fixed_bytes: usize) -> Result<&[u8
 }
 
 /// Appends the header of a frame with `len` bytes of payload.
+#[inline]
 pub(super) fn write_header(kind: u8, flags: u8, stream: u32, len: usize, out: &mut Vec<u8>) {
     let [_, l0, l1, l2] = (len as u32).to_be_bytes();
     let [s0, s1, s2, s3] = stream.to_be_bytes();
@@ -260,6 +261,7 @@ pub(super) fn write_header(kind: u8, flags: u8, stream: u32, len: usize, out: &m
 }
 
 /// Appends a frame whose payload is the concatenation of `parts`.
+#[inline]
 pub(super) fn write(kind: u8, flags: u8, stream: u32, parts: &[&[u8]], out: &mut Vec<u8>) {
     let len = parts.iter().map(|part| part.len()).sum();
     write_header(kind, flags, stream, len, out);

@@ -278,6 +278,7 @@ impl QueuedMessage {
         }
     }
 
+    #[inline]
     fn prefix_bytes(&self) -> usize {
         match self.purpose {
             Purpose::Text(_) => 0,
@@ -285,6 +286,7 @@ impl QueuedMessage {
         }
     }
 
+    #[inline]
     fn content_bytes(&self) -> usize {
         self.own.bytes.len() + self.shared.bytes.len() + self.trailer.map_or(0, |it| it.len())
     }
@@ -314,6 +316,7 @@ impl QueuedMessage {
 }
 
 /// Returns what `wanted` covers of a part of `len` bytes, and makes it relative to the next part.
+#[inline]
 fn advance(wanted: &mut Range<usize>, len: usize) -> Range<usize> {
     let covered = wanted.start.min(len)..wanted.end.min(len);
     *wanted = wanted.start.saturating_sub(len)..wanted.end.saturating_sub(len);

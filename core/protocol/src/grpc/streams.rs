@@ -2,7 +2,6 @@
 //!
 //! The handlers return the errors of the connection. They deal with those of a stream themselves.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -178,10 +177,6 @@ impl Streams {
                     call.phase = CallPhase::Processing {
                         is_reset: false,
                         _request: ReceivedCharge::new(&self.memory, message.len()),
-                    };
-                    let message = match message {
-                        Cow::Borrowed(message) => Bytes::copy_from_slice(message),
-                        Cow::Owned(message) => message.into(),
                     };
                     out.on_event(GrpcEvent::Request { call: id, message });
                 }

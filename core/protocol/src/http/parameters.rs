@@ -15,11 +15,25 @@ pub const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// How many characters of a client's text an error repeats.
 const QUOTED_CHARS_MAX: usize = 64;
 /// Most requests have no more parameters than this.
-const USUAL_PARAMETERS: usize = 8;
+const USUAL_PARAMETERS: usize = 16;
+const INVALID_ESCAPE: &str = "has an invalid percent escape; write % as %25";
+const INVALID_TEXT: &str = "is not valid UTF-8";
 
 /// Decoded names and values, in request order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Parameters(Vec<(String, String)>);
+pub struct Parameters {
+    /// All names and values, so that they share one allocation.
+    text: String,
+    spans: Vec<ParameterSpan>,
+}
+
+/// Where a parameter is in the text. Each offset is at a character boundary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ParameterSpan {
+    name: usize,
+    value: usize,
+    end: usize,
+}
 
 /// Why a parameter cannot be used. The text names the parameter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,43 +68,94 @@ impl From<ParameterError> for String {
 impl Parameters {
     /// Parses a query or a form. A name without `=` has an empty value.
     pub fn parse(text: &[u8]) -> Result<Self, ParameterError> {
-        let mut pairs = Vec::with_capacity(if text.is_empty() { 0 } else { USUAL_PARAMETERS });
-        for (name, value) in split(text) {
-            if pairs.len() == limits::HTTP_PARAMETERS_MAX {
-                let message = format!("too many parameters: limit is {}", pairs.len());
-                return Err(ParameterError(message));
-            }
-            let decoded = |text| decode(text).map_err(|it| ParameterError::undecodable(name, it));
-            pairs.push((decoded(name)?, decoded(value)?));
+        Self::default().followed_by(text)
+    }
+
+    /// Adds the parameters of a query or a form. The limit applies to each text separately.
+    pub(crate) fn followed_by(self, encoded: &[u8]) -> Result<Self, ParameterError> {
+        if encoded.is_empty() {
+            return Ok(self);
         }
-        Ok(Self(pairs))
+        let (mut bytes, mut spans) = (self.text.into_bytes(), self.spans);
+        bytes.reserve_exact(encoded.len());
+        spans.reserve(USUAL_PARAMETERS);
+        let is_ascii = encoded.is_ascii();
+        for (count, pair) in split(encoded).enumerate() {
+            if count == limits::HTTP_PARAMETERS_MAX {
+                return Err(ParameterError(format!("too many parameters: limit is {count}")));
+            }
+            let (name, value) = split_pair(pair);
+            let is_plain = is_ascii && memchr::memchr2(b'%', b'+', pair).is_none();
+            let name_start = bytes.len();
+            let value_start = if is_plain {
+                bytes.extend_from_slice(name);
+                bytes.extend_from_slice(value);
+                name_start + name.len()
+            } else {
+                let undecodable = |reason| ParameterError::undecodable(name, reason);
+                decode(name, &mut bytes).map_err(undecodable)?;
+                let name_end = bytes.len();
+                decode(value, &mut bytes).map_err(undecodable)?;
+                name_end
+            };
+            spans.push(ParameterSpan { name: name_start, value: value_start, end: bytes.len() });
+        }
+        let text = into_text(bytes).map_err(|it| ParameterError(format!("a parameter {it}")))?;
+        Ok(Self { text, spans })
+    }
+
+    /// Collects names and values that are already decoded.
+    pub(crate) fn of_pairs<T: AsRef<str>>(pairs: impl Iterator<Item = (T, T)>) -> Self {
+        let pairs: Vec<_> = pairs.collect();
+        let lengths = pairs.iter().map(|(name, value)| name.as_ref().len() + value.as_ref().len());
+        let mut text = String::with_capacity(lengths.sum());
+        let mut spans = Vec::with_capacity(pairs.len());
+        for (name, value) in pairs {
+            let name_start = text.len();
+            text.push_str(name.as_ref());
+            let value_start = text.len();
+            text.push_str(value.as_ref());
+            spans.push(ParameterSpan { name: name_start, value: value_start, end: text.len() });
+        }
+        Self { text, spans }
     }
 
     /// Parses without failing, for logs and for clients that do not encode their values. Invalid
     /// escapes stay as they are, invalid UTF-8 is replaced, and excess parameters are dropped.
     pub fn parse_lossy(text: &[u8]) -> Self {
-        let decoded = |text| String::from_utf8_lossy(&unescape(text)).into_owned();
+        let decoded = |text: &[u8]| {
+            let mut bytes = Vec::with_capacity(text.len());
+            unescape(text, &mut bytes);
+            String::from_utf8_lossy(&bytes).into_owned()
+        };
         let pairs = split(text)
             .take(limits::HTTP_PARAMETERS_MAX)
+            .map(split_pair)
             .map(|(name, value)| (decoded(name), decoded(value)));
-        Self(pairs.collect())
+        Self::of_pairs(pairs)
     }
 
     /// All names and values.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        let pairs = self.0.iter();
-        pairs.map(|(name, value)| (name.as_str(), value.as_str()))
+        self.spans.iter().map(|it| (&self.text[it.name..it.value], &self.text[it.value..it.end]))
     }
 
-    /// Like [`Self::pairs`], without a copy.
+    /// Like [`Self::pairs`], with owned strings.
     pub fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
-        self.0.into_iter()
+        let Self { text, spans } = self;
+        spans
+            .into_iter()
+            .map(move |it| (text[it.name..it.value].to_owned(), text[it.value..it.end].to_owned()))
     }
 
     /// The first value of a parameter.
+    #[inline]
     pub fn first(&self, name: &str) -> Option<&str> {
-        let mut pairs = self.pairs();
-        pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+        let (text, name) = (self.text.as_bytes(), name.as_bytes());
+        let found = self.spans.iter().find(|it| {
+            it.value - it.name == name.len() && text.get(it.name..it.value) == Some(name)
+        })?;
+        self.text.get(found.value..found.end)
     }
 
     /// The value of a parameter that must not be repeated with another value.
@@ -144,49 +209,66 @@ pub fn decode_segment(segment: &str) -> Result<String, &'static str> {
     into_text(percent_decode(segment.as_bytes()).collect())
 }
 
-/// Splits `text` into names and values that are still encoded.
-fn split(text: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    let pairs = text.split(|&byte| byte == b'&');
-    pairs.filter(|pair| !pair.is_empty()).map(|pair| {
-        let mut parts = pair.splitn(2, |&byte| byte == b'=');
-        let name = parts.next().unwrap_or_default();
-        (name, parts.next().unwrap_or_default())
-    })
+/// Splits `text` into parameters that are still encoded.
+fn split(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut start = 0;
+    let ends = memchr::memchr_iter(b'&', text).chain(std::iter::once(text.len()));
+    let pairs = ends.map(move |end| &text[std::mem::replace(&mut start, end + 1)..end]);
+    pairs.filter(|pair| !pair.is_empty())
 }
 
-fn decode(text: &[u8]) -> Result<String, &'static str> {
-    if !text.iter().any(|byte| matches!(byte, b'%' | b'+')) {
-        return into_text(text.to_vec());
+/// Splits a parameter into its name and its value.
+fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+    match memchr::memchr(b'=', pair) {
+        Some(at) => (&pair[..at], &pair[at + 1..]),
+        None => (pair, &[]),
     }
-    check_escapes(text)?;
-    into_text(unescape(text))
+}
+
+/// Appends a name or a value, which must be valid UTF-8 by itself.
+fn decode(text: &[u8], into: &mut Vec<u8>) -> Result<(), &'static str> {
+    let start = into.len();
+    if !unescape(text, into) {
+        return Err(INVALID_ESCAPE);
+    }
+    let decoded = &into[start..];
+    if decoded.is_ascii() || str::from_utf8(decoded).is_ok() { Ok(()) } else { Err(INVALID_TEXT) }
 }
 
 fn check_escapes(text: &[u8]) -> Result<(), &'static str> {
-    let is_escape = |rest: &[u8]| {
-        let digits = rest.get(..2);
-        digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-    };
-    if text.split(|&byte| byte == b'%').skip(1).all(is_escape) {
-        Ok(())
-    } else {
-        Err("has an invalid percent escape; write % as %25")
-    }
+    let mut escapes = text.split(|&byte| byte == b'%').skip(1);
+    if escapes.all(|it| escaped_byte(it).is_some()) { Ok(()) } else { Err(INVALID_ESCAPE) }
 }
 
-fn unescape(text: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    for (index, word) in text.split(|&byte| byte == b'+').enumerate() {
-        if index > 0 {
-            bytes.push(b' ');
+/// The value of the two hexadecimal digits at the start of `text`.
+fn escaped_byte(text: &[u8]) -> Option<u8> {
+    let digit = |index: usize| char::from(*text.get(index)?).to_digit(16);
+    u8::try_from(digit(0)? * 16 + digit(1)?).ok()
+}
+
+/// Appends the bytes that `text` stands for. Returns false if an escape is invalid, and so stays as it is.
+fn unescape(mut text: &[u8], into: &mut Vec<u8>) -> bool {
+    let mut is_valid = true;
+    while let Some(at) = text.iter().position(|byte| matches!(byte, b'%' | b'+')) {
+        into.extend_from_slice(&text[..at]);
+        let is_space = text[at] == b'+';
+        text = &text[at + 1..];
+        if is_space {
+            into.push(b' ');
+        } else if let Some(byte) = escaped_byte(text) {
+            into.push(byte);
+            text = &text[2..];
+        } else {
+            into.push(b'%');
+            is_valid = false;
         }
-        bytes.extend(percent_decode(word));
     }
-    bytes
+    into.extend_from_slice(text);
+    is_valid
 }
 
 fn into_text(bytes: Vec<u8>) -> Result<String, &'static str> {
-    String::from_utf8(bytes).map_err(|_| "is not valid UTF-8")
+    String::from_utf8(bytes).map_err(|_| INVALID_TEXT)
 }
 
 fn shortened(text: &str) -> &str {
@@ -228,10 +310,19 @@ mod tests {
     }
 
     #[test]
+    fn a_character_cannot_span_two_names_or_values() {
+        assert!(Parameters::parse(b"\xc3=\xa9").is_err());
+        assert_eq!(error("%c3=%a9"), "a parameter is not valid UTF-8");
+        assert_eq!(error("a=%c3&%a9=%"), "parameter \"a\" is not valid UTF-8");
+        assert_eq!(Parameters::parse(b"a=\xc3%a9").unwrap().first("a"), Some("é"));
+    }
+
+    #[test]
     fn the_number_of_parameters_is_limited() {
         let at_limit = "a&".repeat(limits::HTTP_PARAMETERS_MAX);
 
-        assert!(Parameters::parse(at_limit.as_bytes()).is_ok());
+        let query = Parameters::parse(at_limit.as_bytes()).unwrap();
+        assert_eq!(query.followed_by(b"b=1").unwrap().first("b"), Some("1"));
         assert!(error(&format!("{at_limit}b")).starts_with("too many parameters"));
     }
 

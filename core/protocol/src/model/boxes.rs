@@ -68,6 +68,16 @@ impl Boxes {
         }
     }
 
+    /// Creates one box. The usual text is encoded in place.
+    pub fn from_text(text: &str) -> Self {
+        // Hessian gives a short string a shorter length.
+        let length_bytes = if text.len() <= 31 { 1 } else { 3 };
+        let mut bytes = Vec::with_capacity(OBJECT.len() + length_bytes + text.len());
+        bytes.extend(OBJECT);
+        Writer::new(&mut bytes).text(text);
+        Self { count: 1, hash: hash_of(&bytes), bytes: bytes.into_boxed_slice() }
+    }
+
     /// Returns the number of strings.
     pub fn count(&self) -> usize {
         self.count as usize
@@ -191,6 +201,13 @@ impl<'a> FromIterator<&'a str> for Boxes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_single_text_makes_the_same_box_as_a_list() {
+        for text in [String::new(), "a".repeat(32), "\u{1f600}".repeat(9), "a".repeat(70_000)] {
+            assert_eq!(Boxes::from_text(&text), Boxes::from_iter([text.as_str()]));
+        }
+    }
 
     #[test]
     fn malformed_boxes_yield_no_strings() {

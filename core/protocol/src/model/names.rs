@@ -1,5 +1,6 @@
 //! Identifiers of services, registrations, nodes, cores and connections.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
@@ -38,8 +39,7 @@ pub type Name = arcstr::ArcStr;
 ///
 /// The parts are never parsed from a joined string, because a data id may itself contain the
 /// separator `#@#`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(from = "StoredParts", into = "StoredParts")]
+#[derive(Clone, Debug)]
 pub struct DataInfoId(Arc<DataInfoIdParts>);
 
 /// The key for `table_hash`, random for each process.
@@ -62,29 +62,30 @@ struct DataInfoIdParts {
     text: Box<str>,
 }
 
-/// The serialized form, used for operators' stored values.
+/// The serialized form, used for operators' stored values and in lease messages.
 #[derive(Serialize, Deserialize)]
-struct StoredParts {
+struct StoredParts<'a> {
     ring_hash: u64,
-    data_id: Box<str>,
-    instance_id: Box<str>,
-    group: Box<str>,
+    #[serde(borrow)]
+    data_id: Cow<'a, str>,
+    #[serde(borrow)]
+    instance_id: Cow<'a, str>,
+    #[serde(borrow)]
+    group: Cow<'a, str>,
 }
 
-impl From<StoredParts> for DataInfoId {
-    fn from(stored: StoredParts) -> Self {
-        Self::new(&stored.data_id, &stored.instance_id, &stored.group)
+impl<'de> Deserialize<'de> for DataInfoId {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = StoredParts::deserialize(deserializer)?;
+        Ok(Self::new(&stored.data_id, &stored.instance_id, &stored.group))
     }
 }
 
-impl From<DataInfoId> for StoredParts {
-    fn from(id: DataInfoId) -> Self {
-        Self {
-            ring_hash: id.ring_hash(),
-            data_id: id.data_id().into(),
-            instance_id: id.instance_id().into(),
-            group: id.group().into(),
-        }
+impl Serialize for DataInfoId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let [data_id, instance_id, group] = self.parts().map(Cow::Borrowed);
+        let stored = StoredParts { ring_hash: self.ring_hash(), data_id, instance_id, group };
+        stored.serialize(serializer)
     }
 }
 
@@ -465,6 +466,19 @@ impl Scope {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_serialized_id_keeps_the_order_of_its_fields_and_spells_out_the_defaults() {
+        let id = DataInfoId::new("a\"é", "", "");
+        let parts =
+            r#""data_id":"a\"é","instance_id":"DEFAULT_INSTANCE_ID","group":"DEFAULT_GROUP""#;
+        let stored = format!(r#"{{"ring_hash":{},{parts}}}"#, id.ring_hash());
+
+        assert_eq!(serde_json::to_string(&id).expect("plain data"), stored);
+        assert_eq!(serde_json::from_str::<DataInfoId>(&stored).expect("an id"), id);
+        // A reader cannot lend its text.
+        assert_eq!(serde_json::from_reader::<_, DataInfoId>(stored.as_bytes()).expect("an id"), id);
+    }
 
     #[test]
     fn a_canonical_uuid_needs_no_allocation_and_keeps_its_text() {

@@ -113,6 +113,7 @@ struct ConfigFields {
     addition_map: Option<AdditionalFields>,
     listen: Option<bool>,
     config_listen_contexts: Option<ListenContexts>,
+    request_id: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -182,7 +183,16 @@ impl ConfigName {
 impl ConfigRequest {
     /// Decodes a request whose type starts with `Config`. Returns `None` if the type is unknown.
     pub fn decode(kind: &str, body: &[u8]) -> Result<Option<Self>, InvalidConfigRequest> {
-        let fields = ConfigFields::parse(body)?;
+        Ok(Self::decode_with_id(kind, body)?.map(|(_, request)| request))
+    }
+
+    /// Like [`Self::decode`], and also returns the id of the request.
+    pub(super) fn decode_with_id(
+        kind: &str,
+        body: &[u8],
+    ) -> Result<Option<(String, Self)>, InvalidConfigRequest> {
+        let fields: ConfigFields = super::json_reader::parse(body)
+            .map_err(|error| InvalidConfigRequest { line: error.line(), column: error.column() })?;
         let more = fields.addition_map.unwrap_or_default();
         let tag = unless_blank(more.tag).or(unless_blank(fields.tag)).unwrap_or_default();
         let name = ConfigName::of(fields.data_id, fields.group, fields.tenant);
@@ -210,17 +220,7 @@ impl ConfigRequest {
             "ConfigBatchListenRequest" => ConfigAction::Listen(listened),
             _ => return Ok(None),
         };
-        Ok(Some(Self { action, tag }))
-    }
-}
-
-impl ConfigFields {
-    fn parse(body: &[u8]) -> Result<Self, InvalidConfigRequest> {
-        if body.is_empty() {
-            return Ok(Self::default());
-        }
-        serde_json::from_slice(body)
-            .map_err(|error| InvalidConfigRequest { line: error.line(), column: error.column() })
+        Ok(Some((fields.request_id.unwrap_or_default(), Self { action, tag })))
     }
 }
 

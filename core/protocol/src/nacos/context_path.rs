@@ -20,6 +20,9 @@ impl ContextPath {
     /// Translates the path of a request to the path of its route, which starts with [`STANDARD`] and
     /// has no empty segment. Returns `None` for a path outside the Nacos API.
     pub fn resolve(&self, path: &str) -> Option<String> {
+        if &*self.0 == STANDARD && is_route(path) {
+            return Some(path.to_owned());
+        }
         let mut rest = segments(path);
         // Nacos 3 serves its console API, with the login, without a context path.
         let mut start = rest.clone();
@@ -73,6 +76,12 @@ impl Serialize for ContextPath {
     }
 }
 
+/// Whether a path is already written like a route, as those of SDKs are.
+fn is_route(path: &str) -> bool {
+    path.strip_prefix(STANDARD)
+        .is_some_and(|rest| rest.starts_with('/') && !rest.ends_with('/') && !rest.contains("//"))
+}
+
 fn segments(path: &str) -> impl Iterator<Item = &str> + Clone {
     path.split('/').filter(|segment| !segment.is_empty())
 }
@@ -91,6 +100,8 @@ mod tests {
         for (context, path) in [
             ("/nacos", "/nacos/v1/ns/instance"),
             ("/nacos", "//nacos//v1/ns/instance/"),
+            ("/nacos", "/nacos//v1/ns/instance"),
+            ("/nacos", "/nacos/v1/ns/instance/"),
             ("a/b/", "/a/b/v1/ns/instance"),
             ("/", "/v1/ns/instance"),
             ("", "/v1/ns/instance"),

@@ -23,6 +23,10 @@ pub struct PresentedCredentials {
 }
 
 impl PresentedCredentials {
+    /// Every name that [`Self::find`] asks for.
+    pub(super) const FIELDS: [&str; 5] =
+        ["Authorization", "authorization", "accessToken", "username", "password"];
+
     /// Collects the credentials. `field` returns a parameter or a header of the request.
     pub fn find<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Self {
         let field = |name| field(name).filter(|it| !it.is_empty());

@@ -50,7 +50,7 @@ pub struct Failure {
 
 impl CallType {
     /// The type of a decoded call.
-    pub fn of(request: &NacosRequest) -> Self {
+    pub fn of(request: &NacosRequest<'_>) -> Self {
         match request {
             NacosRequest::ServerCheck | NacosRequest::HealthCheck => Self::Check,
             NacosRequest::Publish { is_batch: true, .. } => Self::BatchInstance,

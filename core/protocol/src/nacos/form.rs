@@ -3,24 +3,24 @@
 use std::str::FromStr;
 
 use super::raw_instance::RawInstance;
-use super::request::{NacosRequestError, RequestFields};
+use super::request::{FieldText, NacosRequestError, RequestFields};
 use super::{Instance, NacosService, multipart};
 use crate::http::{ParameterError, Parameters, parameters};
 
 /// The decoded parameters of a request. A handler reads only a few, so a list is cheaper than a map.
 #[derive(Clone, Debug, Default, Eq)]
-pub struct Form(Vec<(String, String)>);
+pub struct Form(Parameters);
 
 impl PartialEq for Form {
     fn eq(&self, other: &Self) -> bool {
-        self.0.iter().chain(&other.0).all(|(name, _)| self.raw(name) == other.raw(name))
+        self.0.pairs().chain(other.0.pairs()).all(|(name, _)| self.raw(name) == other.raw(name))
     }
 }
 
 impl Form {
     /// Collects parameters. If a name repeats, the first value wins.
     pub fn new<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        Self(Parameters::of_pairs(pairs))
     }
 
     /// Parses the query and then the body, because clients use both with any method. A body that is
@@ -35,11 +35,8 @@ impl Form {
             let fields = multipart::fields(boundary, body)?;
             return Ok(Self::new(query.pairs().chain(fields)));
         }
-        let mut pairs: Vec<_> = query.into_pairs().collect();
-        if parameters::is_form_type(content_type) {
-            pairs.extend(Parameters::parse(body)?.into_pairs());
-        }
-        Ok(Self(pairs))
+        let has_form = !body.is_empty() && parameters::is_form_type(content_type);
+        Ok(Self(if has_form { query.followed_by(body)? } else { query }))
     }
 
     /// The file that a multipart form has under a name.
@@ -54,22 +51,22 @@ impl Form {
 
     /// Sets a parameter, replacing any previous value.
     #[must_use]
-    pub fn with(mut self, name: &str, value: &str) -> Self {
-        self.0.retain(|(key, _)| key != name);
-        self.0.push((name.to_owned(), value.to_owned()));
-        self
+    pub fn with(self, name: &str, value: &str) -> Self {
+        Self::new(self.0.pairs().filter(|(key, _)| *key != name).chain([(name, value)]))
     }
 
     /// The value of a parameter without surrounding spaces, unless it is missing or blank. Python
     /// clients send `None` for a missing value.
+    #[inline]
     pub fn value(&self, name: &str) -> Option<&str> {
         let value = self.raw(name)?.trim_ascii();
         (!value.is_empty() && value != "None").then_some(value)
     }
 
     /// The value of a parameter as it was sent, also if it is empty.
+    #[inline]
     pub fn raw(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.0.first(name)
     }
 
     /// The value of an integer parameter, if there is one.
@@ -98,17 +95,17 @@ impl Form {
 impl NacosService {
     /// The service that a form names.
     pub fn from_form(form: &Form) -> Result<Self, NacosRequestError> {
-        fields(form).service()
+        Ok(fields(form).service()?.into_owned())
     }
 
     /// The namespace and group that a form names, for listing services.
     pub fn group_from_form(form: &Form) -> Result<Self, NacosRequestError> {
-        fields(form).group()
+        Ok(fields(form).group()?.into_owned())
     }
 }
 
-fn fields(form: &Form) -> RequestFields {
-    let text = |name| form.value(name).map(str::to_owned);
+fn fields(form: &Form) -> RequestFields<'_> {
+    let text = |name| form.value(name).map(|it| FieldText(it.into()));
     RequestFields {
         namespace: text("namespaceId"),
         group_name: text("groupName"),

@@ -12,6 +12,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use memchr::memchr;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -75,13 +76,27 @@ pub struct InstanceText<'a> {
     query: &'a str,
 }
 
+/// The fields of an [`Instance`] that the query of a published value has, without the metadata.
+pub(super) struct InstanceFields<'a> {
+    pub(super) id: Option<Cow<'a, str>>,
+    pub(super) has_brackets: bool,
+    pub(super) weight: f64,
+    pub(super) healthy: bool,
+    pub(super) enabled: bool,
+    pub(super) ephemeral: bool,
+    pub(super) cluster: Cow<'a, str>,
+}
+
 impl<'a> InstanceText<'a> {
     /// Returns `None` if the text has no host and port.
     pub fn parse(text: &'a str) -> Option<Self> {
-        let (address, query) = text.split_once('?').unwrap_or((text, ""));
-        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let address = address.split('/').next()?;
-        let (host, port) = address.rsplit_once(':')?;
+        let (mut address, query) = split_at_first(b'?', text);
+        if memchr(b'/', address.as_bytes()).is_some() {
+            let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+            address = split_at_first(b'/', rest).0;
+        }
+        let colon = address.bytes().rposition(|it| it == b':')?;
+        let (host, port) = (&address[..colon], &address[colon + 1..]);
         let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
         let host = bare.unwrap_or(host);
         let port = port.parse().ok()?;
@@ -91,7 +106,42 @@ impl<'a> InstanceText<'a> {
     /// The keys and values of the query, still percent-encoded.
     pub(crate) fn parameters(self) -> impl DoubleEndedIterator<Item = (&'a str, &'a str)> {
         let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
-        pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+        pairs.map(|pair| split_at_first(b'=', pair))
+    }
+
+    /// Decodes the fields, and passes each metadata key and its value to `on_metadata`.
+    pub(super) fn fields(
+        self,
+        mut on_metadata: impl FnMut(Cow<'a, str>, Cow<'a, str>),
+    ) -> InstanceFields<'a> {
+        let mut fields = InstanceFields {
+            id: None,
+            has_brackets: false,
+            weight: 1.0,
+            healthy: true,
+            enabled: true,
+            ephemeral: true,
+            cluster: Cow::Borrowed(DEFAULT_CLUSTER),
+        };
+        let is_encoded = memchr(b'%', self.query.as_bytes()).is_some();
+        let plain = |text: &'a str| if is_encoded { decode(text) } else { Cow::Borrowed(text) };
+        for (key, value) in self.parameters() {
+            let value = plain(value);
+            // The key is still encoded, so one with an encoded first letter is metadata.
+            match key {
+                CLUSTER => fields.cluster = value,
+                HEALTHY => fields.healthy = value != "false",
+                ENABLED => fields.enabled = value != "false",
+                EPHEMERAL => fields.ephemeral = value != "false",
+                ID => fields.id = Some(value),
+                BRACKETS => fields.has_brackets = value == "true",
+                key => match weight_of(key, &value) {
+                    Some(weight) => fields.weight = weight,
+                    None => on_metadata(plain(key), value),
+                },
+            }
+        }
+        fields
     }
 
     /// Whether the instance may receive traffic.
@@ -125,10 +175,20 @@ impl<'a> InstanceText<'a> {
     }
 }
 
+/// The text before and after an ASCII delimiter. Without one, the second part is empty.
+fn split_at_first(delimiter: u8, text: &str) -> (&str, &str) {
+    memchr(delimiter, text.as_bytes()).map_or((text, ""), |at| (&text[..at], &text[at + 1..]))
+}
+
 /// Whether `text` can be parsed back as the host of a published value.
 pub(crate) fn is_host(text: &str) -> bool {
     let is_delimiter = |c| matches!(c, '/' | '?' | '#' | '@' | '[' | ']' | ',' | ';' | '"');
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || is_delimiter(c))
+}
+
+/// Whether a published text is that of an unhealthy instance. Most texts lack the field, and are not parsed.
+pub fn is_marked_unhealthy(text: &str) -> bool {
+    text.contains(HEALTHY) && InstanceText::parse(text).is_some_and(|it| !it.is_healthy())
 }
 
 /// An IPv6 address without its brackets, or any other host as it is.
@@ -171,41 +231,20 @@ impl Instance {
     /// Parses a published value. Returns `None` if it has no host and port.
     pub fn parse(text: &str) -> Option<Self> {
         let text = InstanceText::parse(text)?;
-        let mut instance = Self {
-            id: None,
-            ip: text.host.to_owned(),
-            has_brackets: false,
-            port: text.port,
-            weight: 1.0,
-            healthy: true,
-            enabled: true,
-            ephemeral: true,
-            cluster: DEFAULT_CLUSTER.to_owned(),
-            metadata: MetadataMap::default(),
-        };
         let mut metadata = MetadataBuilder::default();
-        for (key, value) in text.parameters() {
-            instance.set_field(key, decode(value), &mut metadata);
-        }
-        instance.metadata = metadata.finish();
-        Some(instance)
-    }
-
-    /// Sets a field or a metadata entry. `key` is still encoded, so one with an encoded first
-    /// letter is metadata.
-    fn set_field(&mut self, key: &str, value: Cow<'_, str>, metadata: &mut MetadataBuilder) {
-        match key {
-            CLUSTER => self.cluster = value.into_owned(),
-            HEALTHY => self.healthy = value != "false",
-            ENABLED => self.enabled = value != "false",
-            EPHEMERAL => self.ephemeral = value != "false",
-            ID => self.id = Some(value.into_owned()),
-            BRACKETS => self.has_brackets = value == "true",
-            key => match weight_of(key, &value) {
-                Some(weight) => self.weight = weight,
-                None => metadata.push(&decode(key), &value),
-            },
-        }
+        let fields = text.fields(|key, value| metadata.push(&key, &value));
+        Some(Self {
+            id: fields.id.map(Cow::into_owned),
+            ip: text.host.to_owned(),
+            has_brackets: fields.has_brackets,
+            port: text.port,
+            weight: fields.weight,
+            healthy: fields.healthy,
+            enabled: fields.enabled,
+            ephemeral: fields.ephemeral,
+            cluster: fields.cluster.into_owned(),
+            metadata: metadata.finish(),
+        })
     }
 }
 
@@ -253,7 +292,11 @@ impl Instance {
         if self.ip.contains(':') {
             write!(f, "[{}]:{}", self.ip, self.port)?;
         } else {
-            write!(f, "{}:{}", self.ip, self.port)?;
+            f.write_str(&self.ip)?;
+            f.write_char(':')?;
+            for &digit in super::digits::DecimalDigits::of(self.port.into()).as_bytes() {
+                f.write_char(char::from(digit))?;
+            }
         }
         let mut separator = '?';
         let mut write_pair = |key: &dyn fmt::Display, value: &str| {

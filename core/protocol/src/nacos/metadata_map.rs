@@ -19,6 +19,8 @@ pub struct MetadataMap {
 /// Where an entry lies in the text.
 #[derive(Clone, Copy)]
 struct Span {
+    /// The first bytes of the key, which decide most comparisons.
+    prefix: u64,
     start: usize,
     value: usize,
     end: usize,
@@ -27,6 +29,14 @@ struct Span {
 impl Span {
     fn key(self, text: &str) -> &[u8] {
         &text.as_bytes()[self.start..self.value]
+    }
+}
+
+/// Keys with different prefixes are in the order of those.
+fn prefix_of(key: &[u8]) -> u64 {
+    match key.first_chunk::<8>() {
+        Some(&first) => u64::from_be_bytes(first),
+        None => key.iter().rfold(0_u64, |later, &byte| (u64::from(byte) << 56) | (later >> 8)),
     }
 }
 
@@ -74,7 +84,8 @@ impl MetadataBuilder {
         }
         text.push_str(key);
         text.push_str(value);
-        spans.push(Span { start, value: start + key.len(), end: text.len() });
+        let prefix = prefix_of(key.as_bytes());
+        spans.push(Span { prefix, start, value: start + key.len(), end: text.len() });
     }
 
     /// Whether there are more than `limit` distinct keys. It notices that at twice as many at the latest.
@@ -88,14 +99,11 @@ impl MetadataBuilder {
 
     fn sort(&mut self) {
         let MetadataMap { text, spans } = &mut self.0;
-        // Most keys differ in their first byte, which spares the call of `memcmp`.
-        let bytes = text.as_bytes();
-        let first = |it: &Span| if it.start == it.value { 0 } else { bytes[it.start] };
         spans.sort_by(|one, other| {
-            first(one).cmp(&first(other)).then_with(|| one.key(text).cmp(other.key(text)))
+            one.prefix.cmp(&other.prefix).then_with(|| one.key(text).cmp(other.key(text)))
         });
         spans.dedup_by(|later, earlier| {
-            let is_same = first(later) == first(earlier) && later.key(text) == earlier.key(text);
+            let is_same = later.prefix == earlier.prefix && later.key(text) == earlier.key(text);
             if is_same {
                 *earlier = *later;
             }
@@ -162,9 +170,9 @@ mod tests {
 
     #[test]
     fn it_has_the_entries_and_the_order_of_a_sorted_map_and_keeps_no_replaced_text() {
-        let words = ["b", "", "ab", "é", "a", "服务", "B"];
+        let words = ["b", "", "ab", "é", "a", "服务", "B", "a\0", "abcdefgh", "abcdefghi"];
         for count in 0..60 {
-            let entries = (0..count).map(|it| (words[it * 3 % 7], words[it % 5]));
+            let entries = (0..count).map(|it| (words[it * 3 % 10], words[it % 5]));
             let map = MetadataMap::from_iter(entries.clone());
             let expected = BTreeMap::from_iter(entries);
 

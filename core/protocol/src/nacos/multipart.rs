@@ -8,9 +8,11 @@ const BOUNDARY_BYTES_MAX: usize = 70;
 
 /// The boundary in a `Content-Type`, or `None` if the body is not a multipart form.
 pub(super) fn boundary(content_type: &[u8]) -> Option<&str> {
-    let (media_type, attributes) = std::str::from_utf8(content_type).ok()?.split_once(';')?;
-    let boundary = attribute(attributes, "boundary");
-    boundary.filter(|_| media_type.trim().eq_ignore_ascii_case(MEDIA_TYPE))
+    let (media_type, attributes) = content_type.split_at(memchr::memchr(b';', content_type)?);
+    if !std::str::from_utf8(media_type).ok()?.trim().eq_ignore_ascii_case(MEDIA_TYPE) {
+        return None;
+    }
+    attribute(std::str::from_utf8(&attributes[1..]).ok()?, "boundary")
 }
 
 /// The names and values of a form. Files are not fields.

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::encoding::{
-    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
-};
+use prost::encoding::{WireType, encoded_len_varint};
 
 /// The type and the sender of a message.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -54,7 +52,13 @@ pub struct GrpcMessage {
 impl GrpcMessage {
     /// Encodes a message of type `kind` whose JSON is `text` followed by `shared`.
     pub(crate) fn new(kind: &str, text: &[u8], shared: Bytes) -> Self {
-        let json_len = text.len() + shared.len();
+        Self::joined(kind, &[text], shared)
+    }
+
+    /// Like [`Self::new`], for a text in pieces.
+    #[inline]
+    pub(crate) fn joined(kind: &str, text: &[&[u8]], shared: Bytes) -> Self {
+        let json_len = text.iter().map(|it| it.len()).sum::<usize>() + shared.len();
         let (metadata, body) = (field_bytes(kind.len()), field_bytes(json_len));
         // A vector without spare capacity becomes `Bytes` without a second allocation.
         let mut own = Vec::with_capacity(field_bytes(metadata) + field_bytes(body) - shared.len());
@@ -63,7 +67,7 @@ impl GrpcMessage {
         own.extend_from_slice(kind.as_bytes());
         write_field_header(3, body, &mut own);
         write_field_header(2, json_len, &mut own);
-        own.extend_from_slice(text);
+        text.iter().for_each(|it| own.extend_from_slice(it));
         Self::of_parts(own.into(), shared)
     }
 
@@ -79,35 +83,19 @@ impl GrpcMessage {
     }
 }
 
-/// The type of a message, found without decoding it. It is empty if the message is invalid.
-#[inline]
-pub(super) fn peek_type(message: &[u8]) -> &[u8] {
-    let metadata = peek_field(2, message);
-    metadata.and_then(|it| peek_field(3, it)).unwrap_or_default()
-}
-
-/// The first field with this tag. All fields of a payload have a length.
-#[inline]
-fn peek_field(wanted: u32, mut message: &[u8]) -> Option<&[u8]> {
-    while let (tag, WireType::LengthDelimited) = decode_key(&mut message).ok()? {
-        let len = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-        let (field, rest) = message.split_at_checked(len)?;
-        if tag == wanted {
-            return Some(field);
-        }
-        message = rest;
-    }
-    None
-}
-
 /// The encoded length of a field with `len` bytes of content.
 fn field_bytes(len: usize) -> usize {
     1 + encoded_len_varint(len as u64) + len
 }
 
-fn write_field_header(tag: u32, len: usize, out: &mut Vec<u8>) {
-    encode_key(tag, WireType::LengthDelimited, out);
-    encode_varint(len as u64, out);
+#[inline]
+fn write_field_header(tag: u8, mut len: usize, out: &mut Vec<u8>) {
+    out.push((tag << 3) | WireType::LengthDelimited as u8);
+    while len >= 0x80 {
+        out.push(len as u8 | 0x80);
+        len >>= 7;
+    }
+    out.push(len as u8);
 }
 
 #[cfg(test)]
@@ -124,8 +112,6 @@ mod tests {
         let whole = [&message.own[..], &message.shared[..]].concat();
         let payload = Payload::decode(&whole[..]).expect("a payload");
 
-        assert_eq!(peek_type(&whole), b"Kind");
-        assert_eq!(peek_type(&whole[..5]), b"");
         assert_eq!(message.len(), whole.len());
         assert_eq!(payload.metadata.expect("there").r#type, "Kind");
         assert_eq!(payload.body.expect("there").value, text + "shared");

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
+use super::envelope::peek_type;
 use super::failure::CallType;
-use super::payload::peek_type;
 
 const PERSISTENT: &[u8] = b"PersistentInstanceRequest";
 static DEREGISTRATION: LazyLock<Finder<'static>> =

@@ -1,41 +1,48 @@
 //! Decodes the gRPC messages of Nacos clients. Every field may be missing or null, and unknown
 //! fields are ignored.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use bytes::Bytes;
-use prost::Message as _;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
+use smallvec::SmallVec;
 
 use crate::limits;
 
 use super::batch::InstanceBatch;
 use super::config_store::ConfigRequest;
 use super::credentials::PresentedCredentials;
+use super::envelope::RequestEnvelope;
 use super::failure::CallType;
-use super::payload::{Metadata, Payload};
 use super::push_order::PushKind;
-use super::{Instance, NacosService, PersistentInstance, split_group};
+use super::{Instance, NacosService, PersistentInstance, json_reader, split_group};
 
 /// The default number of services on a page.
 const PAGE_SIZE: usize = 20;
+/// The values of a registration's `type` field.
+const REGISTER: &str = "registerInstance";
+const DEREGISTER: &str = "deregisterInstance";
+const REGISTER_BATCH: &str = "batchRegisterInstance";
+
+/// The name of a service, borrowed from a request unless it has escapes.
+pub type RequestedService<'a> = NacosService<Cow<'a, str>>;
 
 /// A unary call of a client.
 #[derive(Debug, PartialEq)]
-pub struct NacosCall {
+pub struct NacosCall<'a> {
     /// The id to echo in the response.
     pub request_id: String,
     /// The credentials in its headers.
     pub credentials: PresentedCredentials,
     /// The operation.
-    pub request: NacosRequest,
+    pub request: NacosRequest<'a>,
 }
 
 /// The operations that a client can request.
 #[derive(Debug, PartialEq)]
-pub enum NacosRequest {
+pub enum NacosRequest<'a> {
     /// Asks for the connection's id.
     ServerCheck,
     /// A keepalive.
@@ -43,13 +50,13 @@ pub enum NacosRequest {
     /// Replaces the client's instances of a service.
     Publish {
         /// The service.
-        service: NacosService,
+        service: RequestedService<'a>,
         /// All of the client's instances of it.
-        instances: Vec<Instance>,
+        instances: SmallVec<[Instance; 1]>,
         /// The instance that a deregistration names.
         removed: Option<Box<Instance>>,
         /// The request's `type` field, echoed in the response.
-        operation: String,
+        operation: &'static str,
         /// Whether this is a batch request, which has its own response type.
         is_batch: bool,
     },
@@ -60,23 +67,23 @@ pub enum NacosRequest {
         /// Whether to deregister it.
         is_removal: bool,
         /// The request's `type` field, echoed in the response.
-        operation: String,
+        operation: &'static str,
     },
     /// Subscribes to a service, or unsubscribes.
     Subscribe {
         /// The service.
-        service: NacosService,
+        service: RequestedService<'a>,
         /// Comma-separated clusters; empty means all.
-        clusters: String,
+        clusters: Cow<'a, str>,
         /// False to unsubscribe.
         subscribes: bool,
     },
     /// Reads the instances of a service once.
     Query {
         /// The service.
-        service: NacosService,
+        service: RequestedService<'a>,
         /// Comma-separated clusters; empty means all.
-        clusters: String,
+        clusters: Cow<'a, str>,
         /// Whether to omit unhealthy instances.
         only_healthy: bool,
     },
@@ -111,7 +118,7 @@ impl ServicePage {
 
 /// A message from a client on its bidirectional stream, where only the server sends requests.
 #[derive(Debug, PartialEq)]
-pub enum NacosStreamMessage {
+pub enum NacosStreamMessage<'a> {
     /// Introduces the client.
     Setup {
         /// The application; empty if the client names none.
@@ -130,7 +137,7 @@ pub enum NacosStreamMessage {
     /// The response to a request of the server.
     Response {
         /// The id of that request.
-        request_id: String,
+        request_id: Cow<'a, str>,
         /// Whether the client accepted it.
         is_accepted: bool,
     },
@@ -170,24 +177,36 @@ impl NacosRequestError {
     }
 }
 
+/// A JSON string. Serde never borrows a `Cow` that is directly inside an `Option`.
+#[derive(Default, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct FieldText<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
+
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct RequestFields {
+pub(crate) struct RequestFields<'a> {
     pub(crate) request_id: Option<String>,
-    pub(crate) namespace: Option<String>,
-    pub(crate) group_name: Option<String>,
-    pub(crate) service_name: Option<String>,
-    pub(crate) r#type: Option<String>,
+    #[serde(borrow)]
+    pub(crate) namespace: Option<FieldText<'a>>,
+    #[serde(borrow)]
+    pub(crate) group_name: Option<FieldText<'a>>,
+    #[serde(borrow)]
+    pub(crate) service_name: Option<FieldText<'a>>,
+    #[serde(borrow)]
+    pub(crate) r#type: Option<FieldText<'a>>,
     pub(crate) instance: Option<Instance>,
     pub(crate) instances: Option<InstanceBatch>,
     pub(crate) subscribe: Option<bool>,
-    pub(crate) clusters: Option<String>,
-    pub(crate) cluster: Option<String>,
+    #[serde(borrow)]
+    pub(crate) clusters: Option<FieldText<'a>>,
+    #[serde(borrow)]
+    pub(crate) cluster: Option<FieldText<'a>>,
     pub(crate) healthy_only: Option<bool>,
     pub(crate) page_no: Option<i64>,
     pub(crate) page_size: Option<i64>,
     pub(crate) labels: Option<BTreeMap<String, Option<String>>>,
-    pub(crate) client_version: Option<String>,
+    #[serde(borrow)]
+    pub(crate) client_version: Option<FieldText<'a>>,
     pub(crate) tenant: Option<String>,
     pub(crate) ability_table: Option<IgnoredAny>,
 }
@@ -201,90 +220,94 @@ struct RequestId {
 /// What the server uses of a client's response. There is one for every push.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ResponseFields {
-    request_id: Option<String>,
+struct ResponseFields<'a> {
+    #[serde(borrow)]
+    request_id: Option<FieldText<'a>>,
     result_code: Option<i64>,
 }
 
-impl NacosCall {
+impl<'a> NacosCall<'a> {
     /// Decodes a call.
-    pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (metadata, body) = read(message)?;
-        let kind = metadata.r#type.as_str();
-        let (request_id, request) = if kind.starts_with("Config") {
-            let RequestId { request_id } = parse(&body)?;
-            let request = ConfigRequest::decode(kind, &body)
-                .map_err(malformed)?
-                .ok_or_else(|| NacosRequestError::UnknownType(kind.to_owned()))?;
+    pub fn decode(message: &'a [u8]) -> Result<Self, NacosRequestError> {
+        let envelope = RequestEnvelope::read(message).map_err(NacosRequestError::Malformed)?;
+        let (request_id, request) = if envelope.kind.starts_with("Config") {
+            let (request_id, request) = decode_config(envelope.kind, envelope.body)?;
             (request_id, NacosRequest::Configuration(request))
         } else {
-            let mut fields: RequestFields = parse(&body)?;
-            let request_id = fields.request_id.take();
-            (request_id, NacosRequest::from_fields(kind, fields)?)
+            let mut fields: RequestFields<'a> = parse(envelope.body)?;
+            let request_id = fields.request_id.take().unwrap_or_default();
+            (request_id, NacosRequest::from_fields(envelope.kind, &mut fields)?)
         };
-        Ok(Self {
-            request_id: request_id.unwrap_or_default(),
-            credentials: PresentedCredentials::find(|name| {
-                Some(metadata.headers.get(name)?.as_str())
-            }),
-            request,
-        })
+        Ok(Self { request_id, credentials: envelope.credentials(), request })
     }
 
     /// The type and the id of a call that cannot be decoded, as far as they can be read.
     pub fn identify(message: &[u8]) -> (CallType, String) {
-        let Ok((metadata, body)) = read(message) else {
+        let Ok(RequestEnvelope { kind, body, .. }) = RequestEnvelope::read(message) else {
             return (CallType::Unknown, String::new());
         };
-        let RequestId { request_id } = parse(&body).unwrap_or_default();
-        (CallType::named(metadata.r#type.as_bytes()), request_id.unwrap_or_default())
+        let RequestId { request_id } = parse(body).unwrap_or_default();
+        (CallType::named(kind.as_bytes()), request_id.unwrap_or_default())
     }
 }
 
-impl NacosRequest {
-    fn from_fields(kind: &str, mut fields: RequestFields) -> Result<Self, NacosRequestError> {
-        let operation = fields.r#type.take().unwrap_or_default();
+impl<'a> NacosRequest<'a> {
+    /// The same request, for a call that outlasts its message.
+    pub fn into_owned(self) -> NacosRequest<'static> {
+        match self {
+            Self::ServerCheck => NacosRequest::ServerCheck,
+            Self::HealthCheck => NacosRequest::HealthCheck,
+            Self::Publish { service, instances, removed, operation, is_batch } => {
+                let service = service.into_owned();
+                NacosRequest::Publish { service, instances, removed, operation, is_batch }
+            }
+            Self::Persist { persistent, is_removal, operation } => {
+                NacosRequest::Persist { persistent, is_removal, operation }
+            }
+            Self::Subscribe { service, clusters, subscribes } => {
+                let clusters = Cow::Owned(clusters.into_owned());
+                NacosRequest::Subscribe { service: service.into_owned(), clusters, subscribes }
+            }
+            Self::Query { service, clusters, only_healthy } => {
+                let clusters = Cow::Owned(clusters.into_owned());
+                NacosRequest::Query { service: service.into_owned(), clusters, only_healthy }
+            }
+            Self::Configuration(request) => NacosRequest::Configuration(request),
+            Self::List { group, page } => NacosRequest::List { group, page },
+        }
+    }
+
+    fn from_fields(kind: &str, fields: &mut RequestFields<'a>) -> Result<Self, NacosRequestError> {
         Ok(match kind {
             "ServerCheckRequest" => Self::ServerCheck,
             "HealthCheckRequest" => Self::HealthCheck,
             "InstanceRequest" => {
-                let instance = (!is_removal(&operation)?).then(|| fields.instance.take());
-                let instance =
-                    instance.map(|it| it.ok_or(NacosRequestError::InvalidField("instance")));
-                Self::Publish {
-                    instances: instance.transpose()?.into_iter().collect(),
-                    removed: fields.instance.take().map(Box::new),
-                    service: fields.service()?,
-                    operation,
-                    is_batch: false,
-                }
+                let operation = fields.operation([REGISTER, DEREGISTER])?;
+                let (instances, removed) = match (operation, fields.instance.take()) {
+                    (DEREGISTER, named) => (SmallVec::new(), named.map(Box::new)),
+                    (_, Some(instance)) => (SmallVec::from_buf([instance]), None),
+                    (_, None) => return Err(NacosRequestError::InvalidField("instance")),
+                };
+                let service = fields.service()?;
+                Self::Publish { service, instances, removed, operation, is_batch: false }
             }
             "PersistentInstanceRequest" => {
                 let instance = fields.instance.take();
                 let instance = instance.ok_or(NacosRequestError::InvalidField("instance"))?;
-                Self::Persist {
-                    persistent: PersistentInstance {
-                        instance: Instance { ephemeral: false, ..instance },
-                        service: fields.service()?,
-                    },
-                    is_removal: is_removal(&operation)?,
-                    operation,
-                }
+                let persistent = PersistentInstance {
+                    instance: Instance { ephemeral: false, ..instance },
+                    service: fields.service()?.into_owned(),
+                };
+                let operation = fields.operation([REGISTER, DEREGISTER])?;
+                Self::Persist { persistent, is_removal: operation == DEREGISTER, operation }
             }
-            "BatchInstanceRequest" if !["", "batchRegisterInstance"].contains(&&*operation) => {
-                return Err(NacosRequestError::InvalidField("type"));
+            "BatchInstanceRequest" => {
+                let operation = fields.operation([REGISTER_BATCH, ""])?;
+                let batch = fields.instances.take();
+                let batch = batch.ok_or(NacosRequestError::InvalidField("instances"))?;
+                let (service, instances) = (fields.service()?, SmallVec::from_vec(batch.0));
+                Self::Publish { service, instances, removed: None, operation, is_batch: true }
             }
-            "BatchInstanceRequest" => Self::Publish {
-                instances: fields
-                    .instances
-                    .take()
-                    .ok_or(NacosRequestError::InvalidField("instances"))?
-                    .0,
-                service: fields.service()?,
-                operation,
-                removed: None,
-                is_batch: true,
-            },
             "SubscribeServiceRequest" => Self::Subscribe {
                 subscribes: fields.subscribe.unwrap_or(true),
                 clusters: checked_name("clusters", fields.clusters.take())?,
@@ -295,29 +318,32 @@ impl NacosRequest {
                 clusters: checked_name("cluster", fields.cluster.take())?,
                 service: fields.service()?,
             },
-            "ServiceListRequest" => Self::List { page: fields.page(), group: fields.group()? },
+            "ServiceListRequest" => {
+                Self::List { page: fields.page(), group: fields.group()?.into_owned() }
+            }
             other => return Err(NacosRequestError::UnknownType(other.to_owned())),
         })
     }
 }
 
-impl NacosStreamMessage {
+impl<'a> NacosStreamMessage<'a> {
     /// Decodes a message from a client's stream.
-    pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (Metadata { r#type: kind, client_ip, .. }, body) = read(message)?;
+    pub fn decode(message: &'a [u8]) -> Result<Self, NacosRequestError> {
+        let RequestEnvelope { kind, client_ip, body, .. } =
+            RequestEnvelope::read(message).map_err(NacosRequestError::Malformed)?;
         if kind.ends_with("Response") {
-            let fields: ResponseFields = parse(&body)?;
-            let request_id = fields.request_id.unwrap_or_default();
+            let fields: ResponseFields<'a> = parse(body)?;
+            let request_id = fields.request_id.unwrap_or_default().0;
             // Some clients send `success=false` for a push that they accepted.
             let is_accepted = fields.result_code.is_none_or(|code| code == 200);
             if request_id.is_empty()
-                && let Some(kind) = PushKind::of_response(&kind)
+                && let Some(kind) = PushKind::of_response(kind)
             {
                 return Ok(Self::ResponseWithoutId { kind, is_accepted });
             }
             return Ok(Self::Response { request_id, is_accepted });
         }
-        let fields: RequestFields = parse(&body)?;
+        let fields: RequestFields<'a> = parse(body)?;
         if kind == "ConnectionSetupRequest" {
             let mut labels = fields.labels.unwrap_or_default();
             let app = labels.remove("AppName").flatten();
@@ -330,33 +356,45 @@ impl NacosStreamMessage {
                 !value.is_empty() && name.len() + value.len() <= limits::NACOS_LABEL_BYTES_MAX
             };
             return Ok(Self::Setup {
-                app: checked_name("AppName", app)?,
-                client_version: checked_name("clientVersion", fields.client_version)?,
+                app: checked_name("AppName", app.map(|it| FieldText(it.into())))?.into_owned(),
+                client_version: checked_name("clientVersion", fields.client_version)?.into_owned(),
                 labels: labels.filter(fits).take(limits::NACOS_LABELS_MAX).collect(),
-                client_ip,
+                client_ip: String::from_utf8_lossy(client_ip).into_owned(),
                 gray_tag,
                 wants_abilities: fields.ability_table.is_some(),
             });
         }
-        Err(NacosRequestError::UnknownType(kind))
+        Err(NacosRequestError::UnknownType(kind.to_owned()))
     }
 }
 
-impl RequestFields {
+impl<'a> RequestFields<'a> {
     /// Some clients send the name as `group@@name`.
-    pub(crate) fn service(mut self) -> Result<NacosService, NacosRequestError> {
+    pub(crate) fn service(&mut self) -> Result<RequestedService<'a>, NacosRequestError> {
         let mut name = checked_name("serviceName", self.service_name.take())?;
-        if let Some((group, rest)) = split_group(&name) {
+        let parts: Option<[Cow<'a, str>; 2]> = match name {
+            Cow::Borrowed(name) => split_group(name).map(|it| [it.0, it.1].map(Cow::Borrowed)),
+            Cow::Owned(ref name) => {
+                split_group(name).map(|it| [it.0, it.1].map(|part| Cow::Owned(part.to_owned())))
+            }
+        };
+        if let Some([group, rest]) = parts {
             if group.is_empty() {
                 return Err(NacosRequestError::InvalidField("the group in serviceName"));
             }
-            self.group_name = Some(group.to_owned());
-            name = rest.to_owned();
+            self.group_name = Some(FieldText(group));
+            name = rest;
         }
-        match name.trim() {
-            "" => Err(NacosRequestError::InvalidField("serviceName")),
-            _ => Ok(NacosService { name, ..self.group()? }),
+        if name.chars().all(char::is_whitespace) {
+            return Err(NacosRequestError::InvalidField("serviceName"));
         }
+        Ok(NacosService { name, ..self.group()? })
+    }
+
+    /// The `type` field, which must be one of `allowed`.
+    fn operation(&self, allowed: [&'static str; 2]) -> Result<&'static str, NacosRequestError> {
+        let sent = self.r#type.as_ref().map_or("", |it| &*it.0);
+        allowed.into_iter().find(|&it| it == sent).ok_or(NacosRequestError::InvalidField("type"))
     }
 
     pub(crate) fn page(&self) -> ServicePage {
@@ -367,25 +405,20 @@ impl RequestFields {
         ServicePage { number: number(self.page_no, 1), size: number(self.page_size, PAGE_SIZE) }
     }
 
-    pub(crate) fn group(self) -> Result<NacosService, NacosRequestError> {
+    pub(crate) fn group(&mut self) -> Result<RequestedService<'a>, NacosRequestError> {
         Ok(NacosService {
-            namespace: checked_name("namespace", self.namespace)?,
-            group: checked_name("groupName", self.group_name)?,
-            name: String::new(),
+            namespace: checked_name("namespace", self.namespace.take())?,
+            group: checked_name("groupName", self.group_name.take())?,
+            name: Cow::Borrowed(""),
         })
     }
 }
 
-fn is_removal(operation: &str) -> Result<bool, NacosRequestError> {
-    match operation {
-        "registerInstance" => Ok(false),
-        "deregisterInstance" => Ok(true),
-        _ => Err(NacosRequestError::InvalidField("type")),
-    }
-}
-
-fn checked_name(field: &'static str, text: Option<String>) -> Result<String, NacosRequestError> {
-    let text = text.unwrap_or_default();
+fn checked_name<'a>(
+    field: &'static str,
+    text: Option<FieldText<'a>>,
+) -> Result<Cow<'a, str>, NacosRequestError> {
+    let FieldText(text) = text.unwrap_or_default();
     if text.len() > limits::NAME_BYTES_MAX {
         Err(NacosRequestError::InvalidField(field))
     } else {
@@ -393,23 +426,18 @@ fn checked_name(field: &'static str, text: Option<String>) -> Result<String, Nac
     }
 }
 
-/// Splits a message into its metadata and its JSON text.
-fn read(message: &[u8]) -> Result<(Metadata, Bytes), NacosRequestError> {
-    let payload = Payload::decode(message).map_err(malformed)?;
-    let body = payload.body.unwrap_or_default().value;
-    Ok((payload.metadata.unwrap_or_default(), body))
+/// Decodes a request to the configuration service, with its id.
+fn decode_config(kind: &str, body: &[u8]) -> Result<(String, ConfigRequest), NacosRequestError> {
+    let decoded = ConfigRequest::decode_with_id(kind, body);
+    // This describes a syntax error without quoting a field, and keeps an array from passing as the fields.
+    if decoded.is_err() || !body.starts_with(b"{") {
+        parse::<RequestId>(body)?;
+    }
+    decoded.map_err(malformed)?.ok_or_else(|| NacosRequestError::UnknownType(kind.to_owned()))
 }
 
-fn parse<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, NacosRequestError> {
-    if body.is_empty() {
-        return Ok(T::default());
-    }
-    // One check of the whole body costs a tenth of a check of each string.
-    match str::from_utf8(body) {
-        Ok(text) => serde_json::from_str(text).map_err(malformed),
-        // Invalid text in a field that is ignored does no harm.
-        Err(_) => serde_json::from_slice(body).map_err(malformed),
-    }
+fn parse<'a, T: Default + Deserialize<'a>>(body: &'a [u8]) -> Result<T, NacosRequestError> {
+    json_reader::parse(body).map_err(malformed)
 }
 
 fn malformed(error: impl fmt::Display) -> NacosRequestError {
@@ -418,6 +446,8 @@ fn malformed(error: impl fmt::Display) -> NacosRequestError {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner};
     use crate::nacos::payload::GrpcMessage;
@@ -428,8 +458,10 @@ mod tests {
         message.own.to_vec()
     }
 
-    fn decode_call(kind: &str, json: &str) -> Result<NacosCall, NacosRequestError> {
-        NacosCall::decode(&message(kind, json))
+    fn decode_call(kind: &str, json: &str) -> Result<NacosCall<'static>, NacosRequestError> {
+        let message = message(kind, json);
+        let NacosCall { request_id, credentials, request } = NacosCall::decode(&message)?;
+        Ok(NacosCall { request_id, credentials, request: request.into_owned() })
     }
 
     #[test]
@@ -441,11 +473,11 @@ mod tests {
         let NacosRequest::Subscribe { service, clusters, subscribes: true } = call.request else {
             panic!("{call:?}")
         };
-        assert_eq!((call.request_id.as_str(), clusters.as_str()), ("", ""));
+        assert_eq!((call.request_id.as_str(), &*clusters), ("", ""));
         let mut names = Interner::new(Seed(1));
         let usual = DataInfoId::new("shop", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);
         assert_eq!(service.data_info_id(&mut names), usual);
-        let public = NacosService { namespace: "public".to_owned(), ..service };
+        let public = NacosService { namespace: Cow::Borrowed("public"), ..service };
         assert_eq!(public.data_info_id(&mut names), usual);
     }
 
@@ -504,6 +536,7 @@ mod tests {
     fn invalid_utf8_is_an_error_only_in_a_field_that_is_used() {
         let decode = |json: &[u8]| {
             NacosCall::decode(&GrpcMessage::new("ServiceQueryRequest", json, Bytes::new()).own)
+                .map(drop)
         };
 
         assert!(decode(b"{\"serviceName\":\"a\",\"other\":\"\xff\"}").is_ok());
@@ -529,7 +562,8 @@ mod tests {
             r#"{{"clientVersion":"v1","tenant":"dev","abilityTable":{{"lock":true}},"labels":{{"AppName":"shop","source":"sdk","a":null,"b":"{long}"}}}}"#
         );
 
-        let received = NacosStreamMessage::decode(&message("ConnectionSetupRequest", &json));
+        let sent = message("ConnectionSetupRequest", &json);
+        let received = NacosStreamMessage::decode(&sent);
 
         let expected = NacosStreamMessage::Setup {
             app: "shop".to_owned(),
@@ -548,10 +582,36 @@ mod tests {
     fn only_the_result_code_decides_whether_a_push_was_accepted() {
         let took = r#"{"requestId":"7","resultCode":200,"success":false}"#;
 
-        let received = NacosStreamMessage::decode(&message("NotifySubscriberResponse", took));
+        let sent = message("NotifySubscriberResponse", took);
+        let received = NacosStreamMessage::decode(&sent);
 
-        let request_id = "7".to_owned();
+        let request_id = Cow::Borrowed("7");
         let is_accepted = true;
         assert_eq!(received, Ok(NacosStreamMessage::Response { request_id, is_accepted }));
+    }
+
+    #[test]
+    fn a_name_is_borrowed_unless_it_has_escapes() {
+        for (name, is_borrowed) in [("G@@shop", true), (r"G@\u0040shop", false)] {
+            let sent = message("ServiceQueryRequest", &format!(r#"{{"serviceName":"{name}"}}"#));
+
+            let request = NacosCall::decode(&sent).expect(name).request;
+
+            let NacosRequest::Query { service, .. } = request else { panic!("{name}") };
+            assert_eq!((&*service.group, &*service.name), ("G", "shop"));
+            assert_eq!(matches!(service.name, Cow::Borrowed(_)), is_borrowed);
+        }
+    }
+
+    #[test]
+    fn a_config_request_has_its_id_or_a_clear_error() {
+        let decode = |json: &str| decode_call("ConfigRemoveRequest", json);
+
+        assert_eq!(decode(r#"{"dataId":"a","requestId":"7"}"#).expect("valid").request_id, "7");
+        for (json, reason) in
+            [("{", "EOF"), (r#"{"dataId":1}"#, "wrong type"), (r#"["a","b"]"#, "trailing")]
+        {
+            assert!(decode(json).expect_err(json).to_string().contains(reason), "{json}");
+        }
     }
 }

@@ -4,10 +4,13 @@
 //! The fields that all messages have are written as constant text, which takes a fraction of the
 //! time of serializing them.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::digits::DecimalDigits;
 use super::sdk::Sdk;
 use super::{GrpcMessage, service_info};
 
@@ -20,8 +23,8 @@ pub enum NacosResponse {
     HealthCheck,
     /// The instances were registered or deregistered.
     Published {
-        /// The request's `type` field.
-        operation: String,
+        /// The request's `type` field. It must need no escapes in JSON.
+        operation: &'static str,
         /// Whether it was a batch request.
         is_batch: bool,
     },
@@ -47,16 +50,14 @@ pub enum NacosResponse {
     },
 }
 
-/// The field that the response to a registration adds.
-#[derive(Serialize)]
-struct PublishedFields {
-    r#type: String,
-}
-
 /// `headers` is always empty, but the Rust client requires the field.
 const REQUEST_START: &[u8] = br#"{"headers":{},"requestId":"#;
 const SUCCESS_START: &[u8] = br#"{"resultCode":200,"errorCode":0,"success":true,"message":"""#;
-/// Holds a push or the response to a registration without growing.
+/// The same two, up to the opening quote of the request id.
+const REQUEST_BEFORE_ID: &[u8] = br#"{"headers":{},"requestId":""#;
+const SUCCESS_BEFORE_ID: &[u8] =
+    br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","requestId":""#;
+/// Holds most messages without growing.
 const TEXT_CAPACITY: usize = 128;
 
 /// The abilities that Nacos 3 clients check before they use a feature.
@@ -70,27 +71,37 @@ const ABILITIES: [(&str, bool); 4] = [
 impl NacosResponse {
     /// Encodes the response to the request with this id.
     pub fn encode(self, id: &str, sdk: Sdk) -> GrpcMessage {
+        let escaped_id = escaped(id);
+        let start: [&[u8]; 3] = [SUCCESS_BEFORE_ID, &escaped_id, br#"","serviceInfo":"#];
         match self {
             Self::ServerCheck(name) => {
                 let more = json!({"connectionId": name, "supportAbilityNegotiation": true});
                 success("ServerCheckResponse", id, &more)
             }
-            Self::HealthCheck => success("HealthCheckResponse", id, &()),
+            Self::HealthCheck => {
+                let text: [&[u8]; 3] = [SUCCESS_BEFORE_ID, &escaped_id, b"\"}"];
+                GrpcMessage::joined("HealthCheckResponse", &text, Bytes::new())
+            }
             Self::Published { operation, is_batch } => {
                 let kind = match is_batch {
                     true => "BatchInstanceResponse",
                     false => "InstanceResponse",
                 };
-                success(kind, id, &PublishedFields { r#type: operation })
+                let text: [&[u8]; 5] = [
+                    SUCCESS_BEFORE_ID,
+                    &escaped_id,
+                    br#"","type":""#,
+                    operation.as_bytes(),
+                    b"\"}",
+                ];
+                GrpcMessage::joined(kind, &text, Bytes::new())
             }
             Self::Subscribed(service) => {
-                let text = encode_response(id, None, &());
-                let message = with_service("SubscribeServiceResponse", text, service, sdk);
+                let message = with_service("SubscribeServiceResponse", start, service, None, sdk);
                 GrpcMessage { has_pushed_list: true, ..message }
             }
             Self::Queried(service) => {
-                let text = encode_response(id, None, &());
-                with_service("QueryServiceResponse", text, service, sdk)
+                with_service("QueryServiceResponse", start, service, None, sdk)
             }
             Self::Listed { count, names } => {
                 let more = json!({"count": count, "serviceNames": names});
@@ -101,10 +112,8 @@ impl NacosResponse {
                     true => "QueryServiceResponse",
                     false => "SubscribeServiceResponse",
                 };
-                let mut text = encode_response(id, None, &());
-                let service = open_service(&mut text, service, sdk);
-                let rest = super::ref_time::replace(&service, ref_time, &mut text);
-                GrpcMessage { has_pushed_list: !is_query, ..GrpcMessage::new(kind, &text, rest) }
+                let message = with_service(kind, start, service, Some(ref_time), sdk);
+                GrpcMessage { has_pushed_list: !is_query, ..message }
             }
         }
     }
@@ -140,24 +149,19 @@ pub fn server_request(
 
 /// Encodes the push of a service to a subscriber.
 pub fn notify(request_id: u32, service: Bytes, sdk: Sdk) -> GrpcMessage {
-    with_service("NotifySubscriberRequest", encode_push(request_id), service, sdk)
+    encode_push(request_id, service, None, sdk)
 }
 
 /// Like [`notify`], with another `lastRefTime`.
 pub fn notify_redated(request_id: u32, service: Bytes, ref_time: u64, sdk: Sdk) -> GrpcMessage {
-    let mut text = encode_push(request_id);
-    let service = open_service(&mut text, service, sdk);
-    let rest = super::ref_time::replace(&service, ref_time, &mut text);
-    GrpcMessage::new("NotifySubscriberRequest", &text, rest)
+    encode_push(request_id, service, Some(ref_time), sdk)
 }
 
-#[inline]
-fn encode_push(request_id: u32) -> Vec<u8> {
-    let mut text = start_text(REQUEST_START);
-    text.push(b'"');
-    append_json(&request_id, &mut text);
-    text.extend_from_slice(br#"","module":"naming"}"#);
-    text
+fn encode_push(request_id: u32, service: Bytes, ref_time: Option<u64>, sdk: Sdk) -> GrpcMessage {
+    let id = DecimalDigits::of(request_id);
+    let start: [&[u8]; 3] =
+        [REQUEST_BEFORE_ID, id.as_bytes(), br#"","module":"naming","serviceInfo":"#];
+    with_service("NotifySubscriberRequest", start, service, ref_time, sdk)
 }
 
 /// Encodes a liveness probe.
@@ -227,23 +231,36 @@ fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {
     GrpcMessage::new(kind, text, Bytes::new())
 }
 
-/// Appends the encoded service as the last field. Its bytes include the object's closing brace.
-fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes, sdk: Sdk) -> GrpcMessage {
-    let rest = open_service(&mut text, service, sdk);
-    GrpcMessage::new(kind, &text, rest)
+/// A text as it stands between the quotes of a JSON string.
+pub(super) fn escaped(text: &str) -> Cow<'_, [u8]> {
+    if !text.bytes().any(|it| matches!(it, b'"' | b'\\' | 0..=0x1f)) {
+        return Cow::Borrowed(text.as_bytes());
+    }
+    let mut bytes = Vec::new();
+    crate::json::append_text(&mut bytes, text);
+    Cow::Owned(bytes)
 }
 
-/// Begins the field for the service, and returns the shared bytes that follow for this SDK.
-fn open_service(text: &mut Vec<u8>, service: Bytes, sdk: Sdk) -> Bytes {
-    text.pop();
-    text.extend_from_slice(b",\"serviceInfo\":");
+/// Encodes a message whose last field is the encoded service, which includes the message's closing brace.
+fn with_service(
+    kind: &str,
+    start: [&[u8]; 3],
+    mut service: Bytes,
+    ref_time: Option<u64>,
+    sdk: Sdk,
+) -> GrpcMessage {
+    // The start of the service, if it differs for this client.
+    let mut own = Vec::new();
     if sdk.rejects_nacos_3_fields()
         && let Some(fields) = service_info::after_all_ips(&service)
     {
-        text.push(b'{');
-        return fields;
+        own = start_text(b"{");
+        service = fields;
     }
-    service
+    if let Some(ref_time) = ref_time {
+        service = super::ref_time::replace(&service, ref_time, &mut own);
+    }
+    GrpcMessage::joined(kind, &[start[0], start[1], start[2], own.as_slice()], service)
 }
 
 #[cfg(test)]
@@ -279,5 +296,21 @@ mod tests {
         let expected = json!({"headers": {}, "requestId": "4294967295", "module": "naming", "serviceInfo": []});
         assert_eq!(body(&push), expected);
         assert_eq!(body(&server_request("Kind", "4294967295", "naming", &more)), expected);
+    }
+
+    #[test]
+    fn a_response_from_constant_text_has_the_bytes_of_a_serialized_one() {
+        let published = NacosResponse::Published { operation: "registerInstance", is_batch: false };
+        let queried = NacosResponse::Queried(Bytes::from_static(b"[]}"));
+        for (response, kind, more) in [
+            (NacosResponse::HealthCheck, "HealthCheckResponse", json!({})),
+            (published, "InstanceResponse", json!({"type": "registerInstance"})),
+            (queried, "QueryServiceResponse", json!({"serviceInfo": []})),
+        ] {
+            for id in ["", "7", "é\x7f", "\"", "\\", "a\x1f"] {
+                let GrpcMessage { own, shared, .. } = response.clone().encode(id, Sdk::Unknown);
+                assert_eq!([&own[..], &shared[..]].concat(), success(kind, id, &more).own.to_vec());
+            }
+        }
     }
 }

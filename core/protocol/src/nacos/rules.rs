@@ -1,6 +1,8 @@
 //! What Nacos refuses to register. Other requests are not checked, so that Nacos clients can read
 //! and remove whatever exists.
 
+use std::ops::Deref;
+
 use super::timers::HeartbeatTimer;
 use super::{Instance, NacosService, split_group};
 
@@ -10,13 +12,16 @@ const CLUSTER_CHARS_MAX: usize = 64;
 const IP_CHARS_MAX: usize = 128;
 
 /// Checks the names in a registration.
-pub fn check_names(service: &NacosService, instances: &[Instance]) -> Result<(), String> {
+pub fn check_names(
+    service: &NacosService<impl Deref<Target = str>>,
+    instances: &[Instance],
+) -> Result<(), String> {
     check_word("namespace", &service.namespace, "-_", NAMESPACE_CHARS_MAX)?;
     check_word("groupName", &service.group, "-_:.", GROUP_CHARS_MAX)?;
-    let name = &service.name;
+    let name: &str = &service.name;
     // Nacos takes any first character but this one.
-    let mut rest = name.chars().skip(1);
-    if name.starts_with('@') || split_group(name).is_some() || rest.any(is_forbidden) {
+    let rest = &name[name.ceil_char_boundary(1)..];
+    if name.starts_with('@') || split_group(name).is_some() || has_forbidden(rest) {
         return Err(
             "serviceName must not start with @, or contain @@, spaces or Chinese characters"
                 .to_owned(),
@@ -24,7 +29,7 @@ pub fn check_names(service: &NacosService, instances: &[Instance]) -> Result<(),
     }
     for Instance { ip, cluster, .. } in instances {
         check_word("clusterName", cluster, "-_", CLUSTER_CHARS_MAX)?;
-        if ip.chars().count() > IP_CHARS_MAX || ip.contains(is_forbidden) {
+        if (ip.len() > IP_CHARS_MAX && ip.chars().count() > IP_CHARS_MAX) || has_forbidden(ip) {
             return Err(format!(
                 "ip must be an IP address or a host name: limit is {IP_CHARS_MAX} characters"
             ));
@@ -57,6 +62,11 @@ fn check_word(field: &str, text: &str, marks: &str, chars_max: usize) -> Result<
     Err(format!(
         "{field} may have only letters, digits and {marks:?}, and its limit is {chars_max} characters"
     ))
+}
+
+fn has_forbidden(text: &str) -> bool {
+    // Most names need not be decoded.
+    !text.bytes().all(|it| it.is_ascii_graphic()) && text.contains(is_forbidden)
 }
 
 fn is_forbidden(character: char) -> bool {

@@ -1,6 +1,7 @@
 //! The instance list of a service as Nacos clients see it. It is encoded once per version and
 //! filter, and shared by all subscribers.
 
+mod host_json;
 mod hosts;
 #[cfg(any(test, feature = "fixtures"))]
 mod oracle;
@@ -53,27 +54,6 @@ impl InstanceFilter {
 pub fn is_protected(healthy: usize, enabled: usize, threshold: f64) -> bool {
     let least = threshold * enabled as f64;
     healthy < enabled && healthy as f64 <= least && least > 0.0
-}
-
-/// The Nacos `ServiceInfo` object. No field may be null or missing, because some clients fail on
-/// that.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ServiceInfo<'a, H> {
-    /// Must stay the first field: see [`after_all_ips`].
-    all_ips: bool,
-    name: &'a str,
-    group_name: &'a str,
-    clusters: &'a str,
-    cache_millis: u32,
-    last_ref_time: u64,
-    checksum: &'a str,
-    #[serde(rename = "allIPs")]
-    all_ips_of_2: bool,
-    reach_protection_threshold: bool,
-    valid: bool,
-    /// Must stay the last field: see [`hosts`].
-    hosts: H,
 }
 
 /// An instance in the list of a service.
@@ -185,6 +165,7 @@ pub fn encode_empty(service: &DataInfoId, filter: &InstanceFilter, last_ref_time
 
 /// An instance as it appears in lists. `service` is `group@@name`.
 pub fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
+    let milliseconds = |it: HeartbeatTimer| it.milliseconds(instance.metadata.get(it.key()));
     NacosHost {
         instance_id: instance.id_in(service),
         ip: instance.ip_as_sent(),
@@ -196,9 +177,9 @@ pub fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
         cluster_name: instance.cluster.as_str().into(),
         service_name: service.into(),
         metadata: Cow::Borrowed(&instance.metadata),
-        instance_heart_beat_interval: HeartbeatTimer::Interval.milliseconds(instance),
-        instance_heart_beat_time_out: HeartbeatTimer::Unhealthy.milliseconds(instance),
-        ip_delete_timeout: HeartbeatTimer::Removed.milliseconds(instance),
+        instance_heart_beat_interval: milliseconds(HeartbeatTimer::Interval),
+        instance_heart_beat_time_out: milliseconds(HeartbeatTimer::Unhealthy),
+        ip_delete_timeout: milliseconds(HeartbeatTimer::Removed),
         instance_id_generator: "simple".into(),
     }
 }
@@ -208,6 +189,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use crate::model::boxes::Boxes;
     use crate::model::names::RegistrationOwner;
     use crate::model::publisher::Publisher;
     use crate::nacos::{Visibility, repeated_register_id};
@@ -249,6 +231,67 @@ mod tests {
         let hosts = info["hosts"].as_array().expect("a list").iter();
         let id = |host: &Value| host["instanceId"].as_str().expect("a text").to_owned();
         hosts.map(id).collect()
+    }
+
+    /// Parameters that are escaped, invalid, repeated or out of order.
+    const ODD_PARAMETERS: [&str; 19] = [
+        "",
+        "b=2&a=1&b=3&&=&c&%62=4",
+        "q\"=\\&line=%0A%00%1F%7F\t&服务=é😀\u{2028}",
+        "%FF=%C3&%=%2&k=a=b?c://d",
+        "a-key-that-is-longer-than-a-vector-register=and-a-value-that-ends-with-a-quote\"",
+        "weight=0.0000001",
+        "weight=-0&weight=NaN",
+        "weight=1e4&%77eight=2",
+        "nacos.cluster=%22E%5C",
+        "nacos.cluster=",
+        "nacos.id=%22%01",
+        "nacos.id",
+        "nacos.brackets=true",
+        "nacos.healthy=%66alse",
+        "nacos.enabled=false",
+        "nacos.ephemeral=false&nacos.other=1",
+        "preserved.heart.beat.interval=7&preserved.ip.delete.timeout=99999999999",
+        "preserved.heart.beat.interval=0&preserved.heart.beat.timeout=0",
+        "%70reserved.heart.beat.timeout=+8&preserved.ip.delete.timeout=x",
+    ];
+
+    #[test]
+    fn odd_and_escaped_instances_have_the_bytes_that_serde_writes() {
+        let many = String::from_iter((0..40).map(|it| format!("k{}={it}&", it * 7 % 30)));
+        let pairs = ODD_PARAMETERS.iter().flat_map(|a| ODD_PARAMETERS.map(|b| format!("{a}&{b}")));
+        for (case, query) in pairs.chain([many]).enumerate() {
+            let texts = ["10.0.0.7:80", "[fe80::1]:0", "bolt://é\\\u{1}:65535/a:1", "no address"]
+                .map(|it| format!("{it}?{query}"));
+            let publisher = publisher(1, &texts.each_ref().map(String::as_str));
+            let name = ["shop", "\"店\\\n"][case % 2];
+            let service = DataInfoId::new(name, "", name);
+            let filter = InstanceFilter {
+                clusters: Name::from(["", "", "DEFAULT,\"E\\"][case % 3]),
+                only_healthy: case % 5 == 1,
+                is_grouped: case % 4 < 2,
+            };
+            let visibility = Visibility { is_isolated: false, clusters_are_zones: case % 7 == 1 };
+            let entries = HostEntry::all_of(&publisher, &service, visibility);
+            for threshold in [0.0, 1.0] {
+                let all = std::iter::once(&publisher);
+                let expected = encode(&service, &filter, threshold, visibility, u64::MAX, all);
+
+                let list = HostList::select(entries.iter(), &filter, threshold);
+
+                let written = list.encode(&service, u64::MAX);
+                assert_eq!(String::from_utf8(written), String::from_utf8(expected), "{query}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_with_a_wrong_count_lists_the_instances_that_it_has() {
+        let mut damaged = publisher(1, &["a:1"]);
+        damaged.boxes = Boxes::new(u32::MAX, damaged.boxes.bytes());
+        let service = DataInfoId::new("shop", "", "G");
+
+        assert_eq!(HostEntry::all_of(&damaged, &service, Visibility::default()).len(), 1);
     }
 
     #[test]

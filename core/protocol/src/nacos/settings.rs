@@ -115,7 +115,7 @@ impl ServiceSettings {
 
     /// The id under which the settings of a service are stored.
     pub fn id(service: &DataInfoId) -> DataInfoId {
-        let name = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
+        let name = [service.group(), GROUP_SEPARATOR, service.data_id()].concat();
         DataInfoId::new(&name, service.instance_id(), Self::STORAGE_GROUP)
     }
 

@@ -32,20 +32,30 @@ impl HeartbeatTimer {
 
     /// The value that an instance sets, or else the default.
     pub fn of(self, instance: &Instance) -> Duration {
-        self.set_by(instance).unwrap_or(match self {
-            Self::Interval => limits::LEASE_INTERVAL_DEFAULT,
-            Self::Unhealthy => limits::NACOS_HEARTBEAT_TIMEOUT,
-            Self::Removed => limits::NACOS_HEARTBEAT_EXPIRY,
-        })
+        self.set_by(instance).unwrap_or(self.default_value())
     }
 
-    /// Like [`Self::of`], in the unit and range of a JSON field.
-    pub(crate) fn milliseconds(self, instance: &Instance) -> u32 {
-        u32::try_from(self.of(instance).as_millis()).unwrap_or(u32::MAX)
+    /// The timer in the unit and range of a JSON field, if the metadata has `value` for its key.
+    #[inline]
+    pub(crate) fn milliseconds(self, value: Option<&str>) -> u32 {
+        let time = value.and_then(|it| self.parse(it)).unwrap_or(self.default_value());
+        u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn set_by(self, instance: &Instance) -> Option<Duration> {
-        let value = Duration::from_millis(instance.metadata.get(self.key())?.parse().ok()?);
+        self.parse(instance.metadata.get(self.key())?)
+    }
+
+    fn parse(self, value: &str) -> Option<Duration> {
+        let value = Duration::from_millis(value.parse().ok()?);
         (self != Self::Interval || !value.is_zero()).then_some(value)
+    }
+
+    fn default_value(self) -> Duration {
+        match self {
+            Self::Interval => limits::LEASE_INTERVAL_DEFAULT,
+            Self::Unhealthy => limits::NACOS_HEARTBEAT_TIMEOUT,
+            Self::Removed => limits::NACOS_HEARTBEAT_EXPIRY,
+        }
     }
 }

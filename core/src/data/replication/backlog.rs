@@ -115,6 +115,9 @@ impl SnapshotBacklog {
 
     /// When the next queued snapshot may be sent, if there is one.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
+        if self.0.is_empty() {
+            return None;
+        }
         let waiting = self.0.values().filter(|queue| queue.is_waiting());
         let next = waiting.map(|queue| {
             if !queue.has_room() {

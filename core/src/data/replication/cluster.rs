@@ -10,7 +10,7 @@ use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::{Position, StreamPoint};
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::limits;
-use crate::machine::Instant;
+use crate::machine::{Instant, earliest};
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
 use crate::support::budget::MemoryBudget;
@@ -183,12 +183,10 @@ impl ShardCluster {
 
     /// The number of slots that the table makes this shard a replica of, and that have not arrived.
     pub(in crate::data) fn loading_replica_count(&self) -> usize {
-        let is_loading = |&slot: &Slot| {
-            let replica = self.roles(slot).replica.as_ref();
-            self.table.row(slot).has_replica_on(self.identity.me.node)
-                && replica.is_none_or(|it| it.progress().is_none())
-        };
-        self.local_slots().filter(is_loading).count()
+        let lacking = self.local_slots().zip(&self.roles).filter(|(_, it)| !it.has_replica());
+        lacking
+            .filter(|&(slot, _)| self.table.row(slot).has_replica_on(self.identity.me.node))
+            .count()
     }
 
     /// The number of messages to sessions that wait for a replica.
@@ -203,23 +201,32 @@ impl ShardCluster {
         {
             return Some(Instant::default());
         }
+        earliest([
+            self.takeover_timeout(),
+            retention.cluster_timeout(),
+            self.backlog.next_timeout(),
+            self.losses.next_timeout(),
+            self.memory.next_timeout(),
+        ])
+    }
+
+    fn takeover_timeout(&self) -> Option<Instant> {
+        if self.resyncing.is_empty() && self.interrupted_waits.is_empty() {
+            return None;
+        }
         let resyncing = self.resyncing.iter();
         let retries = resyncing.filter_map(|&slot| match self.owned(slot)?.phase {
             OwnerPhase::Resyncing { retry_at, .. } => Some(retry_at),
             OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
-        let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
         let waits = self.interrupted_waits.values().filter_map(|it| it.reports_at);
-        let timeouts = retries.chain(waits).chain(graces).chain(snapshots);
-        let timeouts = timeouts.chain(self.losses.next_timeout());
-        timeouts.chain(self.memory.next_timeout()).min()
+        retries.chain(waits).min()
     }
 
     /// The slots that belong to this core.
     pub(super) fn local_slots(&self) -> impl Iterator<Item = Slot> + use<> {
         let ShardIdentity { me, cores, .. } = self.identity;
-        let slots = self.table.count().slots();
-        slots.filter(move |slot| slot.core(cores) == me.core)
+        self.table.count().slots_of(me.core, cores)
     }
 
     /// Whether the slot exists and belongs to this core.

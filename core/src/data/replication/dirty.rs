@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::cluster::exchange::{ToData, Token};
 use crate::cluster::peer_message::RetainedEntry;
-use crate::cluster::replication::ReplicationEntry;
+use crate::cluster::replication::{ReplicationEntry, ShortList};
 use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
 
@@ -35,7 +35,7 @@ pub(super) struct RetainedPut {
 #[derive(Debug, Default)]
 pub(super) struct RetainedEntries {
     session: (NodeId, Incarnation),
-    entries: Vec<RetainedEntry>,
+    entries: ShortList<RetainedEntry>,
 }
 
 impl DirtyEntries {
@@ -125,7 +125,7 @@ impl RetainedEntries {
         &mut self,
         replica: (NodeId, Incarnation),
         count: usize,
-    ) -> Option<Vec<RetainedEntry>> {
+    ) -> Option<ShortList<RetainedEntry>> {
         let has_all = self.session == replica && self.entries.len() == count;
         has_all.then(|| std::mem::take(&mut self.entries))
     }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::exchange::Denial;
-use crate::cluster::replication::{ReplicatedClaim, ReplicatedRegistration, ReplicationEntry};
+use crate::cluster::replication::{
+    ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ShortList,
+};
 use crate::cluster::resync::{self, Resync, VisibleList};
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::history::Cause;
@@ -154,7 +156,7 @@ impl<'a> Reconciler<'a> {
         };
         let state = &mut *self.writer.state;
         let datum = state.datums.get(data_info_id);
-        let claims = datum.map_or_else(Vec::new, |it| it.export_claims(register_id));
+        let claims = datum.map_or_else(ShortList::new, |it| it.export_claims(register_id));
         let Some(claim) = claims.into_iter().find(is_departed) else {
             return;
         };
@@ -263,9 +265,10 @@ impl<'a> Reconciler<'a> {
         edit: impl FnOnce(&mut Vec<ReplicatedClaim>),
     ) {
         let datum = self.writer.state.datums.get_or_insert(data_info_id);
-        let mut claims = datum.export_claims(&register_id);
+        let mut claims = datum.export_claims(&register_id).into_vec();
         edit(&mut claims);
-        let registration = ReplicatedRegistration { register_id, tombstone: None, claims };
+        let registration =
+            ReplicatedRegistration { register_id, tombstone: None, claims: claims.into() };
         let step = ReplicationEntry {
             data_info_id: data_info_id.clone(),
             // In the journal, this must rank above what sessions have resynced meanwhile.

@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 
 use crate::cluster::peer_message::PeerPayload;
 use crate::cluster::replication::{
-    Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, StreamPoint, StreamResume,
-    ToReplica,
+    Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, ShortList, StreamPoint,
+    StreamResume, ToReplica,
 };
 use crate::cluster::slots::{Epoch, OwnerReport, Slot};
 use crate::limits;
@@ -52,11 +52,12 @@ impl<'a> StreamSender<'a> {
 
     /// Sends this turn's changes to the replicas, then the snapshots that are due.
     pub(super) fn flush(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        for slot in std::mem::take(&mut self.cluster.unsent_deadlines) {
+        while let Some(slot) = self.cluster.unsent_deadlines.pop_first() {
             let streams = self.cluster.owned(slot).into_iter().flat_map(|it| it.streams.active());
             self.send_deadlines(now, slot, streams.map(|it| it.node), out);
         }
-        for slot in std::mem::take(&mut self.cluster.dirty) {
+        // An emptied set keeps a node for the next turn.
+        while let Some(slot) = self.cluster.dirty.pop_first() {
             self.send_changes(slot, out);
             self.release_replicated(slot, out);
         }
@@ -151,7 +152,7 @@ impl<'a> StreamSender<'a> {
         let Some(owned) = cluster.owned_mut(slot) else {
             return;
         };
-        if !owned.has_notice_waiting() {
+        if !owned.deferred_notices.is_empty() && !owned.has_notice_waiting() {
             // Bounded by the datums: each is either queued or deferred.
             self.changed.extend(std::mem::take(&mut owned.deferred_notices));
         }
@@ -319,7 +320,7 @@ impl<'a> StreamSender<'a> {
         let datum = self.datums.get(&data_info_id);
         let registration = register_id.map(|register_id| ReplicatedRegistration {
             tombstone: self.tombstones.find(&data_info_id, &register_id),
-            claims: datum.map_or_else(Vec::new, |datum| datum.export_claims(&register_id)),
+            claims: datum.map_or_else(ShortList::new, |datum| datum.export_claims(&register_id)),
             register_id,
         });
         ReplicationEntry {

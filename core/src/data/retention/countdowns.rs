@@ -17,7 +17,7 @@ use crate::data::topology::Topology;
 use crate::expiry::{Deadlines, Obstacles};
 use crate::history::Cause;
 use crate::limits::{self, ClientTimes};
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::boxes::Boxes;
 use crate::model::lifetime::Lifetime;
 use crate::model::names::{DataInfoId, NodeCore, RegisterId};
@@ -56,7 +56,7 @@ impl Countdowns {
 
     pub(super) fn next_timeout(&self, obstacles: Obstacles) -> Option<Instant> {
         let checkpoint = self.checkpoints.front().map(|&(at, _)| at);
-        checkpoint.into_iter().chain(self.removals.next_expiry(obstacles)).min()
+        earliest([checkpoint, self.removals.next_expiry(obstacles)])
     }
 
     pub(super) fn is_removal_due(&self, now: Instant, obstacles: Obstacles) -> bool {

@@ -12,6 +12,9 @@ use crate::model::names::NodeCore;
 use super::key::LeaseKey;
 use super::request::{LeaseReply, LeaseRequest, LeaseTerms};
 
+/// Enough for most heartbeats.
+const USUAL_MESSAGE_BYTES: usize = 256;
+
 /// A request or its response. Either may be lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseMessage {
@@ -102,11 +105,14 @@ impl LeaseMessage {
             _ => None,
         };
         let options = bincode::DefaultOptions::new();
-        let bytes = match login {
-            Some(login) => options.serialize(&(self, login)),
-            None => options.serialize(self),
+        // `serialize` would walk the message twice, first for its size.
+        let mut bytes = Vec::with_capacity(USUAL_MESSAGE_BYTES);
+        let written = match login {
+            Some(login) => options.serialize_into(&mut bytes, &(self, login)),
+            None => options.serialize_into(&mut bytes, self),
         };
-        bytes.expect("plain data without a size limit always serializes")
+        written.expect("plain data without a size limit always serializes");
+        bytes
     }
 
     /// Decodes a message. Returns `None` if it is malformed.

@@ -11,7 +11,7 @@ use crate::model::lifetime::Lifetime;
 use crate::model::names::DataInfoId;
 use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::Instance;
-use crate::protocol::nacos::instance::InstanceText;
+use crate::protocol::nacos::instance::is_marked_unhealthy;
 use crate::protocol::nacos::timers::HeartbeatTimer;
 
 /// What a lease publishes, and how long it lasts without a renewal.
@@ -60,8 +60,7 @@ impl LeaseTerms {
 
     /// Makes an instance healthy that was registered as unhealthy. Returns whether it was.
     pub(super) fn mark_healthy(&mut self) -> bool {
-        let is_unhealthy = self.unhealthy_after.is_some()
-            && InstanceText::parse(&self.text).is_some_and(|it| !it.is_healthy());
+        let is_unhealthy = self.unhealthy_after.is_some() && is_marked_unhealthy(&self.text);
         if is_unhealthy {
             self.text = self.text_with_health(true);
         }

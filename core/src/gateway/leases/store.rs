@@ -151,6 +151,33 @@ impl LeaseStore {
         Some(result)
     }
 
+    /// Changes the lease with this key, or those that differ from it at most in the cluster, with one
+    /// search. Returns false if there is none.
+    pub(super) fn update_matching(
+        &mut self,
+        mut wanted: LeaseKey,
+        in_any_cluster: bool,
+        mut change: impl FnMut(&Arc<LeaseKey>, &mut Lease),
+    ) -> bool {
+        if in_any_cluster {
+            wanted.cluster = Arc::default();
+        }
+        let mut is_found = false;
+        for (key, lease) in self.leases.range_mut::<LeaseKey, _>(&wanted..) {
+            let is_match = key.client == wanted.client
+                && key.service == wanted.service
+                && (in_any_cluster || key.cluster == wanted.cluster);
+            if !is_match {
+                break;
+            }
+            let before = Indexed::of(key, lease);
+            change(key, lease);
+            self.indexes.update(key, before, Indexed::of(key, lease));
+            is_found = true;
+        }
+        is_found
+    }
+
     /// Changes every lease.
     pub(super) fn update_all(&mut self, mut change: impl FnMut(&LeaseKey, &mut Lease)) {
         for (key, lease) in &mut self.leases {

@@ -283,7 +283,7 @@ impl LeaseTable {
         });
         let interval_ms = terms.interval_ms;
         if is_renewal {
-            self.check_if_due(&key, out);
+            out.extend(self.store.update(&key, |lease| check_if_due(&key, lease)).flatten());
             return Some(Ok(LeaseReply::Renewed { interval_ms }));
         }
         let reply = if is_sent_on {
@@ -322,44 +322,42 @@ impl LeaseTable {
         // A client that registers here now would not be listed on the other nodes.
         let is_in_touch = !self.timers.is_cut_off && !self.is_moving(now);
         let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
-        let keys = self.resolve(write, in_any_cluster);
-        for key in &keys {
-            let cause = self.store.update(key, |lease| {
-                let has_new_login = lease.adopt_login(&write.caller);
-                let cause = if lease.terms.mark_healthy() || lease.is_overdue {
-                    Some(Cause::HeartbeatResumed)
-                } else {
-                    (lease.is_copy() || has_new_login).then_some(Cause::Registered)
-                };
-                lease.renew(now, write.stamp);
-                lease.traffic = lease.traffic + write.request.traffic(&lease.terms);
-                is_disputed |= is_in_touch && lease.needs_registration(described);
-                is_disputed |= lease.awaits_repeat && described.is_some();
-                shortest_ms = shortest_ms.min(lease.terms.interval_ms);
-                cause
-            });
-            match cause.flatten() {
-                Some(cause) => self.publish(key, cause, out),
-                None => self.check_if_due(key, out),
+        let mut changed = Vec::new();
+        let mut renew = |key: &Arc<LeaseKey>, lease: &mut Lease| {
+            let has_new_login = lease.adopt_login(&write.caller);
+            let cause = if lease.terms.mark_healthy() || lease.is_overdue {
+                Some(Cause::HeartbeatResumed)
+            } else {
+                (lease.is_copy() || has_new_login).then_some(Cause::Registered)
+            };
+            lease.renew(now, write.stamp);
+            lease.traffic = lease.traffic + write.request.traffic(&lease.terms);
+            is_disputed |= is_in_touch && lease.needs_registration(described);
+            is_disputed |= lease.awaits_repeat && described.is_some();
+            shortest_ms = shortest_ms.min(lease.terms.interval_ms);
+            match cause {
+                Some(cause) => changed.push((Arc::clone(key), cause)),
+                None => out.extend(check_if_due(key, lease)),
             }
+        };
+        // The same leases as in `resolve`.
+        let mut renew_of = |owner| {
+            self.store.update_matching(
+                LeaseKey::new(&write.request, owner),
+                in_any_cluster,
+                &mut renew,
+            )
+        };
+        let owner = write.caller.owner_tag();
+        let is_known = renew_of(owner) || owner.is_some() && renew_of(None);
+        for (key, cause) in changed {
+            self.publish(&key, cause, out);
         }
         // This makes the client register again.
-        if keys.is_empty() || is_disputed {
+        if !is_known || is_disputed {
             return LeaseReply::Unknown;
         }
         LeaseReply::Renewed { interval_ms: shortest_ms }
-    }
-
-    fn check_if_due(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
-        let check = self.store.update(key, |lease| {
-            lease.count_unchecked_renewal().then(|| LeaseEffect::Check {
-                key: Arc::clone(key),
-                holder: lease.holder.clone(),
-                text: lease.visible_text(),
-                lifetime: lease.terms.lifetime(),
-            })
-        });
-        out.extend(check.flatten());
     }
 
     /// The node to which a deregistered lease is offered, and the lease's stamp, if an offer can outrank the deregistration there.
@@ -543,4 +541,14 @@ impl LeaseTable {
             self.remove(&key, Cause::Revoked, out);
         }
     }
+}
+
+/// Counts a renewal that publishes nothing, and returns the check that it makes due.
+fn check_if_due(key: &Arc<LeaseKey>, lease: &mut Lease) -> Option<LeaseEffect> {
+    lease.count_unchecked_renewal().then(|| LeaseEffect::Check {
+        key: Arc::clone(key),
+        holder: lease.holder.clone(),
+        text: lease.visible_text(),
+        lifetime: lease.terms.lifetime(),
+    })
 }

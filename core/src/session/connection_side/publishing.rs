@@ -11,7 +11,7 @@ use crate::model::lifetime::Registered;
 use crate::model::names::ConnectId;
 use crate::model::publisher::{Precedence, Publisher};
 use crate::session::context::SessionContext;
-use crate::session::core_message::{RequestOrigin, ServiceRefusal, ToHome};
+use crate::session::core_message::{BatchRole, RequestOrigin, ServiceRefusal, ToHome};
 use crate::session::refusal::RefusalReason;
 use crate::session::request::RegistrationInfo;
 use crate::session::response::{ClientResponse, RegistrationKind};
@@ -91,6 +91,24 @@ impl ConnectionSide {
             check.message = ToHome::CheckLease(origin, data_info_id, publisher);
         }
         Some(check)
+    }
+
+    /// Like [`Self::on_publish`], for a part of a batch.
+    #[cold]
+    pub(in crate::session) fn on_batch_part(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        (boxes, role): (Boxes, BatchRole),
+    ) -> Result<HomeMessage, ClientResponse> {
+        let mut part = self.on_publisher(now, context, index, origin, info, Some(boxes))?;
+        if let ToHome::Register { origin, data_info_id, publisher } = part.message {
+            part.message = ToHome::BatchPart(origin, data_info_id, publisher, role);
+        }
+        Ok(part)
     }
 
     /// Records that an operator drops the publishers of a connection.

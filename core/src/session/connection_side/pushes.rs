@@ -28,7 +28,7 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::names::{ConnectId, Name};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
@@ -93,6 +93,10 @@ pub(super) struct PushScheduler {
     /// The topics that have groups to visit.
     run_queue: IntrusiveList<TopicIndex>,
     timers: BinaryHeap<Reverse<(Instant, PushTimer)>>,
+    /// When to look for the overdue pushes of a connection. An acknowledgement leaves its entry here.
+    ack_checks: BinaryHeap<Reverse<(Instant, ConnectId)>>,
+    /// A time at which no push was unacknowledged. No check can find one within a timeout of it.
+    all_acknowledged_at: Instant,
     is_stopped: bool,
     /// The clients that receive pushes while pushes are stopped.
     exempt: BTreeSet<IpAddr>,
@@ -113,6 +117,8 @@ impl PushScheduler {
             in_flight: InFlightPushes::default(),
             run_queue: IntrusiveList::default(),
             timers: BinaryHeap::new(),
+            ack_checks: BinaryHeap::new(),
+            all_acknowledged_at: Instant::default(),
             is_stopped: false,
             exempt: BTreeSet::new(),
             highest_version: DatumVersion::UNKNOWN,
@@ -253,7 +259,7 @@ impl PushScheduler {
         versions: BodyVersions,
         body: Bytes,
     ) {
-        let BodyVersions { version, changed, released, renews_until_ms } = versions;
+        let BodyVersions { version, changed, released, renews_until_ms, outdated_until } = versions;
         let Some(&index) = self.by_key.get(key) else {
             return;
         };
@@ -275,6 +281,7 @@ impl PushScheduler {
             topic.crc = None;
         }
         topic.is_awaiting_body = false;
+        topic.outdated_until = outdated_until;
         (topic.version, topic.changed) = (Some(version), changed);
         if renews_until_ms != 0 && renews_until_ms != topic.renews_until_ms {
             (topic.renews_until_ms, topic.changed_at) = (renews_until_ms, now);
@@ -333,7 +340,7 @@ impl PushScheduler {
         if !self.run_queue.is_empty() {
             return Some(Instant::default());
         }
-        self.timers.peek().map(|Reverse((state, _))| *state)
+        earliest([self.timers.peek().map(|Reverse((at, _))| *at), self.next_ack_check()])
     }
 
     /// Fires the due timers, then sends one batch of pushes.
@@ -449,8 +456,14 @@ impl PushScheduler {
             return VisitOutcome::Done;
         }
         // A Bolt client has no barrier that would bring its first list up to date.
-        let needs_latest =
-            topic.may_be_outdated(now) && !is_change && !connection.connect_id.is_gateway();
+        let is_lookup = !is_change && !connection.connect_id.is_gateway();
+        // It waits only once: every list after that is newer than its subscription.
+        if is_lookup && now < topic.outdated_until && group.retry_at == Instant::default() {
+            group.retry_at = topic.outdated_until;
+            self.timers.push(Reverse((group.retry_at, PushTimer::Retry(index))));
+            return VisitOutcome::Done;
+        }
+        let needs_latest = topic.may_be_outdated(now) && is_lookup;
         if topic.body.is_none() || needs_latest {
             return VisitOutcome::NoBody;
         }

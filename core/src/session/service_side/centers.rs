@@ -68,6 +68,9 @@ impl RemoteCenters {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
+        if self.watched.is_empty() {
+            return None;
+        }
         self.watched.values().filter_map(Interests::next_timeout).min()
     }
 

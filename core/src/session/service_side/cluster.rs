@@ -9,6 +9,7 @@
 mod departed;
 mod digests;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -42,6 +43,8 @@ use departed::{DepartedPublishers, DepartureRecorder};
 #[derive(Debug)]
 pub(super) struct SessionCluster {
     pub(super) table: Arc<SlotTable>,
+    /// The result of [`Self::remote_share`] for this table.
+    remote_share: OnceCell<f64>,
     /// The newest table version that an owner has used in a message.
     owner_table_version: TableVersion,
     /// The removals that this session made, or that superseded its claims. They are sent to each new owner.
@@ -89,6 +92,7 @@ impl SessionCluster {
     pub(super) fn new(seed: Seed, table: Arc<SlotTable>, memory: &Arc<MemoryBudget>) -> Self {
         Self {
             table,
+            remote_share: OnceCell::new(),
             owner_table_version: TableVersion::default(),
             removed: Tombstones::new(seed, RemovalAllowance::new(memory)),
             removed_in: BTreeSet::new(),
@@ -110,10 +114,12 @@ impl SessionCluster {
         self.table.row(self.table.slot_of(id)).owner
     }
 
-    /// The fraction of the slots that `node` does not own, from 0 to 1.
+    /// The fraction of the slots that this node does not own, from 0 to 1.
     pub(super) fn remote_share(&self, node: NodeId) -> f64 {
-        let remote = self.table.rows().filter(|(_, row)| row.owner != node);
-        remote.count() as f64 / self.table.rows().count().max(1) as f64
+        *self.remote_share.get_or_init(|| {
+            let remote = self.table.rows().filter(|(_, row)| row.owner != node);
+            remote.count() as f64 / self.table.rows().count().max(1) as f64
+        })
     }
 
     pub(super) fn set_gauges(&self, stats: &mut Stats) {
@@ -132,6 +138,7 @@ impl SessionClusterHandler<'_> {
         if table.version() <= current.version() || table.count() != current.count() {
             return None;
         }
+        self.cluster.remote_share.take();
         let previous = std::mem::replace(&mut self.cluster.table, Arc::clone(&table));
         let released = std::mem::take(&mut self.cluster.held);
         let me = self.context.identity.me.node;

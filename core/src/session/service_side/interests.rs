@@ -23,7 +23,7 @@ use std::sync::Arc;
 use crate::cluster::exchange::{DatumChange, ToData};
 use crate::cluster::resync::VisibleList;
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::memory::PublisherTotals;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
@@ -37,7 +37,7 @@ use crate::session::core_message::ToSocket;
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
 pub(super) use encoder::ListRules;
-use idle::IdleServices;
+use idle::{Expiry, IdleServices};
 pub(super) use pace::WaitingRead;
 use sender::MissedTopics;
 use view::DatumView;
@@ -276,7 +276,7 @@ impl Interests {
             }
         }
         watched.waiting.remove(&(projection, core));
-        if watched.interested.is_empty() && watched.expires_at.is_none() {
+        if watched.interested.is_empty() && watched.expiry == Expiry::Never {
             self.idle.insert(now, data_info_id, watched);
         }
     }
@@ -419,7 +419,7 @@ impl Interests {
         let postponed = self.postponed.first().map(|&(at, _)| at);
         let held = self.held.first().map(|&(at, _)| at);
         let resumed = self.resumed.first().map(|&(at, _)| at);
-        [unanswered, idle, postponed, held, resumed].into_iter().flatten().min()
+        earliest([unanswered, idle, postponed, held, resumed])
     }
 
     /// Sends the bodies and retries that are due. `is_degraded` selects the services whose owner
@@ -467,8 +467,9 @@ impl Interests {
         is_degraded: impl Fn(&DataInfoId) -> bool,
         actions: &mut Vec<InterestAction>,
     ) {
-        while let Some((at, _)) = self.unanswered.front()
-            && *at <= now
+        // An answered request leaves early, so that its deadline does not wake the core.
+        while let Some((at, id)) = self.unanswered.front()
+            && (*at <= now || self.watched.get(id).is_none_or(|it| !it.is_awaiting_owner))
         {
             let Some((_, data_info_id)) = self.unanswered.pop_front() else {
                 return;
@@ -494,6 +495,11 @@ impl Interests {
         actions: &mut Vec<InterestAction>,
     ) {
         while let Some(data_info_id) = self.idle.pop_due(now) {
+            if let Some(watched) = self.watched.get_mut(&data_info_id)
+                && self.idle.requeue(&data_info_id, watched)
+            {
+                continue;
+            }
             // A last known list cannot be requested again, and the owner must learn the version of
             // an overlay.
             if self.idle.has_room()

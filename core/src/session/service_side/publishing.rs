@@ -9,10 +9,10 @@ use crate::history::Cause;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
-use crate::session::core_message::{ClosedBy, RequestOrigin, ToSocket};
+use crate::session::core_message::{BatchRole, ClosedBy, RequestOrigin, ToSocket};
 
 use super::ServiceHandler;
-use super::registrations::PendingResponse;
+use super::registrations::{PendingResponse, RegistrationAction};
 
 impl ServiceHandler<'_> {
     pub(super) fn on_register(
@@ -35,6 +35,53 @@ impl ServiceHandler<'_> {
             Some(token) => self.send_to_owner(ToData::Put { data_info_id, publisher, token }),
             None => self.perform_registration_actions(),
         }
+    }
+
+    #[cold]
+    pub(super) fn on_batch_part(
+        &mut self,
+        origin: RequestOrigin,
+        mut data_info_id: DataInfoId,
+        mut publisher: Arc<Publisher>,
+        role: BatchRole,
+    ) {
+        Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
+        let (id, version) = (publisher.register_id.clone(), publisher.precedence.version);
+        let mut pending = PendingResponse::new(origin, id, version);
+        pending.is_partial = true;
+        let is_degraded = self.side.degraded.slots.contains(&data_info_id);
+        let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
+        let registrations = &mut self.side.registrations;
+        if let BatchRole::Check(unchanged) = role {
+            let stored = registrations.claim_to_check(&data_info_id, &publisher, &unchanged);
+            let Some(stored) = stored.filter(|_| !is_degraded) else {
+                actions.push(pending.accepted());
+                return self.perform_registration_actions();
+            };
+            publisher = stored;
+        }
+        if let Some(token) =
+            registrations.register(pending, &mut data_info_id, &publisher, stats, actions)
+        {
+            actions.push(RegistrationAction::ToOwner(ToData::Put {
+                data_info_id,
+                publisher,
+                token,
+            }));
+        }
+        self.perform_registration_actions();
+    }
+
+    /// Sends or resends a change. A degraded list looks up the token, which must then have no mark.
+    #[inline]
+    pub(super) fn send_change(&mut self, mut message: ToData) {
+        if let ToData::Put { data_info_id, token, .. } = &mut message
+            && self.side.registrations.is_partial(*token)
+            && !self.side.degraded.slots.contains(data_info_id)
+        {
+            token.0 |= Token::PARTIAL;
+        }
+        self.send_to_owner(message);
     }
 
     pub(super) fn on_lease_check(
@@ -102,7 +149,10 @@ impl ServiceHandler<'_> {
     }
 
     #[inline]
-    pub(super) fn on_done(&mut self, token: Token, refused: Option<Denial>) {
+    pub(super) fn on_done(&mut self, mut token: Token, refused: Option<Denial>) {
+        if token.has(Token::PARTIAL) {
+            token = self.side.registrations.unmark(token);
+        }
         if self.side.reads.is_used() {
             self.note_confirmed(token);
         }

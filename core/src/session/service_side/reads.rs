@@ -136,6 +136,13 @@ impl ServiceHandler<'_> {
         if written.is_some() {
             return self.pass_barrier(core, number, kind, &service, written);
         }
+        // If the owner stays silent, the read takes the last known list, which pacing must not hold back.
+        if let BarrierKind::Read(read) = &kind
+            && read.fallback.is_some()
+            && let Some(floor) = self.side.interests.shown(&service).map(|it| it.version)
+        {
+            self.side.interests.on_read(now, &service, read, WaitingRead { core, number, floor });
+        }
         let reads = &mut self.side.reads;
         reads.last_token += 1;
         let (token, until) = (Token(reads.last_token), now + limits::READ_BARRIER_TIMEOUT);

@@ -8,6 +8,7 @@
 //! A client gets a success only when the owner has its change, or a degraded list shows it.
 
 mod answers;
+mod batches;
 mod checks;
 mod ending;
 mod graces;
@@ -31,7 +32,7 @@ use crate::cluster::exchange::{Removal, ToData, Token};
 use crate::cluster::slots::{Slot, SlotCount};
 use crate::history::Cause;
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
@@ -176,6 +177,7 @@ impl SessionRegistrations {
 
     /// Records a publish. Returns the token to send it to the owner with, or `None` if it is refused
     /// or stale.
+    #[inline(always)]
     pub(super) fn register(
         &mut self,
         mut pending: PendingResponse,
@@ -185,7 +187,7 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let token = self.changes.next_token();
-        let outcome = match self.ledger.claim(data_info_id, publisher, token) {
+        let outcome = match self.ledger.claim(data_info_id, publisher, token, pending.is_partial) {
             Ok(outcome) => outcome,
             Err(refusal) => {
                 actions.push(pending.refused(data_info_id.clone(), refusal));
@@ -460,14 +462,11 @@ impl SessionRegistrations {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        [
+        earliest([
             self.changes.next_timeout(),
             self.graces.next_timeout(),
             self.rejoin_check.map(RejoinCheck::due_at),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     /// Handles overdue changes and ends grace periods. `is_degraded` selects the services whose

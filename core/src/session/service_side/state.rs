@@ -4,7 +4,7 @@ use crate::auth::AccessKey;
 
 use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::peer_message::RetainedPuts;
-use crate::machine::{Instant, Now};
+use crate::machine::{Instant, Now, earliest};
 use crate::meta::cluster_settings::absent_nodes_id;
 use crate::meta::membership::failed_session_nodes;
 use crate::meta::{overrides, time_scale};
@@ -175,12 +175,12 @@ impl ServiceSide {
             self.arrivals.next_timeout(),
             self.owes_credit.then(Instant::default),
         ];
-        let next = parts.into_iter().flatten().min();
+        let next = earliest(parts);
         if !self.has_override_timers() {
             return next;
         }
         let parts = [next, self.overrides.next_timeout(), self.refreshes.next_timeout()];
-        parts.into_iter().flatten().min()
+        earliest(parts)
     }
 
     /// Whether any override exists, or any list waits for a version after such a change.

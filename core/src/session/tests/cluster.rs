@@ -1,7 +1,9 @@
 //! A session in a cluster: what it sends to the new owner of a slot.
 
+mod batches;
 mod departures;
 mod leases;
+mod reads;
 mod resends;
 
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, Regi
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::session::request::ClientRequest;
+use crate::session::response::ClientResponse;
 use crate::session::{Effect, Event, Session, SessionIdentity};
 use crate::support::tables::Seed;
 
@@ -37,6 +40,8 @@ struct ClusterFixture {
     session: Session,
     client: ConnectId,
     sent: Vec<(NodeId, PeerPayload)>,
+    /// The version in the latest response that was no refusal.
+    answered: Option<i64>,
     row: SlotRow,
     epoch: TableVersion,
     incarnation: Incarnation,
@@ -56,6 +61,7 @@ impl ClusterFixture {
             session: Session::new(identity, Seed(1)),
             client,
             sent: Vec::new(),
+            answered: None,
             row: SlotRow::owned_by(OWNER),
             epoch: TableVersion { generation: 0, number: 1 },
             incarnation: INCARNATION,
@@ -105,6 +111,14 @@ impl ClusterFixture {
         let mut out = Vec::new();
         self.session.handle(self.now, event, &mut out);
         self.session.handle_timeout(self.now, &mut out);
+        for effect in &out {
+            if let Effect::Response {
+                response: ClientResponse::Registered { version, .. }, ..
+            } = effect
+            {
+                self.answered = Some(*version);
+            }
+        }
         self.sent.extend(out.into_iter().filter_map(|effect| {
             let Effect::ToNode { node, message } = effect else {
                 return None;

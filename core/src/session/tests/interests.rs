@@ -168,8 +168,41 @@ fn without_pacing_a_long_list_that_changes_all_the_time_is_encoded_now_and_then(
 }
 
 #[test]
-fn new_subscribers_of_a_changing_long_list_cause_no_extra_encoding() {
-    let mut node = TestSessionNode::new(1);
+fn during_a_deploy_new_subscribers_share_lists_that_have_every_earlier_change() {
+    let mut node = TestSessionNode::new(2);
+    let client = node.open(0);
+    node.publish_as("long", "z", client, "s", 1, &"x".repeat(limits::PACED_LIST_BYTES_MIN));
+    node.subscribe(client, "s", "sub");
+    node.settle();
+    let encoded = node.stats().bodies_encoded;
+
+    let mut subscribers = Vec::new();
+    for version in 1..=31_u16 {
+        node.publish(client, "s", version.into(), &version.to_string());
+        let late = node.open(version % 2);
+        node.subscribe(late, "s", "late");
+        subscribers.push(late);
+        node.settle_recording();
+        node.advance(limits::FIRST_LIST_INTERVAL / 10);
+        node.settle_recording();
+    }
+
+    let seen = Vec::from_iter(subscribers.iter().map(|&it| node.last_pushed_to(it).unwrap()));
+    assert_eq!(seen[..2], ["1", "2"]);
+    assert_eq!(seen[2..11], ["11"; 9]);
+    assert_eq!(seen[11..21], ["21"; 10]);
+    assert_eq!(seen[21..], ["31"; 10]);
+    assert_eq!(node.last_pushed_to(client), Some("1"));
+    assert_eq!(node.stats().bodies_encoded, encoded + 5);
+}
+
+#[test]
+fn without_pacing_new_subscribers_of_a_changing_long_list_cause_no_extra_encoding() {
+    let options = SessionOptions {
+        pacing: crate::session::Pacing::every(Duration::ZERO),
+        ..SessionOptions::default()
+    };
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     node.publish_as("long", "z", client, "s", 1, &"x".repeat(1 << 20));
     node.subscribe(client, "s", "sub");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::node::TestSessionNode;
 use crate::limits;
+use crate::machine::Machine;
 use crate::session::Event;
 
 const MS: Duration = Duration::from_millis(1);
@@ -54,6 +55,22 @@ fn the_pause_doubles_up_to_its_maximum_and_a_success_ends_it() {
     node.refuse(&push[0]);
     node.advance(limits::PUSH_RETRY_MIN);
     assert_eq!(node.sent().len(), 1);
+}
+
+#[test]
+fn an_answered_interest_and_an_acknowledged_push_leave_no_timeout() {
+    let mut node = TestSessionNode::new(1);
+    let client = node.open(0);
+    node.subscribe(client, "s", "sub");
+    assert_eq!(node.delivered().len(), 1);
+    assert_eq!(node.engines[0].peek_session().next_timeout(), None);
+
+    node.advance(limits::PUSH_TIMEOUT / 2);
+    node.subscribe(client, "other", "second");
+
+    assert_eq!(node.sent().len(), 1);
+    let timeout = node.engines[0].peek_session().next_timeout();
+    assert_eq!(timeout, Some(node.now.monotonic + limits::PUSH_TIMEOUT));
 }
 
 #[test]

@@ -54,6 +54,34 @@ fn a_query_is_not_paced_and_causes_no_push() {
 }
 
 #[test]
+fn new_subscribers_share_an_encoding_that_has_the_confirmed_writes_and_a_query_does_not_wait() {
+    let (mut node, id) = Node::with_subscriber();
+    node.deploy(id, "first");
+    node.run(30);
+    let encoded = node.engine.session().refresh_stats().bodies_encoded;
+    let subscribe_after_change = |node: &mut Node, host: &str| {
+        node.deploy(id, host);
+        assert_eq!(node.run(20), ["set Done"]);
+        let late = node.table.open_grpc(PEER, PEER);
+        node.table.subscribe(late, &read("a"), all(), "late");
+    };
+
+    subscribe_after_change(&mut node, "p");
+    assert_eq!(node.run(30), ["late [p]", "push [p]"]);
+    for host in ["q", "r"] {
+        subscribe_after_change(&mut node, host);
+        assert!(node.run(10).is_empty());
+    }
+    assert_eq!(node.run(50), ["late [r]", "late [r]", "push [r]", "push [r]"]);
+    assert_eq!(node.engine.session().refresh_stats().bodies_encoded, encoded + 2);
+
+    node.deploy(id, "s");
+    assert_eq!(node.run(20), ["set Done"]);
+    node.table.query(id, &read("a"), all(), "query");
+    assert_eq!(node.run(40), ["query [s]"]);
+}
+
+#[test]
 fn a_long_poll_is_paced_and_a_plain_read_is_not() {
     let mut node = Node::new();
     let id = node.provider("x");

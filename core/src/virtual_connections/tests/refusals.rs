@@ -154,3 +154,47 @@ fn a_deregistration_succeeds_although_the_claim_behind_it_does_not_fit() {
 
     assert!(node.accepts(newer, &[]));
 }
+
+#[test]
+fn a_batch_stores_only_its_changed_instances_in_any_order() {
+    let mut node = Node::new();
+    let id = node.client();
+    assert!(node.accepts(id, &[("a", 5), ("b", 5), ("c", 5)]));
+    let batches: [(Batch<'_>, usize); 6] = [
+        (&[("c", 5), ("a", 5), ("b", 5)], 0),
+        (&[("a", 5), ("b", 1), ("c", 5)], 1),
+        (&[("a", 9), ("b", 1), ("c", 5)], 1),
+        (&[("d", 5), ("a", 9), ("b", 1), ("c", 5)], 1),
+        (&[("a", 9), ("b", 1), ("c", 5), ("e", 50)], 1),
+        (&[("a", 9), ("c", 5)], 0),
+    ];
+    for (batch, changed) in batches {
+        let sent_ms = node.engine.now().wall_ms;
+
+        assert!(node.accepts(id, batch));
+
+        let mut sorted = batch.to_vec();
+        sorted.sort_unstable();
+        node.assert_lists(&sorted);
+        let datum = node.engine.data().datum(read("a").service()).unwrap();
+        let stored = datum.publishers().iter().filter(|it| it.registered.wall_ms() >= sent_ms);
+        assert_eq!(stored.count(), changed, "{batch:?}");
+    }
+}
+
+#[test]
+fn a_growing_batch_that_keeps_an_instance_uses_the_room_of_one_that_it_drops() {
+    let [mut node, _] = small_nodes();
+    let id = node.client();
+    assert!(node.accepts(id, &[("a", 1), ("b", 3_000)]));
+    let filler = node.fill()[0];
+    assert!(node.accepts(filler, &[]));
+    let refused = node.engine.session().refresh_stats().responses_refused;
+
+    assert!(node.accepts(id, &[("a", 1), ("c", 3_001)]));
+
+    node.assert_lists(&[("a", 1), ("c", 3_001)]);
+    assert_eq!(node.engine.session().refresh_stats().responses_refused, refused);
+    assert!(!node.accepts(id, &[("a", 1), ("d", 9_000)]));
+    assert_eq!(node.engine.session().refresh_stats().responses_refused, refused + 1);
+}

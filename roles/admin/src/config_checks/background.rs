@@ -7,6 +7,7 @@ use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 
+use super::syntax;
 use crate::node::LargeResponsePermit;
 
 thread_local! {
@@ -46,7 +47,7 @@ pub(crate) async fn run<T: Send + 'static>(
     let (sender, result) = oneshot::channel();
     // The task keeps the permit until the thread ends, even if the browser has left.
     rt::spawn(async move {
-        let outcome = rt::on_thread(work).await;
+        let outcome = rt::on_thread_with(syntax::thread_builder(), work).await;
         release(permit);
         drop(sender.send(outcome));
     });

@@ -1,6 +1,7 @@
 //! Finds syntax errors in YAML, JSON, TOML and XML, in bounded time and memory.
 //!
-//! A finding may quote the content, so it must not reach a log.
+//! A finding may quote the content, so it must not reach a log. The parsers recurse, so a check
+//! must run on a thread from `thread_builder`.
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,11 @@ enum Finding {
 
 type Checker = fn(&str) -> Result<(), Finding>;
 
+/// The settings of a thread whose stack is large enough for any check.
+pub(super) fn thread_builder() -> thread::Builder {
+    thread::Builder::new().stack_size(limits::SYNTAX_STACK_BYTES)
+}
+
 /// The format of an entry's content. Encrypted content has none.
 fn kind_of(entry: &ConfigEntry) -> &str {
     match entry.kind() {
@@ -45,7 +51,7 @@ pub(super) fn is_broken(entry: &ConfigEntry) -> bool {
     matches!(check(kind_of(entry), entry.content()), Err(Finding::Broken(_)))
 }
 
-/// The warning about an entry's content, if there is one. It blocks.
+/// The warning about an entry's content, if there is one. Call it only in `background::run`.
 pub(crate) fn warning(entry: &ConfigEntry) -> Option<String> {
     let kind = kind_of(entry);
     let name = kind.to_uppercase();
@@ -73,11 +79,7 @@ fn check(kind: &str, text: &str) -> Result<(), Finding> {
         return Ok(());
     };
     within(text.len(), limits::CONSOLE_CONFIG_BYTES_MAX)?;
-    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-    let builder = thread::Builder::new().stack_size(limits::SYNTAX_STACK_BYTES);
-    let result =
-        thread::scope(|scope| builder.spawn_scoped(scope, || check(text)).ok()?.join().ok());
-    result.unwrap_or(Err(Finding::Unchecked))
+    check(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))
 }
 
 fn within(count: usize, limit: usize) -> Result<(), Finding> {

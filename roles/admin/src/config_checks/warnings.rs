@@ -79,7 +79,7 @@ pub fn log(node: &dyn AdminNode, command: &ConfigCommand) {
         return;
     };
     rt::spawn(async move {
-        let broken = rt::on_thread(move || {
+        let broken = rt::on_thread_with(syntax::thread_builder(), move || {
             checked.retain(|it| syntax::is_broken(it));
             checked
         });

@@ -193,9 +193,9 @@ impl AccessPolicy {
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
     pub fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         let is_forwarded =
-            [FORWARDED, FORWARDED_FOR, REAL_IP].iter().any(|name| headers.contains_key(name));
+            || [FORWARDED, FORWARDED_FOR, REAL_IP].iter().any(|name| headers.contains_key(name));
         let peer = peer.ip().to_canonical();
-        (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded
+        (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded()
     }
 
     /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name

@@ -1,7 +1,7 @@
 //! Recognizes requests from browsers, which a web page can trigger on behalf of its visitor.
 
 use hyper::HeaderMap;
-use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
+use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
 use rollcall_io::http::RequestHead;
 
 use super::powershell::is_powershell_agent;
@@ -29,17 +29,16 @@ pub fn may_be_from_page(head: &RequestHead) -> bool {
 
 #[inline]
 fn has_sign_of_page(headers: &HeaderMap) -> bool {
-    headers.contains_key(ORIGIN)
-        || headers.contains_key(REFERER)
-        || headers.iter().any(is_fetch_metadata_of_browser)
+    headers.keys().any(|name| is_sign_of_page(headers, name))
 }
 
-/// Node's `fetch` sends `Sec-Fetch-Mode` alone. A browser sends `Sec-Fetch-Site` with it.
 #[inline]
-fn is_fetch_metadata_of_browser((name, value): (&HeaderName, &HeaderValue)) -> bool {
-    match name.as_str().strip_prefix("sec-fetch-") {
-        Some("mode") => value == "navigate",
-        other => other.is_some(),
+fn is_sign_of_page(headers: &HeaderMap, name: &HeaderName) -> bool {
+    match name.as_str() {
+        "origin" | "referer" => true,
+        // Node's `fetch` sends `Sec-Fetch-Mode` alone. A browser sends `Sec-Fetch-Site` with it.
+        "sec-fetch-mode" => headers.get_all(name).iter().any(|value| value == "navigate"),
+        other => other.starts_with("sec-fetch-"),
     }
 }
 

@@ -98,7 +98,7 @@ impl ChangeTracer {
         match event {
             session::Event::Request {
                 connect_id,
-                request: ClientRequest::Publisher { info, .. },
+                request: ClientRequest::Publisher { info, .. } | ClientRequest::BatchPart(info, _),
                 ..
             } => {
                 let step = TraceFields {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
 use rollcall_core::auth::{AccessKeys, AdminRole, PasswordClaim};
@@ -32,7 +33,9 @@ impl Gateway {
     }
 
     fn http_credentials(&self, head: &RequestHead, form: &Form) -> PresentedCredentials {
-        let header = |name: &str| std::str::from_utf8(head.headers.get(name)?.as_bytes()).ok();
+        let header = |name: &str| {
+            std::str::from_utf8(credential_header(&head.headers, name)?.as_bytes()).ok()
+        };
         PresentedCredentials::find(|name| {
             let parameter = match name {
                 "password" => self.form_password(form),
@@ -50,8 +53,8 @@ impl Gateway {
         form: &Form,
     ) -> Option<Preparation> {
         let has_password = form.raw("password").is_some()
-            || head.headers.contains_key("password")
-            || head.headers.contains_key(hyper::header::AUTHORIZATION);
+            || credential_header(&head.headers, "password").is_some()
+            || head.headers.contains_key(AUTHORIZATION);
         let presented =
             (has_password || self.has_passwords()).then(|| self.http_credentials(head, form))?;
         let pair = presented.password.as_ref().map(|(name, given)| (&**name, &**given));
@@ -117,9 +120,9 @@ impl Gateway {
         };
         let certificate = head.extensions.get::<Arc<PeerCertificate>>();
         let is_trusted = given.is_none()
-            && !may_be_from_page(head)
             && (certificate.is_some_and(|it| is_operator_certificate(it))
-                || guard.is_open() && self.access.is_trusted(&head.headers, peer));
+                || guard.is_open() && self.access.is_trusted(&head.headers, peer))
+            && !may_be_from_page(head);
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
         let principal = certificate.map(|it| Principal::certificate(&it.name));
         let login = login_credentials(&presented).chain(of_bearer).find_map(|credential| {
@@ -177,7 +180,7 @@ impl Gateway {
         let login = self.track_login(connection, presented, principal, identity.owner() != owner);
         let is_trusted = || match connection.is_forwarded.get() {
             true => self.access.is_open,
-            false => self.access.is_trusted(&hyper::HeaderMap::new(), peer),
+            false => self.access.is_trusted(&HeaderMap::new(), peer),
         };
         let is_operator = connection.has_operator_certificate.get()
             || guard.admin_role(principal) >= AdminRole::Operate
@@ -202,5 +205,20 @@ fn claim_of(keys: &AccessKeys, name: &str, given: &str) -> Option<PasswordClaim>
         keys.provisional_claim(name, given)
     } else {
         keys.password_claim(name, given, Clock::now().wall_ms)
+    }
+}
+
+/// Like `headers.get(name)`, but does not parse the names that every request is searched for.
+#[inline]
+fn credential_header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
+    static ACCESS_TOKEN: HeaderName = HeaderName::from_static("accesstoken");
+    static USERNAME: HeaderName = HeaderName::from_static("username");
+    static PASSWORD: HeaderName = HeaderName::from_static("password");
+    match name {
+        "Authorization" | "authorization" => headers.get(AUTHORIZATION),
+        "accessToken" => headers.get(&ACCESS_TOKEN),
+        "username" => headers.get(&USERNAME),
+        "password" => headers.get(&PASSWORD),
+        _ => headers.get(name),
     }
 }

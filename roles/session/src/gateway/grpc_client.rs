@@ -62,7 +62,7 @@ pub(crate) struct GrpcCall(pub(crate) GrpcStream, pub(crate) ResponseKind);
 /// The type of a call's response.
 pub(crate) enum ResponseKind {
     Published {
-        operation: String,
+        operation: &'static str,
         is_batch: bool,
     },
     Subscribed,

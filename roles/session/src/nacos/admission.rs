@@ -1,5 +1,6 @@
 //! Passes gRPC calls through admission control.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -39,7 +40,7 @@ impl Nacos {
         self: &Rc<Self>,
         client: &Rc<GrpcClient>,
         number: u32,
-        message: Bytes,
+        message: Cow<'_, [u8]>,
     ) {
         let preview = CallPreview::of(&message);
         // A call without a stream must make its client reconnect, which a refusal would not.
@@ -61,7 +62,7 @@ impl Nacos {
             number,
             call_type: preview.call_type,
             may_have_request_id: preview.may_have_request_id(),
-            message,
+            message: Bytes::from(message.into_owned()),
         };
         let now = self.gateway.requests.borrow().turn_began_at();
         let held = self.gateway.requests.borrow_mut().hold(now, traits, HeldRequest::Grpc(call));

@@ -5,11 +5,11 @@ use std::task::{Context, Waker};
 
 use rollcall_base::config::redaction::redact;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind, answers};
+use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
 use rollcall_core::protocol::nacos::failure::CallType;
-use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call, RequestedService};
 use rollcall_core::protocol::nacos::response::NacosResponse;
-use rollcall_core::protocol::nacos::{Instance, NacosService};
 use rollcall_io::executor::rt;
 
 use crate::gateway::{GrpcClient, GrpcStream, ResponseKind};
@@ -42,10 +42,10 @@ impl Nacos {
         let preparation = self.gateway.prepare_call(client, &credentials, message.len());
         // A deregistration that has waited still counts if its client has disconnected since.
         let is_set_up = client.app_permit.borrow().is_some();
-        if is_set_up && preparation.is_none() || request == Call::ServerCheck {
+        if is_set_up && preparation.is_none() || matches!(request, Call::ServerCheck) {
             return self.dispatch_call(stream, &credentials, request);
         }
-        let (nacos, bytes) = (Rc::clone(self), message.len());
+        let (nacos, bytes, request) = (Rc::clone(self), message.len(), request.into_owned());
         start(async move {
             if let Some(preparation) = preparation {
                 preparation.await;
@@ -64,7 +64,7 @@ impl Nacos {
         self: &Rc<Self>,
         stream: GrpcStream,
         credentials: &PresentedCredentials,
-        request: Call,
+        request: Call<'_>,
     ) {
         let caller = self.gateway.authenticate_call(&stream.client, credentials);
         match request {
@@ -90,12 +90,17 @@ impl Nacos {
             Call::Query { service, clusters, only_healthy } => {
                 self.naming.query(stream, &caller, &service, &clusters, only_healthy)
             }
-            other => start(Rc::clone(self).serve_elsewhere(stream, caller, other)),
+            other => start(Rc::clone(self).serve_elsewhere(stream, caller, other.into_owned())),
         }
     }
 
     /// Handles the calls that may need the control executor.
-    async fn serve_elsewhere(self: Rc<Self>, stream: GrpcStream, caller: Caller, request: Call) {
+    async fn serve_elsewhere(
+        self: Rc<Self>,
+        stream: GrpcStream,
+        caller: Caller,
+        request: Call<'static>,
+    ) {
         let response = match request {
             Call::Configuration(request) => {
                 let response =
@@ -124,7 +129,7 @@ impl Nacos {
     }
 
     /// Logs a request if its client's address is traced.
-    fn trace(&self, connection: &GrpcClient, request: &Call) {
+    fn trace(&self, connection: &GrpcClient, request: &Call<'_>) {
         if self.traced_clients.contains(&connection.peer.ip()) {
             let client = self.gateway.table().name_of(connection.id()).to_owned();
             tracing::info!(
@@ -146,8 +151,8 @@ fn start(call: impl Future<Output = ()> + 'static) {
 }
 
 /// Describes a request for the log.
-fn describe(request: &Call) -> String {
-    let name = |it: &NacosService| {
+fn describe(request: &Call<'_>) -> String {
+    let name = |it: &RequestedService<'_>| {
         format!("service={:?} group={:?} namespace={:?}", it.name, it.group, it.namespace)
     };
     let text = match request {
@@ -159,7 +164,8 @@ fn describe(request: &Call) -> String {
         }
         Call::Persist { persistent, is_removal, .. } => {
             let action = if *is_removal { "deregister" } else { "register" };
-            let (service, instance) = (name(&persistent.service), &persistent.instance);
+            let service = name(&persistent.service.clone().into_owned());
+            let instance = &persistent.instance;
             format!("{action} persistent instance {service} instance={instance}")
         }
         Call::Subscribe { service, clusters, subscribes } => {

@@ -1,5 +1,6 @@
 //! The requests that the areas of the Nacos HTTP API handle.
 
+use hyper::HeaderMap;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
@@ -14,8 +15,7 @@ use super::versions::{NacosHttpCall, NacosHttpResult};
 pub(super) struct FormRequest<'a> {
     pub(super) caller: &'a Caller,
     pub(super) form: &'a Form,
-    /// Whether the caller is on this node's host.
-    pub(super) is_local: bool,
+    pub(super) headers: &'a HeaderMap,
 }
 
 impl FormRequest<'_> {
@@ -36,7 +36,8 @@ impl FormRequest<'_> {
         gateway: &Gateway,
         change: StoredChange,
     ) -> Result<(), Refusal> {
-        gateway.store(self.caller, self.is_local, change).await
+        let is_local = gateway.is_local(self.headers, self.caller.peer);
+        gateway.store(self.caller, is_local, change).await
     }
 }
 
@@ -44,8 +45,6 @@ impl FormRequest<'_> {
 pub(super) struct RoutedRequest<'a> {
     pub(super) caller: &'a Caller,
     pub(super) form: &'a Form,
-    /// Whether the caller is on this node's host.
-    pub(super) is_local: bool,
     /// Starts with `/nacos`, whatever the context path is.
     pub(super) path: &'a str,
     pub(super) call: &'a NacosHttpCall,
@@ -54,7 +53,7 @@ pub(super) struct RoutedRequest<'a> {
 
 impl<'a> RoutedRequest<'a> {
     pub(super) fn form_request(&self) -> FormRequest<'a> {
-        FormRequest { caller: self.caller, form: self.form, is_local: self.is_local }
+        FormRequest { caller: self.caller, form: self.form, headers: &self.http.head.headers }
     }
 
     /// Whether the path belongs to the console API of Nacos 3, which differs a little from its admin API.

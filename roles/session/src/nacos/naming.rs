@@ -8,6 +8,7 @@ mod metadata_batches;
 mod polls;
 
 use std::cell::Cell;
+use std::ops::Deref;
 use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
@@ -169,7 +170,7 @@ impl NamingHandler {
         Ok(routed.respond(result))
     }
 
-    async fn respond_to_heartbeat(
+    pub(super) async fn respond_to_heartbeat(
         &self,
         routed: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
@@ -199,7 +200,7 @@ impl NamingHandler {
         Ok(response)
     }
 
-    fn id_of(&self, service: &NacosService) -> DataInfoId {
+    fn id_of(&self, service: &NacosService<impl Deref<Target = str>>) -> DataInfoId {
         service.data_info_id(&mut self.gateway.names.borrow_mut())
     }
 
@@ -220,7 +221,7 @@ impl NamingHandler {
         &self,
         caller: &Caller,
         permission: Permission,
-        service: &NacosService,
+        service: &NacosService<impl Deref<Target = str>>,
     ) -> Result<Grant, Refusal> {
         self.gateway.authorize(caller, permission, &self.id_of(service))
     }

@@ -39,6 +39,11 @@ impl NacosOperation {
         Self { path, area }
     }
 
+    /// Whether a route has this method and this path.
+    pub(crate) fn is_served(&self) -> bool {
+        self.area.is_some()
+    }
+
     /// Whether it is a heartbeat, a health check or a request for the server list, which no load may delay.
     pub(crate) fn is_vital(&self) -> bool {
         use ToolOperation::{ListServers, Liveness, Metrics, Readiness, Status};

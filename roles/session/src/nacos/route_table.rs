@@ -22,10 +22,17 @@ impl<O> Route<O> {
         Self { method, path, literal_bytes, operation }
     }
 
+    #[inline]
     fn has_path(&self, path: &str) -> bool {
         if self.literal_bytes == self.path.len() {
-            return self.path == path;
+            self.path == path
+        } else {
+            self.matches_pattern(path)
         }
+    }
+
+    #[inline(never)]
+    fn matches_pattern(&self, path: &str) -> bool {
         let (literal, pattern) = self.path.split_at(self.literal_bytes);
         let Some(rest) = path.strip_prefix(literal) else {
             return false;
@@ -40,7 +47,7 @@ impl<O> Route<O> {
 pub(super) fn find<O: Copy>(routes: &[Route<O>], method: &str, path: &str) -> Option<O> {
     let method = if method == "HEAD" { "GET" } else { method };
     let mut routes = routes.iter();
-    let found = routes.find(|route| route.method == method && route.has_path(path));
+    let found = routes.find(|route| route.has_path(path) && route.method == method);
     found.map(|route| route.operation)
 }
 

@@ -7,6 +7,7 @@ use rollcall_io::http::{HttpRequest, HttpResponse};
 use crate::gateway::HttpError;
 
 use super::http::RoutedRequest;
+use super::naming::NamingOperation;
 use super::operation::{AreaOperation, NacosOperation};
 use super::route_table;
 use super::versions::NacosHttpCall;
@@ -31,14 +32,7 @@ impl Nacos {
         http: &HttpRequest,
     ) -> HttpResponse {
         let path = operation.path.as_str();
-        let request = RoutedRequest {
-            caller,
-            form,
-            is_local: self.gateway.is_local(&http.head.headers, caller.peer),
-            path,
-            call: &NacosHttpCall::of(path),
-            http,
-        };
+        let request = RoutedRequest { caller, form, path, call: &NacosHttpCall::of(path), http };
         self.dispatch(operation.area, &request).await.unwrap_or_else(|refusal| {
             self.gateway.refuse(Protocol::NacosHttp, caller.peer, &refusal);
             request.respond(HttpError::from(refusal).into())
@@ -51,10 +45,16 @@ impl Nacos {
         operation: Option<AreaOperation>,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
+        // The boxes keep the future of a heartbeat small, which is the most frequent request.
         match operation {
-            Some(AreaOperation::Naming(it)) => self.naming.on_request(it, request).await,
-            Some(AreaOperation::Tool(it)) => self.tools.on_request(it, request).await,
-            Some(AreaOperation::Config(it)) => self.config_store.on_request(it, request).await,
+            Some(AreaOperation::Naming(NamingOperation::Heartbeat)) => {
+                self.naming.respond_to_heartbeat(request).await
+            }
+            Some(AreaOperation::Naming(it)) => Box::pin(self.naming.on_request(it, request)).await,
+            Some(AreaOperation::Tool(it)) => Box::pin(self.tools.on_request(it, request)).await,
+            Some(AreaOperation::Config(it)) => {
+                Box::pin(self.config_store.on_request(it, request)).await
+            }
             None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),
         }
     }

@@ -12,7 +12,7 @@ use rollcall_core::worker::{
     ChannelInput, CoreReport, CoreSample, NodeIo, PeerArrival, ProbeEvent, SiblingMessage,
 };
 use rollcall_io::clock::{Clock, CoreClock};
-use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
+use rollcall_io::file::DiskErrorKind;
 use rollcall_io::links::PeerMessenger;
 use rollcall_io::mesh::MeshAddress;
 
@@ -47,8 +47,11 @@ impl NodeIo for CoreIo {
     }
 
     fn poll_disk(&mut self) -> bool {
+        let Some(files) = &mut self.journal_files else {
+            return false;
+        };
         let mut worked = false;
-        for finished in self.journal_files.iter_mut().flat_map(AsyncDirectory::finished) {
+        for finished in files.finished() {
             worked = true;
             self.handler.engine.handle_data_event(data::Event::Disk {
                 queue: finished.queue,

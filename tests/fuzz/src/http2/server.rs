@@ -48,7 +48,9 @@ impl GrpcOutput for Output {
 
     fn on_event(&mut self, event: GrpcEvent<'_>) {
         self.events.push(match event {
-            GrpcEvent::Request { call, message } => Event::Request(call, message),
+            GrpcEvent::Request { call, message } => {
+                Event::Request(call, message.into_owned().into())
+            }
             GrpcEvent::StreamMessage(message) => Event::StreamMessage(message.to_vec()),
             GrpcEvent::Refused(error) => Event::Refused(error),
         });

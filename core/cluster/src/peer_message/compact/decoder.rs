@@ -11,7 +11,7 @@ use crate::exchange::{DatumChange, ToData, ToSession, Token};
 use crate::limits;
 use crate::peer_message::{PeerMessage, PeerPayload, RetainedEntry};
 use crate::replication::{
-    Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
+    Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ShortList, ToReplica,
 };
 use crate::resync::{Resync, VisibleList};
 use crate::slots::{Epoch, Slot, TableVersion};
@@ -122,7 +122,7 @@ impl FrameReader<'_> {
                     attempt,
                     after,
                     to,
-                    entries: self.list(Self::retained_entry)?,
+                    entries: self.short_list(Self::retained_entry)?,
                 }
             }
             kind::SNAPSHOT_PART => PeerPayload::ToReplica(self.snapshot_part()?),
@@ -169,7 +169,7 @@ impl FrameReader<'_> {
                     shape::CLAIMS => None,
                     _ => Some(self.context.publishers.read_precedence(&mut self.input)?),
                 },
-                claims: self.list(Self::claim)?,
+                claims: self.short_list(Self::claim)?,
             }),
             _ => return None,
         };
@@ -225,6 +225,14 @@ impl FrameReader<'_> {
             items.push(read(self)?);
         }
         Some(items)
+    }
+
+    fn short_list<T>(&mut self, read: impl Fn(&mut Self) -> Option<T>) -> Option<ShortList<T>> {
+        let Some(rest) = self.input.0.strip_prefix(&[1_u8]) else {
+            return self.list(read).map(ShortList::from_vec);
+        };
+        self.input.0 = rest;
+        Some(ShortList::from_buf([read(self)?]))
     }
 
     fn service(&mut self) -> Option<DataInfoId> {

@@ -94,7 +94,7 @@ impl PayloadWriter<'_> {
             PeerPayload::ToReplica(message) => self.replica_message(message),
             PeerPayload::RetainedEntries { attempt, after, to, entries } => {
                 self.range(*attempt, *after, *to);
-                self.list(entries, |writer, entry| {
+                self.list(entries.as_slice(), |writer, entry| {
                     let previous = &mut writer.context.response_generation;
                     write_token(entry.token, previous, writer.out);
                     writer.version(entry.version);
@@ -192,7 +192,7 @@ impl PayloadWriter<'_> {
         if let Some(tombstone) = tombstone {
             self.context.publishers.write_precedence(tombstone, self.out);
         }
-        self.list(&registration.claims, |writer, claim| {
+        self.list(registration.claims.as_slice(), |writer, claim| {
             let flags = u8::from(claim.is_superseded) | u8::from(claim.is_held) << 1;
             writer.out.push(flags);
             writer.publisher(&claim.publisher);

@@ -114,7 +114,7 @@ impl Generator {
             _ => Some(ReplicatedRegistration {
                 register_id: self.id(),
                 tombstone: (self.below(2) == 0).then(|| self.precedence()),
-                claims: self.list(claim),
+                claims: self.list(claim).into(),
             }),
         };
         ReplicationEntry { data_info_id: self.service(), version: self.version(), registration }
@@ -180,7 +180,8 @@ impl Generator {
                 after,
                 to,
                 entries: self
-                    .list(|it| RetainedEntry { token: Token(it.number()), version: it.version() }),
+                    .list(|it| RetainedEntry { token: Token(it.number()), version: it.version() })
+                    .into(),
             },
             4 => PeerPayload::ReplicaAck { attempt, position: to },
             5 => PeerPayload::Resync(Resync {

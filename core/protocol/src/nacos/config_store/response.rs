@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::nacos::GrpcMessage;
-use crate::nacos::response::{failure, server_request, success};
+use crate::nacos::response::{escaped, failure, server_request, success};
 
 use super::{ConfigAction, ConfigName};
 
@@ -109,19 +109,20 @@ fn escaped_len_max(text: &str) -> usize {
     text.len() + added.sum::<usize>()
 }
 
-/// The size of the part of a query's response that is not shared, with usual values.
-const QUERIED_HEAD_BYTES: usize = 160;
-
 /// Encodes the response to a query, from the entry's format and the result of [`QueriedConfig::encode`].
 pub fn queried(request_id: &str, kind: &str, is_beta: bool, entry: Bytes) -> GrpcMessage {
-    let mut text = Vec::with_capacity(QUERIED_HEAD_BYTES);
-    text.extend(br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":"#);
-    text.extend(if is_beta { &b"true"[..] } else { b"false" });
-    for (name, value) in [(r#","requestId":"#, request_id), (r#","contentType":"#, kind)] {
-        text.extend(name.as_bytes());
-        serde_json::to_writer(&mut text, value).expect("a string always serializes to JSON");
-    }
-    GrpcMessage::new(ConfigResponseKind::Query.name(), &text, entry)
+    let (request_id, kind) = (escaped(request_id), escaped(kind));
+    let beta = if is_beta { "true" } else { "false" };
+    let text: [&[u8]; 7] = [
+        br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":"#,
+        beta.as_bytes(),
+        br#","requestId":""#,
+        &request_id,
+        br#"","contentType":""#,
+        &kind,
+        b"\"",
+    ];
+    GrpcMessage::joined(ConfigResponseKind::Query.name(), &text, entry)
 }
 
 /// About the size of the response that carries this content, which JSON makes larger.

@@ -10,6 +10,24 @@ use crate::model::publisher::Publisher;
 use crate::nacos::instance::InstanceText;
 use crate::nacos::{GROUP_SEPARATOR, Visibility};
 
+/// The Nacos `ServiceInfo` object.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ServiceInfo<'a, H> {
+    all_ips: bool,
+    name: &'a str,
+    group_name: &'a str,
+    clusters: &'a str,
+    cache_millis: u32,
+    last_ref_time: u64,
+    checksum: &'a str,
+    #[serde(rename = "allIPs")]
+    all_ips_of_2: bool,
+    reach_protection_threshold: bool,
+    valid: bool,
+    hosts: H,
+}
+
 /// A published value that may appear in a list. Its metadata is parsed only while it is written.
 struct Candidate<'a> {
     text: Cow<'a, str>,

@@ -11,7 +11,6 @@ use crate::session::connection_side::in_flight::{InFlightPush, PushTarget, Unack
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
-use super::retry::PushTimer;
 use super::{PushScheduler, SubscriberGroup, SubscriberState};
 
 impl PushScheduler {
@@ -67,8 +66,7 @@ impl PushScheduler {
         let connection = connections.get_mut(connection);
         if !connection.ack_check_due {
             connection.ack_check_due = true;
-            let timer = PushTimer::Acknowledgements(connection.connect_id);
-            self.timers.push(Reverse((now + limits::PUSH_TIMEOUT, timer)));
+            self.ack_checks.push(Reverse((now + limits::PUSH_TIMEOUT, connection.connect_id)));
         }
     }
 

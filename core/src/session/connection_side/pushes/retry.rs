@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::ConnectId;
 use crate::session::connection_side::connections::ConnectionTable;
 use crate::session::connection_side::in_flight::{PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
@@ -23,8 +22,6 @@ const SCANS_PER_TIMEOUT: u32 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum PushTimer {
-    /// A connection has pushes that may be overdue.
-    Acknowledgements(ConnectId),
     /// A group's backoff has ended.
     Retry(GroupIndex),
     /// An outdated push with this request id may be overdue.
@@ -92,12 +89,29 @@ impl PushScheduler {
         }
     }
 
+    /// When a check may find an overdue push. Earlier checks run with other work, and wake no core.
+    pub(super) fn next_ack_check(&self) -> Option<Instant> {
+        let &Reverse((at, _)) = self.ack_checks.peek().filter(|_| self.unacknowledged() > 0)?;
+        Some(at.max(self.all_acknowledged_at + limits::PUSH_TIMEOUT))
+    }
+
     pub(super) fn fire_timers(
         &mut self,
         now: Instant,
         connections: &mut ConnectionTable,
         stats: &mut Stats,
     ) {
+        if self.unacknowledged() == 0 {
+            self.all_acknowledged_at = now;
+        }
+        while let Some(&Reverse((at, connect_id))) = self.ack_checks.peek()
+            && at <= now
+        {
+            self.ack_checks.pop();
+            if let Some(connection) = connections.find(connect_id) {
+                self.fail_overdue(now, connections, connection, stats);
+            }
+        }
         while let Some(&Reverse((at, timer))) = self.timers.peek()
             && at <= now
         {
@@ -108,11 +122,6 @@ impl PushScheduler {
                     if self.response_deadline(connection, id).is_some_and(|at| at <= now) {
                         let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
                         self.time_out(now, unacknowledged, connection, id, stats);
-                    }
-                }
-                PushTimer::Acknowledgements(connect_id) => {
-                    if let Some(connection) = connections.find(connect_id) {
-                        self.fail_overdue(now, connections, connection, stats);
                     }
                 }
             }
@@ -145,8 +154,7 @@ impl PushScheduler {
             state.ack_check_due = true;
             // Pushes with nearby deadlines are handled by a single scan.
             let next = next.max(now + limits::PUSH_TIMEOUT / SCANS_PER_TIMEOUT);
-            let timer = PushTimer::Acknowledgements(state.connect_id);
-            self.timers.push(Reverse((next, timer)));
+            self.ack_checks.push(Reverse((next, state.connect_id)));
         }
     }
 
@@ -186,7 +194,7 @@ mod tests {
 
     use super::*;
     use crate::machine::Now;
-    use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
+    use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
     use crate::model::version::DatumVersion;
     use crate::query::topic::Projection;
     use crate::session::connection_side::pushes::{
@@ -243,7 +251,7 @@ mod tests {
 
         let mut scans = 0;
         while stats.pushes_timed_out < PUSHES as u64 {
-            let timer = pushes.timers.peek().map(|Reverse((at, _))| *at);
+            let timer = pushes.next_ack_check();
             let now = timer.expect("an alarm while one is unanswered");
             assert!(now <= end, "{} given up", stats.pushes_timed_out);
             pushes.fire_timers(now, &mut connections, &mut stats);
@@ -252,7 +260,7 @@ mod tests {
 
         let at = connections.get_mut(connections.find(CONNECT_ID).expect("open"));
         assert!(at.unacknowledged.is_empty() && pushes.unacknowledged() == 0);
-        // The scans of half a timeout, plus the backoff timers that may fall between them.
+        // The scans of half a timeout, with a margin.
         let most = SCANS_PER_TIMEOUT as usize * 4;
         assert!(scans < most, "{scans} looks");
     }

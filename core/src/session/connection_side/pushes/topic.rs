@@ -32,6 +32,8 @@ pub(super) struct PushTopic {
     pub(super) is_paced: bool,
     /// When it was last known to hold none back.
     pub(super) current_at: Option<Instant>,
+    /// When new subscribers can get the version that it is known to hold back. The default if there is none.
+    pub(super) outdated_until: Instant,
     pub(super) changed_at: Instant,
     pub(super) groups: Vec<GroupIndex>,
     /// The number of unacknowledged pushes.
@@ -71,6 +73,7 @@ impl PushTopic {
             crc: None,
             is_paced: false,
             current_at: None,
+            outdated_until: Instant::default(),
             changed_at: Instant::default(),
             groups: Vec::new(),
             in_flight: 0,
@@ -90,7 +93,8 @@ impl PushTopic {
 
     pub(super) fn may_be_outdated(&mut self, now: Instant) -> bool {
         self.is_paced
-            && now.since(*self.current_at.get_or_insert(now)) >= limits::PACED_BODY_AGE_MAX
+            && (now.since(*self.current_at.get_or_insert(now)) >= limits::PACED_BODY_AGE_MAX
+                || self.outdated_until != Instant::default() && self.outdated_until <= now)
     }
 
     pub(super) fn is_fanning_out(&self) -> bool {

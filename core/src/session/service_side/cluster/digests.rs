@@ -18,7 +18,7 @@ pub(super) fn of_all_slots(
 ) -> Vec<SlotDigests> {
     let (identity, last) = (&context.identity, Slot(table.count().get() - 1));
     let mut messages: BTreeMap<(NodeId, CoreId), SlotDigests> = BTreeMap::new();
-    for slot in table.count().slots().filter(|it| it.core(identity.cores) == identity.me.core) {
+    for slot in table.count().slots_of(identity.me.core, identity.cores) {
         let owner = table.row(slot).owner;
         let Some(node) = table.node(owner).filter(|it| it.id != identity.me.node) else {
             continue;

@@ -138,14 +138,14 @@ impl<'a> ListEncoder<'a> {
             let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
             return Ok(json::assemble(self.service, version, parts.iter().map(|it| &***it)));
         };
-        let hosts = forms.iter().map(|it| {
-            slice.derive(&it.hosts, &it.publisher, |it| {
+        for form in forms {
+            slice.derive(&form.hosts, &form.publisher, |it| {
                 count(it);
                 HostEntry::all_of(it, self.service, self.visibility)
-            })
-        });
-        let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
-        let list = HostList::select(hosts.into_iter().flatten(), filter, self.protect_threshold());
+            })?;
+        }
+        let hosts = forms.iter().filter_map(|it| it.hosts.get()).flat_map(|it| it.iter());
+        let list = HostList::select(hosts, filter, self.protect_threshold());
         Ok(list.encode(self.service, time_scale::current(self.meta).ref_time(version)))
     }
 
@@ -170,7 +170,9 @@ impl<'a> ListEncoder<'a> {
                 return Ok(forms);
             }
         }
-        Ok(entries.map(|it| &*it.published).collect())
+        let mut forms = Vec::with_capacity(entries.size_hint().1.unwrap_or(0));
+        forms.extend(entries.map(|it| &*it.published));
+        Ok(forms)
     }
 
     fn may_fit(

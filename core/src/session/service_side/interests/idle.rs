@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
@@ -12,6 +13,34 @@ use crate::session::options::SessionOptions;
 use crate::support::budget::MemoryBudget;
 
 use super::watched::WatchedService;
+
+/// When the interest in a service is cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expiry {
+    /// The service is not idle.
+    Never,
+    /// A query only raises `extension_ms`. The service moves in the queue once `queued` is due.
+    Idle { queued: Instant, extension_ms: u32 },
+}
+
+impl Expiry {
+    /// Restarts the time of an idle service.
+    pub(super) fn restart(&mut self, now: Instant) {
+        if let Self::Idle { queued, extension_ms } = self {
+            let extension = (now + limits::IDLE_INTEREST_TTL).since(*queued);
+            *extension_ms = u32::try_from(extension.as_millis()).unwrap_or(u32::MAX);
+        }
+    }
+
+    fn extended(self) -> Option<Instant> {
+        match self {
+            Self::Never | Self::Idle { extension_ms: 0, .. } => None,
+            Self::Idle { queued, extension_ms } => {
+                Some(queued + Duration::from_millis(u64::from(extension_ms)))
+            }
+        }
+    }
+}
 
 /// The idle services of a core, by the time at which their interest is cancelled.
 #[derive(Debug)]
@@ -42,24 +71,27 @@ impl IdleServices {
     }
 
     pub(super) fn insert(&mut self, now: Instant, id: DataInfoId, watched: &mut WatchedService) {
-        let until = now + limits::IDLE_INTEREST_TTL;
-        watched.expires_at = Some(until);
+        self.enqueue(now + limits::IDLE_INTEREST_TTL, id, watched);
+    }
+
+    fn enqueue(&mut self, until: Instant, id: DataInfoId, watched: &mut WatchedService) {
+        watched.expiry = Expiry::Idle { queued: until, extension_ms: 0 };
         self.by_expiry.insert((until, id));
     }
 
     pub(super) fn remove(&mut self, id: &DataInfoId, watched: &mut WatchedService) {
-        if let Some(until) = watched.expires_at.take() {
-            self.by_expiry.remove(&(until, id.clone()));
+        if let Expiry::Idle { queued, .. } = std::mem::replace(&mut watched.expiry, Expiry::Never) {
+            self.by_expiry.remove(&(queued, id.clone()));
         }
     }
 
-    /// Restarts the time of an idle service, unless that was done a moment ago.
-    pub(super) fn on_used(&mut self, now: Instant, id: &DataInfoId, watched: &mut WatchedService) {
-        let recent = limits::IDLE_INTEREST_TTL - limits::IDLE_INTEREST_TTL_WHEN_FULL / 2;
-        if watched.expires_at.is_some_and(|at| at.since(now) < recent) {
-            self.remove(id, watched);
-            self.insert(now, id.clone(), watched);
-        }
+    /// Puts a service from `pop_due` back if a query has extended its time. Returns whether it did.
+    pub(super) fn requeue(&mut self, id: &DataInfoId, watched: &mut WatchedService) -> bool {
+        let Some(until) = watched.expiry.extended() else {
+            return false;
+        };
+        self.enqueue(until, id.clone(), watched);
+        true
     }
 
     /// When the next service is dropped. A full node needs the memory sooner.
@@ -77,5 +109,23 @@ impl IdleServices {
     pub(super) fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
         self.next_timeout().filter(|&at| at <= now)?;
         self.by_expiry.pop_first().map(|(_, id)| id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_service_expires_one_ttl_after_its_last_query() {
+        let start = Instant::default();
+        let queued = start + limits::IDLE_INTEREST_TTL;
+        let mut expiry = Expiry::Idle { queued, extension_ms: 0 };
+        assert_eq!(expiry.extended(), None);
+
+        for elapsed in [1, 59].map(Duration::from_secs) {
+            expiry.restart(start + elapsed);
+            assert_eq!(expiry.extended(), Some(queued + elapsed));
+        }
     }
 }

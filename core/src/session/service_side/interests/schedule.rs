@@ -9,7 +9,7 @@ use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
-use crate::session::core_message::ListRead;
+use crate::session::core_message::{ListRead, ReadKind};
 use crate::stats::Stats;
 
 use super::sender::{BodySender, Outcome};
@@ -49,7 +49,7 @@ impl Interests {
         if version < floor || watched.overlay.is_some() || is_behind {
             return None;
         }
-        self.idle.on_used(now, id, watched);
+        watched.expiry.restart(now);
         watched.bodies.get(projection)?.bytes_of(version)
     }
 
@@ -79,8 +79,9 @@ impl Interests {
             body.read_floor = body.read_floor.max(waiting.floor);
             return;
         };
-        if !(read.is_long_poll && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
-            && pace.add_read(waiting)
+        if !(read.kind == ReadKind::LongPoll
+            && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
+            && pace.add_read(waiting, read.kind)
         {
             self.mark_changed(id.clone());
         }
@@ -244,7 +245,7 @@ mod tests {
             assert!(is_first_read || is_sent(&mut interests, 1, 1));
 
             let read =
-                ListRead { projection: Projection::Json, is_long_poll: false, fallback: None };
+                ListRead { projection: Projection::Json, kind: ReadKind::Query, fallback: None };
             interests.on_read(
                 start,
                 &id,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::version::DatumVersion;
@@ -136,7 +137,8 @@ impl BodySender<'_> {
         };
         let is_change = previous.is_some_and(|it| it.released() < released);
         let is_newer = is_change || previous.is_none_or(|it| it.version < version);
-        let mut is_long = previous.is_some_and(|it| it.pace.is_some());
+        let first_list_at = previous.and_then(|it| it.pace.as_deref()).map(|it| it.first_list_at);
+        let mut is_long = first_list_at.is_some();
         if is_newer || is_requested {
             let body = match previous.and_then(|it| it.bytes_of(version)) {
                 Some(bytes) => bytes,
@@ -157,6 +159,9 @@ impl BodySender<'_> {
                 changed: lists.view.last_change(projection).min(version),
                 released: is_long.then_some(released),
                 renews_until_ms: lists.renewal.covered_by(version),
+                outdated_until: first_list_at
+                    .filter(|&at| version < newest && self.now < at)
+                    .unwrap_or_default(),
             };
             for &core in
                 cores.iter().filter(|&&core| is_newer || lists.is_waiting(projection, core))
@@ -175,7 +180,7 @@ impl BodySender<'_> {
             }
         }
         if is_long && let Some(body) = lists.bodies.get_mut(projection) {
-            self.update_pace(body, released, is_change);
+            self.update_pace(body, released, is_change, is_newer);
         }
         Ok(())
     }
@@ -203,15 +208,23 @@ impl BodySender<'_> {
         let Some(pace) = previous.pace.as_deref().filter(is_paced) else {
             return (version, version);
         };
-        self.resume_at(pace.until);
-        // A first push is the only lookup that Bolt has, but every long poll of a JSON list is a new subscriber.
+        let is_first_list_due = pace.first_list_at <= self.now;
+        self.resume_at(if is_first_list_due { pace.until } else { pace.first_list_at });
+        // A first push is the only lookup that Bolt has. Other clients name the version that they need in a read.
+        let is_bolt = *projection != Projection::Json && !is_nacos(projection);
         let is_looked_up =
-            is_requested && (*projection != Projection::Json || previous.bytes.is_none());
-        let is_wanted = is_looked_up || pace.is_wanted(previous.version, version);
+            is_requested && (is_bolt && is_first_list_due || previous.bytes.is_none());
+        let is_wanted = is_looked_up || pace.is_wanted(self.now, previous.version, version);
         (if is_wanted { version } else { previous.version }, pace.released)
     }
 
-    fn update_pace(&mut self, body: &mut CachedBody, released: DatumVersion, is_change: bool) {
+    fn update_pace(
+        &mut self,
+        body: &mut CachedBody,
+        released: DatumVersion,
+        is_change: bool,
+        is_newer: bool,
+    ) {
         let pacing = self.rules.options.pacing;
         let pace = body.pace.get_or_insert_with(|| Box::new(Pace::new(released)));
         for read in
@@ -227,6 +240,8 @@ impl BodySender<'_> {
             if !pacing.applies_to(body.uncompressed_bytes) {
                 body.pace = None;
             }
+        } else if is_newer {
+            pace.first_list_at = pace.until.min(self.now + limits::FIRST_LIST_INTERVAL);
         }
     }
 

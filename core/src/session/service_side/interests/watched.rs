@@ -13,6 +13,7 @@ use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 
 use super::entries::ListEntries;
+use super::idle::Expiry;
 use super::pace::Pace;
 use super::ref_times::{Hold, RefTimes, is_nacos};
 use super::view::DatumView;
@@ -47,7 +48,7 @@ pub(super) struct WatchedService {
     /// When the owner was first asked.
     pub(super) first_asked_at: Option<Instant>,
     /// When the entry expires, if it has no subscribers.
-    pub(super) expires_at: Option<Instant>,
+    pub(super) expiry: Expiry,
 }
 
 /// The latest request to renew a list for its new subscribers.
@@ -135,7 +136,7 @@ impl WatchedService {
             renewal: ListRenewal { above: DatumVersion::MAX, registered_by_ms: 0 },
             is_awaiting_owner: false,
             first_asked_at: None,
-            expires_at: None,
+            expiry: Expiry::Never,
         }
     }
 }

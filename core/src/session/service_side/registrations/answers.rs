@@ -132,12 +132,12 @@ impl SessionRegistrations {
         }
         // The client was already answered and will not retry. So the change is resent as after a
         // timeout, until the owner has room.
-        let retry_token = self.changes.next_token();
+        let (retry_token, is_partial) = (self.changes.next_token(), change.is_partial);
         if self.ledger.replace_token(&data_info_id, &register_id, token, retry_token) {
             let change = ChangeKind::Put(None);
             self.changes.insert(retry_token, &data_info_id, register_id, change, None);
             if let Some(retry) = self.changes.find(retry_token) {
-                retry.is_retry = true;
+                (retry.is_retry, retry.is_partial) = (true, is_partial);
             }
         }
     }

@@ -237,18 +237,20 @@ impl ClaimLedger {
     }
 
     /// Records a claim. If it becomes active, it must be sent to the owner with `token`. A claim
-    /// that exceeds a limit is not recorded.
+    /// that exceeds a limit is not recorded. One that `is_partial` gets no room from other claims.
     ///
     /// Replaces `data_info_id` with this core's instance, so that later comparisons need only the
     /// pointer.
+    #[inline]
     pub(super) fn claim(
         &mut self,
         data_info_id: &mut DataInfoId,
         publisher: &Arc<Publisher>,
         token: Token,
+        is_partial: bool,
     ) -> Result<ClaimOutcome, RefusalReason> {
         self.try_claim(data_info_id, publisher, token, Allowance::default()).or_else(|refusal| {
-            let service = self.services.get(data_info_id).ok_or(refusal)?;
+            let service = self.services.get(data_info_id).filter(|_| !is_partial).ok_or(refusal)?;
             let unused = |size: fn(&Publisher) -> usize| {
                 ReplacedRoom::measure(publisher, service.claims(), size).unused()
             };

@@ -7,7 +7,7 @@ use crate::cluster::exchange::{ToData, Token};
 use crate::history::CauseHint;
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, RegisterId};
-use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::core_message::{BatchRole, CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::refusal::RefusalReason;
 
 /// A request that has not been answered yet.
@@ -19,6 +19,8 @@ pub(in crate::session) struct PendingResponse {
     pub(in crate::session) count_change: CountChange,
     /// The number of resend intervals that the request has waited.
     pub(super) intervals: u8,
+    /// It belongs to a batch that sends only its changed instances.
+    pub(in crate::session) is_partial: bool,
 }
 
 impl PendingResponse {
@@ -27,7 +29,14 @@ impl PendingResponse {
         register_id: RegisterId,
         version: i64,
     ) -> Self {
-        Self { origin, register_id, version, count_change: CountChange::Unchanged, intervals: 0 }
+        Self {
+            origin,
+            register_id,
+            version,
+            count_change: CountChange::Unchanged,
+            intervals: 0,
+            is_partial: false,
+        }
     }
 
     /// How long the request has waited, in whole resend intervals.
@@ -42,7 +51,7 @@ impl PendingResponse {
         self.origin.connect_id.is_grpc() || self.waited() < skew
     }
 
-    pub(super) fn accepted(self) -> RegistrationAction {
+    pub(in crate::session) fn accepted(self) -> RegistrationAction {
         let outcome = Ok(self.count_change);
         RegistrationAction::Respond { pending: self, outcome }
     }
@@ -52,6 +61,10 @@ impl PendingResponse {
         data_info_id: DataInfoId,
         refusal: RefusalReason,
     ) -> RegistrationAction {
+        if self.is_partial && !refusal.is_stored() {
+            let (version, count_change) = (BatchRole::NO_ROOM_VERSION, CountChange::Unchanged);
+            return Self { version, count_change, ..self }.accepted();
+        }
         let mut denied = ServiceRefusal::new(data_info_id, refusal);
         if denied.refusal == RefusalReason::Unconfirmed {
             denied.count_change = self.count_change;

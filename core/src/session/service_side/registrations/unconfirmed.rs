@@ -41,6 +41,8 @@ pub(super) struct UnconfirmedChange {
     pub(super) is_unsent: bool,
     /// The change repeats a confirmed claim, to learn whether the owner still lists it.
     pub(super) is_check: bool,
+    /// It may not use the room of its connection's other claims, even after its request has timed out.
+    pub(super) is_partial: bool,
     /// The removal is a deregistration without a claim, and its precedence is the time of the request.
     pub(super) is_unclaimed: bool,
     /// Why a claim was removed. A cut link loses that hint together with the removal.
@@ -113,6 +115,7 @@ impl UnconfirmedChanges {
             change,
             next: None,
             predecessor: None,
+            is_partial: pending.as_ref().is_some_and(|it| it.is_partial),
             pending,
             timeouts: 0,
             is_retry: false,
@@ -179,7 +182,16 @@ impl UnconfirmedChanges {
 
     pub(super) fn take(&mut self, token: Token) -> Option<UnconfirmedChange> {
         let position = self.position_of(token)?;
-        Some(self.slots.remove(position))
+        let change = self.slots.remove(position);
+        self.drop_finished_deadlines();
+        Some(change)
+    }
+
+    /// Makes the first deadline that of an unconfirmed change, so that no other wakes the core.
+    fn drop_finished_deadlines(&mut self) {
+        while self.deadlines.front().is_some_and(|&(_, token)| !self.contains(token)) {
+            self.deadlines.pop_front();
+        }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -208,6 +220,7 @@ impl UnconfirmedChanges {
             return None;
         }
         self.deadlines.pop_front();
+        self.drop_finished_deadlines();
         Some(token)
     }
 
@@ -215,5 +228,30 @@ impl UnconfirmedChanges {
     pub(super) fn retry_at(&mut self, at: Instant, token: Token) {
         // Bounded by the unconfirmed changes: this is the only deadline that the change has.
         self.deadlines.push_back((at, token));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unconfirmed_changes_have_a_timeout() {
+        let (mut changes, service) = (UnconfirmedChanges::default(), DataInfoId::new("s", "", "G"));
+        let deadline = |sent_at| Instant(sent_at) + limits::RESEND_AFTER;
+        let tokens = [0, 1, 2, 3].map(|sent_at| {
+            let token = changes.next_token();
+            changes.insert(token, &service, RegisterId::new("p"), ChangeKind::Put(None), None);
+            changes.end_turn(Instant(sent_at));
+            token
+        });
+
+        changes.take(tokens[2]);
+        changes.take(tokens[0]);
+        assert_eq!(changes.next_timeout(), Some(deadline(1)));
+        assert_eq!(changes.pop_overdue(deadline(1)), Some(tokens[1]));
+        assert_eq!(changes.next_timeout(), Some(deadline(3)));
+        changes.take(tokens[3]);
+        assert_eq!(changes.next_timeout(), None);
     }
 }

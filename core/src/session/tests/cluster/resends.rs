@@ -142,3 +142,16 @@ fn neither_of_two_refused_claims_to_one_id_is_sent_again() {
     assert!(!fixture.stream_to(OWNER).contains(&"put"));
     assert_eq!(fixture.session.refresh_stats().publishers, 0);
 }
+
+#[test]
+fn a_confirmed_registration_does_not_wake_its_core_for_a_resend() {
+    let mut fixture = ClusterFixture::publishing();
+    let (version, publishers) = (DatumVersion::new(7), Vec::new());
+    fixture.reply(ToSession::Snapshot { data_info_id: service("s"), version, publishers });
+    let resend_at = fixture.now.monotonic + limits::RESEND_AFTER;
+    assert_eq!(fixture.session.next_timeout(), Some(resend_at));
+
+    fixture.confirm();
+
+    assert!(fixture.session.next_timeout().is_none_or(|at| at > resend_at));
+}

@@ -7,7 +7,7 @@ use crate::engine::tests::fixture::run_engine;
 use crate::model::names::NodeId;
 use crate::session::Event;
 use crate::session::core_message::{
-    Barrier, BarrierKind, BarrierResult, Fallback, ListRead, Projection,
+    Barrier, BarrierKind, BarrierResult, Fallback, ListRead, Projection, ReadKind,
 };
 use crate::session::tests::node::service;
 
@@ -26,8 +26,11 @@ fn published(has_follower: bool) -> (TestCluster, Client) {
 }
 
 fn barrier(fallback: Option<Fallback>) -> Event {
-    let kind =
-        BarrierKind::Read(ListRead { projection: Projection::Json, is_long_poll: false, fallback });
+    let kind = BarrierKind::Read(ListRead {
+        projection: Projection::Json,
+        kind: ReadKind::Query,
+        fallback,
+    });
     Event::Barrier(Barrier { number: 1, service: service("s"), kind })
 }
 

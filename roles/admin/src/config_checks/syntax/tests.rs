@@ -16,6 +16,14 @@ use super::*;
 
 const EDITED_TEXTS: usize = 4_000;
 
+/// Checks a text with the stack that a node provides.
+fn check(kind: &str, text: &str) -> Result<(), Finding> {
+    thread::scope(|scope| {
+        let running = thread_builder().spawn_scoped(scope, || super::check(kind, text));
+        running.expect("a thread").join().expect("no panic")
+    })
+}
+
 #[test]
 fn valid_texts_pass() {
     for (kind, text) in [

@@ -43,7 +43,9 @@ pub(super) struct Unescaped {
 
 impl Unescaped {
     pub(super) fn new(text: &str) -> Self {
-        let (mut bytes, mut offsets, mut depths) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut bytes, mut depths) =
+            (Vec::with_capacity(text.len()), Vec::with_capacity(text.len()));
+        let mut offsets = Vec::with_capacity(text.len() + 1);
         for (offset, byte) in text.bytes().enumerate() {
             bytes.push(byte);
             offsets.push(offset);

@@ -6,6 +6,7 @@
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
 use rollcall_meta_core::config_store::{ConfigVersion, HistoryCursor};
 use rollcall_meta_core::limits;
+use zstd::bulk::Compressor;
 
 use super::{
     Bytes, EXTENT_KEY, Extent, HistoryRetention, INDEX, SUMMARIES, SummaryRow, VERSIONS, damaged,
@@ -54,6 +55,7 @@ pub(in crate::store) fn write(
     let mut tables = HistoryWriter {
         extent: Extent { history, expired_id, bytes },
         retention: update.retention,
+        compressor: Compressor::new(1)?,
         versions: write.open_table(VERSIONS)?,
         summaries: write.open_table(SUMMARIES)?,
         index: write.open_table(INDEX)?,
@@ -71,6 +73,8 @@ pub(in crate::store) fn write(
 struct HistoryWriter<'a> {
     extent: Extent,
     retention: HistoryRetention,
+    /// Shared by the versions of one transaction, because it clears its tables at the first use.
+    compressor: Compressor<'static>,
     versions: Table<'a, (u64, u32), Bytes>,
     summaries: Table<'a, u64, Bytes>,
     index: Table<'a, (Bytes, u64), ()>,
@@ -84,7 +88,7 @@ impl HistoryWriter<'_> {
             return Ok(());
         }
         self.remove(id)?;
-        let compressed = zstd::bulk::compress(&encode(version), 1)?;
+        let compressed = self.compressor.compress(&encode(version))?;
         let (key, summary) = (encode(&version.key), version.summary());
         let mut bytes =
             limits::CONFIG_VERSION_OVERHEAD_BYTES + 2 * (key.len() + encode(&summary).len());

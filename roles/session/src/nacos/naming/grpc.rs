@@ -5,7 +5,8 @@ use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::{Instance, NacosService, PersistentInstance};
+use rollcall_core::protocol::nacos::request::RequestedService;
+use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
 
 use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
 
@@ -18,7 +19,7 @@ impl NamingHandler {
         stream: GrpcStream,
         kind: ResponseKind,
         caller: &Caller,
-        service: &NacosService,
+        service: &RequestedService<'_>,
         instances: &[Instance],
         removed: Option<&Instance>,
     ) {
@@ -57,7 +58,7 @@ impl NamingHandler {
         &self,
         stream: GrpcStream,
         caller: &Caller,
-        service: &NacosService,
+        service: &RequestedService<'_>,
         clusters: &str,
         subscribes: bool,
     ) {
@@ -84,7 +85,7 @@ impl NamingHandler {
         &self,
         stream: GrpcStream,
         caller: &Caller,
-        service: &NacosService,
+        service: &RequestedService<'_>,
         clusters: &str,
         only_healthy: bool,
     ) {
@@ -103,7 +104,7 @@ impl NamingHandler {
         id: ConnectId,
         caller: &Caller,
         permission: Permission,
-        service: &NacosService,
+        service: &RequestedService<'_>,
     ) -> Result<Grant, Refusal> {
         let grant = self.authorize(caller, permission, service);
         if grant.as_ref().is_err_and(|it| it.kind == RefusalKind::Denied) {

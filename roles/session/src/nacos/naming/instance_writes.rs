@@ -1,6 +1,8 @@
 //! Maps the HTTP writes of instances onto the gateway: an ephemeral instance is a lease, a persistent
 //! one is stored, and an update is an override.
 
+use std::ops::Deref;
+
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::stored::StoredChange;
@@ -57,7 +59,7 @@ impl NamingHandler {
     /// Refuses what Nacos would not register. It checks more for an instance that `is_single`.
     pub(super) fn check_registration(
         &self,
-        service: &NacosService,
+        service: &NacosService<impl Deref<Target = str>>,
         instances: &[Instance],
         is_single: bool,
     ) -> Result<(), Refusal> {
@@ -101,27 +103,33 @@ impl NamingHandler {
         let service = NacosService::from_form(request.form)?;
         let NacosHeartbeat { instance, is_full } =
             NacosHeartbeat::from_form(request.form).map_err(malformed)?;
-        let checked = self.check_registration(&service, std::slice::from_ref(&instance), true);
+        let checked = is_full
+            .then(|| self.check_registration(&service, std::slice::from_ref(&instance), true));
         // What may not be registered may still exist.
-        let registers = is_full && checked.is_ok();
+        let registers = matches!(checked, Some(Ok(())));
         let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
         let (code, interval_ms) = match self.gateway.lease(request.caller, renewal).await? {
             LeaseReply::Registered { interval_ms } | LeaseReply::Renewed { interval_ms } => {
                 self.gateway.refuse_if_cut_off()?;
-                (HEARTBEAT_ACCEPTED, u128::from(interval_ms))
+                (HEARTBEAT_ACCEPTED, interval_ms)
             }
             LeaseReply::Ended | LeaseReply::Unknown => {
-                if is_full {
-                    checked?;
-                }
+                checked.transpose()?;
                 tracing::debug!(target: "rollcall::nacos::beats", peer = %request.caller.peer, "heartbeat of an unknown instance");
-                (HEARTBEAT_UNKNOWN, limits::LEASE_INTERVAL_DEFAULT.as_millis())
+                (HEARTBEAT_UNKNOWN, limits::LEASE_INTERVAL_DEFAULT.as_millis() as u32)
             }
         };
-        let is_light = self.is_light_beat_enabled.get();
-        Ok(NacosHttpResult::json(format!(
-            r#"{{"clientBeatInterval":{interval_ms},"code":{code},"lightBeatEnabled":{is_light}}}"#
-        )))
+        // `format!` would leave spare capacity that costs another allocation.
+        let parts: [&str; 7] = [
+            r#"{"clientBeatInterval":"#,
+            &interval_ms.to_string(),
+            r#","code":"#,
+            &code.to_string(),
+            r#","lightBeatEnabled":"#,
+            if self.is_light_beat_enabled.get() { "true" } else { "false" },
+            "}",
+        ];
+        Ok(NacosHttpResult::json(parts.concat()))
     }
 
     /// Overrides the fields that the request has. Its metadata replaces that of earlier updates, and

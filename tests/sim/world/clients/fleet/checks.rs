@@ -2,7 +2,7 @@
 //!
 //! - Each call gets one response, about its own service.
 //! - No list drops a living instance, and no config listener goes back or gets the gray version of others.
-//! - A query includes the change that its node has just acknowledged.
+//! - A query or a subscription includes the change that its node has just acknowledged.
 //! - After a single fault, a deregistered instance leaves with the failover, and does not return.
 //! - Soon after a change or a fault, every cache is right, and every lease has one publisher.
 
@@ -72,6 +72,7 @@ impl SimWorld {
             return self.report(format!("{call:?} gets another service: {list:?}"));
         }
         self.check_step(call.app, call.target, list);
+        self.check_first_list(call, list);
         let (now, checks) = (self.now.monotonic, &self.fleet.checks);
         let provider = &self.fleet.apps[call.app].provider;
         if call.kind != CallKind::Verify(provider.revision) || provider.overridden_at.is_some() {
@@ -94,6 +95,28 @@ impl SimWorld {
         if !is_right {
             self.report(format!(
                 "a query misses the acknowledged change of {provider:?}: {list:?}"
+            ));
+        }
+    }
+
+    /// A subscriber may share its first list, but that has the registration that its connection has confirmed.
+    fn check_first_list(&mut self, call: OpenCall, list: &InstanceList) {
+        let app = &self.fleet.apps[call.app];
+        let (grpc, provider) = (&app.grpc, &app.provider);
+        let follows_write = matches!(call.kind, CallKind::Subscribe | CallKind::Resubscribe)
+            && call.service == provider.service
+            && grpc.wire == call.connection.map(|id| (call.target, id))
+            && grpc.confirmed >= provider.wanted_from
+            && grpc.confirmed_at < call.sent_at;
+        if follows_write
+            && provider.is_wanted()
+            && provider.overridden_at.is_none()
+            && self.now.monotonic.since(self.fleet.checks.disturbed_at) > GRACE_TIME
+            && list.healthy(call.app) < Some(grpc.confirmed)
+            && !self.is_excused(call.app, Duration::ZERO)
+        {
+            self.report(format!(
+                "a first list misses the acknowledged change of {provider:?}: {list:?}"
             ));
         }
     }

@@ -42,6 +42,8 @@ pub(super) struct GrpcState {
     /// The revision that the application has passed to the SDK, and the one that this connection has confirmed.
     attempted: u32,
     pub(super) confirmed: u32,
+    /// When the response to that revision arrived.
+    pub(super) confirmed_at: Instant,
     has_registered: bool,
     pub(super) is_subscribed: [bool; SERVICES],
     /// When the last refused subscription was sent. The application repeats it, even if an earlier call then succeeds.
@@ -257,7 +259,7 @@ impl SimWorld {
         match call.kind {
             CallKind::Write(revision) if is_ok && revision == one.provider.revision => {
                 (one.grpc.confirmed, one.provider.is_written) = (revision, true);
-                one.grpc.has_registered = true;
+                (one.grpc.has_registered, one.grpc.confirmed_at) = (true, now);
                 self.call_grpc(call.app, CallKind::Verify(revision), call.service, Request::Query);
             }
             CallKind::Refresh => {

@@ -1,10 +1,13 @@
 //! gRPC clients on two nodes compete for a short list, with overlapping batches that share addresses.
 //! After each round, the list must have the instances of each client's last accepted call, and no others.
+//! That also holds for batches that keep some instances, while links break and the owner crashes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::auth::Permission;
+use rollcall_core::cluster::digest::ClaimDigest;
 use rollcall_core::gateway::{Caller, Guard, Protocol, RefusalKind};
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::Instance;
@@ -29,7 +32,49 @@ struct Contender {
     accepted: Vec<Instance>,
 }
 
+/// Builds the next batch of the client with this number.
+type BatchSource = fn(&mut SimWorld, usize, &Contender) -> Vec<Instance>;
+
 pub(crate) fn run_refusals(seed: u64) -> Result<(), String> {
+    run_rounds(seed, |world, number, _| world.random_batch(number))
+}
+
+/// Like [`run_refusals`], with batches that repeat accepted instances.
+pub(crate) fn run_partial_refusals(seed: u64) -> Result<(), String> {
+    run_rounds(seed, |world, number, client| {
+        let changed = world.random_batch(number);
+        world.keep_some(client, changed)
+    })
+}
+
+/// The clients use the nodes that do not own the service at first. Their batches always fit.
+pub(crate) fn run_batch_faults(seed: u64) -> Result<(), String> {
+    let mut world = settled_world(seed)?;
+    let (owner, _) = world.owner_of(&world.fleet.services[0]).expect("it is up");
+    let nodes = NODE_OF_CLIENT.map(|it| (owner + 1 + it) % 3);
+    let mut clients = nodes.map(|node| world.open_contender(node));
+    for round in 0..6 {
+        world.contend(&mut clients, SimWorld::small_batch, |world| match round {
+            2 | 3 => world.cut(owner, nodes[round]),
+            4 => world.crash(owner).is_host_up = true,
+            _ => {}
+        })?;
+        // The slot may still be moving.
+        if round < 4 {
+            world.check_contenders(&clients);
+        }
+    }
+    world.contend(&mut clients, SimWorld::small_batch, |_| {})?;
+    world.check_contenders(&clients);
+    let before = world.listed_claims();
+    world.contend(&mut clients, |_, _, client| client.accepted.clone(), |_| {})?;
+    if world.listed_claims() != before {
+        world.report("an unchanged batch was stored again".to_owned());
+    }
+    world.verdict()
+}
+
+fn settled_world(seed: u64) -> Result<SimWorld, String> {
     let scenario = Scenario::three_nodes();
     let mut world = SimWorld::empty(scenario, seed, Seed(seed));
     world.list_bytes_max = LIST_BYTES_MAX;
@@ -37,33 +82,46 @@ pub(crate) fn run_refusals(seed: u64) -> Result<(), String> {
     world.populate(scenario.nodes);
     world.calm = true;
     (0..750).try_for_each(|_| world.tick(2 * TICK))?;
-    let mut clients = NODE_OF_CLIENT.map(|node| {
-        let (target, peer) = (world.dial_node(node).expect("it is up"), address_of(node, 4_000));
-        let id = world.gateway(node, target.core).table.open_grpc(peer, peer);
-        Contender { target, id, accepted: Vec::new() }
-    });
+    Ok(world)
+}
+
+fn run_rounds(seed: u64, source: BatchSource) -> Result<(), String> {
+    let mut world = settled_world(seed)?;
+    let mut clients = NODE_OF_CLIENT.map(|node| world.open_contender(node));
     for _ in 0..ROUNDS {
-        world.contend(&mut clients)?;
+        world.contend(&mut clients, source, |_| {})?;
         world.check_contenders(&clients);
     }
     world.verdict()
 }
 
 impl SimWorld {
-    /// Runs one round, and records the accepted calls.
-    fn contend(&mut self, clients: &mut [Contender]) -> Result<(), String> {
+    fn open_contender(&mut self, node: usize) -> Contender {
+        let (target, peer) = (self.dial_node(node).expect("it is up"), address_of(node, 4_000));
+        let id = self.gateway(node, target.core).table.open_grpc(peer, peer);
+        Contender { target, id, accepted: Vec::new() }
+    }
+
+    /// Runs one round with a fault while its calls are under way, and records the accepted calls.
+    fn contend(
+        &mut self,
+        clients: &mut [Contender],
+        source: BatchSource,
+        fault: impl FnOnce(&mut Self),
+    ) -> Result<(), String> {
         clients.iter().for_each(|it| self.send_to(it.target, GatewayInput::HealthCheck(it.id)));
         let mut calls = Vec::new();
         for _ in 0..CALLS_PER_ROUND {
             let client = self.fleet.random.index(clients.len());
             self.fleet.last_ticket += 1;
-            let batch = self.random_batch(client);
+            let batch = source(self, client, &clients[client]);
             self.send_batch(&clients[client], &batch);
             calls.push((self.fleet.last_ticket, client, batch));
             if self.fleet.random.chance(300) {
                 self.tick(TICK)?;
             }
         }
+        fault(self);
         let ends_at = self.now.monotonic + ROUND_TIME;
         while self.now.monotonic < ends_at {
             self.tick(TICK)?;
@@ -96,6 +154,33 @@ impl SimWorld {
         let texts =
             sizes.into_iter().map(|(host, bytes)| format!("{host}:1?k={}", "v".repeat(bytes)));
         texts.map(|it| Instance { weight, ..Instance::parse(&it).expect("an instance") }).collect()
+    }
+
+    /// At least two instances, which no other client has. The first never changes.
+    fn small_batch(&mut self, number: usize, client: &Contender) -> Vec<Instance> {
+        let (other, ticket) = (1 + self.fleet.random.below(4), self.fleet.last_ticket);
+        let instances = [(0, 1.0), (other, 1_000.0 + ticket as f64)].map(|(host, weight)| {
+            let text = format!("own-{number}-{host}:1");
+            Instance { weight, ..Instance::parse(&text).expect("an instance") }
+        });
+        self.keep_some(client, instances.into())
+    }
+
+    /// Adds most of the client's other instances to a batch, unchanged.
+    fn keep_some(&mut self, client: &Contender, mut batch: Vec<Instance>) -> Vec<Instance> {
+        for kept in &client.accepted {
+            if batch.iter().all(|it| it.ip != kept.ip) && self.fleet.random.chance(700) {
+                batch.push(kept.clone());
+            }
+        }
+        batch
+    }
+
+    /// The digest of the owner's list. It covers the time of each registration.
+    fn listed_claims(&self) -> Option<ClaimDigest> {
+        let service = &self.fleet.services[0];
+        let datum = self.shard_of(service)?.datum(service)?;
+        Some(datum.publishers().iter().map(Arc::as_ref).collect())
     }
 
     fn send_batch(&mut self, client: &Contender, batch: &[Instance]) {

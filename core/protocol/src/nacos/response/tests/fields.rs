@@ -102,10 +102,8 @@ fn other_clients_also_get_the_field_of_nacos_3() {
 
 #[test]
 fn responses_without_a_list_have_the_fields_of_nacos() {
-    let published = |operation: &str, is_batch| NacosResponse::Published {
-        operation: operation.to_owned(),
-        is_batch,
-    };
+    let published =
+        |operation: &'static str, is_batch| NacosResponse::Published { operation, is_batch };
     let no_names = NacosResponse::Listed { count: 0, names: Vec::new() };
 
     for (response, kind, own) in [
