@@ -1,9 +1,12 @@
 //! Command-line arguments: one subcommand per scenario.
 
+pub(crate) mod peak;
 pub(crate) mod roster;
 pub(crate) mod run;
 
-use clap::{Args as Group, Parser, Subcommand};
+use std::path::PathBuf;
+
+use clap::{Args as Group, Parser, Subcommand, ValueEnum};
 
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
@@ -26,7 +29,9 @@ pub(crate) struct Args {
 pub(crate) enum Scenario {
     /// Put a workload on a cluster, and check every list that its clients receive.
     Run(Box<run::Run>),
-    /// Show two JSON results of `run` side by side.
+    /// Find the peak throughput of a running Rollcall or Nacos cluster, for six operations.
+    Peak(Box<peak::Peak>),
+    /// Show two JSON results of `run` or of `peak` side by side.
     Compare(run::Compare),
     /// Latency from one change until all subscribers have received it.
     Fanout(Fanout),
@@ -58,7 +63,7 @@ pub(crate) enum Scenario {
     Stalled(Stalled),
     /// Two data-plane cores compared with one, sharing a single CPU.
     Cores(Cores),
-    /// Two data-plane cores compared with one, each on its own CPU (needs four CPUs).
+    /// Peak throughput of one node with 1, 2, 4 and more data-plane cores, each on its own CPU.
     #[command(alias = "apart")]
     Scaling(Scaling),
     /// Journal overhead and recovery time after a kill.
@@ -86,9 +91,9 @@ pub(crate) enum Scenario {
 impl Args {
     /// Refuses a `--target` that the scenario would ignore.
     pub(crate) fn check_target(&self) -> Result<(), &'static str> {
-        use Scenario::{Burst, Churn, Fanout, Mixed, Nacos, Neighbours, Publish, Run, Storm};
+        use Scenario::{Burst, Churn, Fanout, Mixed, Nacos, Neighbours, Peak, Publish, Run, Storm};
         match (&self.scenario, self.common.target.len()) {
-            (_, 0) | (Run(_) | Churn(_) | Mixed(_), _) => Ok(()),
+            (_, 0) | (Run(_) | Peak(_) | Churn(_) | Mixed(_), _) => Ok(()),
             (Fanout(_) | Publish(_) | Burst(_) | Storm(_) | Neighbours(_) | Nacos(_), count) => {
                 (count == 1).then_some(()).ok_or(
                     "this scenario takes one --target; use `rollcall-bench run` for a cluster",
@@ -387,15 +392,49 @@ pub(crate) struct Cores {
 /// Options of `scaling`.
 #[derive(Debug, Group)]
 pub(crate) struct Scaling {
-    /// Number of connections that register, split between two threads.
-    #[arg(long, default_value_t = 64)]
-    pub(crate) connections: usize,
-    /// Registrations in flight per connection.
+    /// Numbers of data-plane cores to compare with one; by default they double up to half of the CPUs.
+    #[arg(long, value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub(crate) core_counts: Vec<u16>,
+    /// The loads to measure.
+    #[arg(long, value_delimiter = ',', default_value = "registrations,queries,pushes,bolt")]
+    pub(crate) loads: Vec<ScalingLoad>,
+    /// Write the plot against linear scaling as an SVG image.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
+    /// Number of connections, split between the load generator's threads; by default 64 per core.
+    #[arg(long)]
+    pub(crate) connections: Option<usize>,
+    /// Bolt registrations in flight per connection.
     #[arg(long, default_value_t = 32)]
     pub(crate) outstanding: usize,
     /// Duration of a round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
+}
+
+/// A load of `scaling`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ScalingLoad {
+    /// Nacos gRPC registrations.
+    Registrations,
+    /// Nacos gRPC queries of lists with ten instances.
+    Queries,
+    /// Nacos gRPC pushes of such lists, to ten subscribers each.
+    Pushes,
+    /// Pipelined Bolt registrations.
+    Bolt,
+}
+
+impl ScalingLoad {
+    /// Its name in `--loads` and in the report.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Registrations => "registrations",
+            Self::Queries => "queries",
+            Self::Pushes => "pushes",
+            Self::Bolt => "bolt",
+        }
+    }
 }
 
 /// Options of `journal`.

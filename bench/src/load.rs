@@ -1,4 +1,4 @@
-//! The workload engine: SDK-like clients put an open-loop load on a cluster, and check every list.
+//! The workload engine: SDK-like clients load a cluster on a schedule or in a closed loop, and check every list.
 //!
 //! ```text
 //! schedule ──commands──► worker threads ──► clients ──links──► cluster
@@ -23,6 +23,7 @@ mod list;
 pub(crate) mod monitor;
 pub(crate) mod observer;
 pub(crate) mod output;
+pub(crate) mod peak;
 pub(crate) mod phases;
 pub(crate) mod plan;
 mod probe;

@@ -1,7 +1,7 @@
 //! The load generator. It starts a server or uses a running one, drives it with the real client
 //! protocol over real sockets, and reports the results.
 //!
-//! `run` puts a workload on a cluster. In the other scenarios, the server and the clients run on separate CPUs. Compared servers are measured in alternating
+//! `run` and `peak` put a workload on a cluster. In the other scenarios, the server and the clients run on separate CPUs. Compared servers are measured in alternating
 //! rounds of one run. The program exits with an error if a result is unreliable.
 
 mod args;
@@ -43,6 +43,15 @@ fn main() -> ExitCode {
                 Ok(workload) => scenarios::run::run(&args.common, options, workload),
                 Err(why) => return usage_error(&why),
             }
+        }
+        (_, Scenario::Peak(options)) => {
+            match scenarios::peak::workloads(&args.common, options, is_flag) {
+                Ok(workloads) => scenarios::peak::run(&args.common, options, workloads),
+                Err(why) => return usage_error(&why),
+            }
+        }
+        (_, Scenario::Compare(options)) if scenarios::peak::is_result(&options.a) => {
+            scenarios::peak::compare(&args.common, options).map(|()| true)
         }
         (_, Scenario::Compare(options)) => {
             scenarios::run::compare(&args.common, options).map(|()| true)
@@ -113,11 +122,17 @@ fn run(
         Scenario::Dns(options) => scenarios::dns::run(common, options, layout, report),
         Scenario::Stalled(options) => scenarios::stalled::run(common, options, layout, report),
         Scenario::Cores(options) => scenarios::cores::run(common, options, layout, report),
-        Scenario::Scaling(options) => scenarios::scaling::run(common, options, layout, report),
+        Scenario::Scaling(options) => {
+            report.set_environment("pinning", "see server_cpus and client_cpus".into());
+            scenarios::scaling::run(common, options, layout, report)
+        }
         Scenario::Journal(options) => scenarios::journal::run(common, options, layout, report),
         Scenario::Cluster(options) => scenarios::cluster::run(common, options, layout, report),
         Scenario::Goals(options) => scenarios::goals::run(common, options, layout, report),
-        Scenario::Run(_) | Scenario::Compare(_) | Scenario::Yardstick { .. } => {
+        Scenario::Run(_)
+        | Scenario::Peak(_)
+        | Scenario::Compare(_)
+        | Scenario::Yardstick { .. } => {
             unreachable!("they have no such report")
         }
     }

@@ -1,5 +1,6 @@
 //! The results of a run and their validity, as text tables, JSON and an HTML page.
 
+pub(crate) mod bars;
 mod figures;
 mod glossary;
 pub(crate) mod goal;
@@ -14,6 +15,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value as Json, json};
 
+use bars::BarChart;
 pub(crate) use figures::{bytes, format_number, median, ms, quantile_ms, rounded};
 pub(crate) use goal::{Bound, Goal, Measured};
 pub(crate) use plot::{Plot, Series, TimeSeries};
@@ -24,6 +26,7 @@ use table::Table;
 pub(crate) struct Report {
     environment: Json,
     headlines: Vec<Headline>,
+    chart: Option<BarChart>,
     goals: Vec<Goal>,
     chapters: Vec<Chapter>,
     /// Reasons why the result is invalid.
@@ -90,6 +93,7 @@ impl Report {
         Self {
             environment,
             headlines: Vec::new(),
+            chart: None,
             goals: Vec::new(),
             chapters: Vec::new(),
             problems: Vec::new(),
@@ -129,6 +133,11 @@ impl Report {
     /// Adds a key figure with its description and a comparison.
     pub(crate) fn headline(&mut self, figure: String, what: String, comparison: String) {
         self.headlines.push(Headline { figure, what, comparison });
+    }
+
+    /// Sets the chart at the top of the page.
+    pub(crate) fn set_chart(&mut self, chart: BarChart) {
+        self.chart = Some(chart);
     }
 
     /// Adds a performance goal with its result.

@@ -15,6 +15,7 @@ pub(crate) mod journal;
 pub(crate) mod listings;
 pub(crate) mod nacos;
 pub(crate) mod neighbours;
+pub(crate) mod peak;
 pub(crate) mod publish;
 pub(crate) mod run;
 pub(crate) mod scaling;

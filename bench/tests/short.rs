@@ -240,21 +240,22 @@ fn two_cores_report_cross_core_messages() {
 }
 
 #[test]
-fn two_cores_on_two_cpus_are_measured_where_there_are_four() {
-    let arguments = ["apart", "--connections", "8", "--round-ms", "100", "--rounds", "2"];
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+fn scaling_measures_every_load_and_reports_shared_cpus() {
+    let line = "apart --core-counts 2 --connections 8 --round-ms 50 --rounds 1";
+    let is_shared = std::thread::available_parallelism().map_or(1, usize::from) < 3;
 
-    if cpus < 4 {
-        let output = Command::new(env!("CARGO_BIN_EXE_rollcall-bench"))
-            .args(arguments)
-            .output()
-            .expect("the bench runs");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && stderr.contains("need 4 CPUs"), "{stderr}");
-    } else {
-        let rows = run(&arguments);
-        assert!(rows[1]["rate_ratio"].is_number(), "{rows:?}");
+    let result = result(&Vec::from_iter(line.split(' ')));
+
+    let tables = &result["results"];
+    let rows = tables["scaling: peak throughput by data cores"].as_array().expect("rows");
+    assert_eq!(rows.len(), 8);
+    for row in rows {
+        assert!(row["server_us"].is_number() && row["wakeups_each"].is_number(), "{row}");
     }
+    assert_eq!(rows[1]["shared_cpus"], is_shared);
+    assert_eq!(result["notes"].to_string().contains("share CPUs"), is_shared);
+    let two_cores = &tables["apart: two data cores beside one, each on a CPU of its own"];
+    assert_eq!(two_cores[1]["rate_ratio"].is_null(), is_shared);
 }
 
 #[test]

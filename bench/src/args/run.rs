@@ -89,11 +89,11 @@ impl fmt::Debug for Access {
 /// Options of `compare`.
 #[derive(Debug, Args)]
 pub(crate) struct Compare {
-    /// A file that `run --json` has written.
+    /// A file that `run --json` or `peak --json` has written.
     pub(crate) a: PathBuf,
     /// Another one.
     pub(crate) b: PathBuf,
-    /// Write the plot of two ramps as an SVG image, with the lines named after the files.
+    /// Write the plot of two peaks or two ramps as an SVG image; ramps are named after their files.
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::fs::statfs;
@@ -25,14 +26,16 @@ const DESCRIPTORS: u64 = 100_000;
 pub(crate) struct CpuLayout {
     /// The server's CPU.
     pub(crate) server: usize,
-    /// A second CPU for the server, used when two cores run on separate CPUs.
-    second: Option<usize>,
+    /// All CPUs of the server, if its cores run on separate ones.
+    server_cpus: Option<CpuSet>,
     /// The load generator's CPU.
     pub(crate) client: usize,
     /// Two CPUs for each side, if the host has at least four.
     pub(crate) dedicated: Option<DedicatedCpus>,
     /// The number of CPUs available to this process.
     pub(crate) cpus: usize,
+    /// Those that it can use at the same time.
+    pub(crate) usable: &'static [Cpu],
     cpus_per_server: Option<usize>,
 }
 
@@ -40,14 +43,22 @@ pub(crate) struct CpuLayout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DedicatedCpus {
     servers: [usize; 2],
-    /// One for each thread of the load generator.
-    pub(crate) clients: [usize; 2],
+    clients: [usize; 2],
+}
+
+/// A CPU, which may be one of several hardware threads of a physical core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cpu {
+    pub(crate) number: usize,
+    /// The lowest number among the CPUs of its physical core.
+    pub(crate) physical_core: usize,
 }
 
 impl CpuLayout {
     /// Picks the first two CPUs available to this process. Both sides share the CPU if there is
     /// only one.
     pub(crate) fn of_this_host() -> io::Result<Self> {
+        static USABLE: OnceLock<Vec<Cpu>> = OnceLock::new();
         let cpus = allowed_cpus()?;
         let server = *cpus.first().expect("this thread runs somewhere");
         let dedicated = cpus.first_chunk().map(|&[first, second, third, fourth]| DedicatedCpus {
@@ -56,10 +67,11 @@ impl CpuLayout {
         });
         Ok(Self {
             server,
-            second: None,
+            server_cpus: None,
             client: cpus.get(1).copied().unwrap_or(server),
             dedicated,
             cpus: cpus.len(),
+            usable: USABLE.get_or_init(|| usable_cpus(&cpus)).as_slice(),
             cpus_per_server: None,
         })
     }
@@ -68,7 +80,7 @@ impl CpuLayout {
     pub(crate) fn with_dedicated(self, apart: DedicatedCpus) -> Self {
         Self {
             server: apart.servers[0],
-            second: Some(apart.servers[1]),
+            server_cpus: Some(cpu_set(apart.servers)),
             client: apart.clients[0],
             ..self
         }
@@ -77,7 +89,12 @@ impl CpuLayout {
     /// Returns a layout in which the server also uses the load generator's CPU, as when several
     /// nodes run on one machine.
     pub(crate) fn shared(self) -> Self {
-        Self { second: Some(self.client), ..self }
+        Self { server_cpus: Some(cpu_set([self.server, self.client])), ..self }
+    }
+
+    /// Returns a layout with the server on these CPUs.
+    pub(crate) fn with_server_cpus(self, cpus: &[Cpu]) -> Self {
+        Self { server_cpus: Some(cpu_set(cpus.iter().map(|cpu| cpu.number))), ..self }
     }
 
     /// Returns a layout in which the load generator uses every CPU, and each server gets the next `cpus` in turn.
@@ -103,11 +120,24 @@ impl CpuLayout {
             let done = work();
             return pin_to(allowed.into_iter()).map(|()| done);
         }
-        pin_to(std::iter::once(self.server).chain(self.second))?;
+        sched_setaffinity(None, &self.server_cpus.unwrap_or_else(|| cpu_set([self.server])))?;
         let done = work();
         pin(self.client)?;
         Ok(done)
     }
+}
+
+/// The allowed CPUs, but no more than the cgroup's quota can keep busy.
+fn usable_cpus(allowed: &[usize]) -> Vec<Cpu> {
+    let cpu = |&number: &usize| {
+        let siblings = first_line(&format!(
+            "/sys/devices/system/cpu/cpu{number}/topology/thread_siblings_list"
+        ));
+        let first = siblings.split([',', '-']).next().and_then(|it| it.parse().ok());
+        Cpu { number, physical_core: first.unwrap_or(number) }
+    };
+    let count = std::thread::available_parallelism().map_or(allowed.len(), usize::from);
+    allowed.iter().take(count).map(cpu).collect()
 }
 
 fn allowed_cpus() -> io::Result<Vec<usize>> {
@@ -121,9 +151,13 @@ pub(crate) fn pin(cpu: usize) -> io::Result<()> {
 }
 
 fn pin_to(cpus: impl Iterator<Item = usize>) -> io::Result<()> {
+    Ok(sched_setaffinity(None, &cpu_set(cpus))?)
+}
+
+fn cpu_set(cpus: impl IntoIterator<Item = usize>) -> CpuSet {
     let mut set = CpuSet::new();
-    cpus.for_each(|cpu| set.set(cpu));
-    Ok(sched_setaffinity(None, &set)?)
+    cpus.into_iter().for_each(|cpu| set.set(cpu));
+    set
 }
 
 /// Raises the file descriptor limit to what the largest scenario needs, or as far as the host

@@ -12,7 +12,7 @@ use crate::report::goal::{Measured, figure};
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct CommonOptions {
-    /// Measure a running server instead of starting one; run, churn and mixed take a comma-separated list of nodes.
+    /// Measure a running server instead of starting one; run, peak, churn and mixed take a comma-separated list of nodes.
     #[arg(
         long,
         global = true,

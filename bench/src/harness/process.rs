@@ -59,6 +59,12 @@ pub(crate) fn compiler_time(pid: u32) -> Duration {
     threads(pid).into_iter().filter(is_compiler).map(|it| it.ran).sum()
 }
 
+/// How often the threads of a process have blocked, and thus had to be woken.
+pub(crate) fn wakeups(pid: u32) -> u64 {
+    let status = |thread: &Thread| format!("/proc/{pid}/task/{}/status", thread.id);
+    threads(pid).iter().map(|it| field(&status(it), "voluntary_ctxt_switches:")).sum()
+}
+
 /// A snapshot of the CPU counters of a process's threads.
 #[derive(Debug, Default)]
 pub(crate) struct ThreadTimes {

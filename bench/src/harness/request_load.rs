@@ -101,6 +101,11 @@ impl<S: RequestProtocol> RequestBench<S> {
         Ok(bench)
     }
 
+    /// The state of the clients.
+    pub(crate) fn protocol(&self) -> &S {
+        &self.load.protocol
+    }
+
     /// Sends requests on all connections for `length`.
     pub(crate) fn round(&mut self, length: Duration) -> io::Result<()> {
         let (before, meter, start) =

@@ -2,6 +2,7 @@
 
 mod caller;
 mod consumer;
+mod loop_calls;
 mod providers;
 mod ramp_calls;
 
@@ -24,6 +25,7 @@ use super::tally::Timing;
 use super::workload::Protocol;
 use caller::{Caller, backoff};
 use consumer::Consumer;
+use loop_calls::LoopCalls;
 use providers::Providers;
 use ramp_calls::RampCalls;
 
@@ -36,6 +38,8 @@ pub(super) struct Client {
     pub(super) providers: Rc<Providers>,
     /// `None` unless it takes part in a ramp.
     pub(super) ramp_calls: Option<Rc<RampCalls>>,
+    /// `None` unless the workload is a closed loop.
+    pub(super) loop_calls: Option<Rc<LoopCalls>>,
     consumers: RefCell<BTreeMap<usize, Rc<Consumer>>>,
     must_reconnect: Notify,
     attachment: Cell<Option<Attachment>>,
@@ -54,6 +58,7 @@ impl Client {
         }
         Rc::new(Self {
             ramp_calls: RampCalls::new(&caller, &providers),
+            loop_calls: LoopCalls::new(&caller, &providers),
             providers,
             caller,
             consumers: RefCell::default(),

@@ -30,6 +30,7 @@ pub(super) struct Run {
     /// A consumer has had a wrong list. It becomes a finding when it ends.
     pub(super) has_faults: AtomicBool,
     pub(super) is_cleaning_up: AtomicBool,
+    pub(super) has_loop_ended: AtomicBool,
     /// When the setup ended.
     pub(super) measured_from: OnceLock<Instant>,
     /// One for each worker thread.
@@ -65,6 +66,7 @@ impl Run {
             measured_from: OnceLock::new(),
             has_faults: AtomicBool::new(false),
             is_cleaning_up: AtomicBool::new(false),
+            has_loop_ended: AtomicBool::new(false),
         }
     }
 
@@ -107,6 +109,11 @@ impl Run {
 
     pub(super) fn is_cleaning_up(&self) -> bool {
         self.is_cleaning_up.load(Ordering::Relaxed)
+    }
+
+    /// Whether the clients of a closed loop start further operations.
+    pub(super) fn is_looping(&self) -> bool {
+        !self.has_loop_ended.load(Ordering::Relaxed) && !self.is_cleaning_up()
     }
 
     /// The time from the end of the setup until `at`.

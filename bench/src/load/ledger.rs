@@ -1,6 +1,9 @@
 //! What the providers of a topic have done, and when the cluster acknowledged it. Lists are checked against this.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+
+use super::list::List;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -57,11 +60,40 @@ pub(super) struct Ledger {
     pub(super) providers: Box<[Revisions]>,
     /// The number of all their revisions.
     pub(super) changes: u64,
+    /// The number of those with a due time, and how often one of them has reached a consumer.
+    timed_changes: u64,
+    deliveries: AtomicU64,
 }
 
 impl Ledger {
     pub(super) fn new(providers: usize) -> Self {
-        Self { providers: vec![Revisions::default(); providers].into(), changes: 0 }
+        Self {
+            providers: vec![Revisions::default(); providers].into(),
+            changes: 0,
+            timed_changes: 0,
+            deliveries: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn count_deliveries(&self, count: usize) {
+        self.deliveries.fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    /// Whether every change since the setup has reached this many consumers.
+    pub(super) fn is_delivered_to(&self, consumers: usize) -> bool {
+        self.deliveries.load(Ordering::Relaxed) >= self.timed_changes * consumers as u64
+    }
+
+    /// Whether all providers are registered, and a list has exactly their latest revisions. Sorts the list.
+    pub(super) fn is_listed_in(&self, topic: usize, list: &mut List) -> bool {
+        list.marks.sort_unstable_by_key(|it| it.index);
+        let mut pairs = list.marks.iter().zip(&self.providers).enumerate();
+        !list.has_unmarked
+            && list.marks.len() == self.providers.len()
+            && pairs.all(|(index, (mark, revisions))| {
+                (mark.topic, mark.index, mark.revision) == (topic, index, revisions.latest())
+                    && revisions.last_absence < mark.revision
+            })
     }
 
     /// Records a revision before it is sent.
@@ -72,5 +104,48 @@ impl Ledger {
             provider.last_absence = provider.latest();
         }
         self.changes += 1;
+        self.timed_changes += u64::from(due_at.is_some());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::list::Mark;
+
+    #[test]
+    fn a_change_is_delivered_when_its_last_consumer_has_it() {
+        let mut ledger = Ledger::new(1);
+        ledger.push(0, Step::Register, None);
+        assert!(ledger.is_delivered_to(2));
+
+        ledger.push(0, Step::Register, Some(Instant::now()));
+        ledger.count_deliveries(1);
+        assert!(!ledger.is_delivered_to(2));
+        ledger.count_deliveries(1);
+        assert!(ledger.is_delivered_to(2));
+    }
+
+    #[test]
+    fn only_the_latest_revision_of_every_provider_matches() {
+        let mut ledger = Ledger::new(2);
+        for index in [0, 1, 1] {
+            ledger.push(index, Step::Register, None);
+        }
+        let is_listed = |topic: usize, listed: &[(usize, u32)]| {
+            let marks = listed.iter().map(|&(index, revision)| Mark {
+                topic,
+                index,
+                revision,
+                checksum: 0,
+            });
+            ledger.is_listed_in(7, &mut List { marks: marks.collect(), ..List::default() })
+        };
+
+        assert!(is_listed(7, &[(1, 2), (0, 1)]));
+        assert!(!is_listed(8, &[(0, 1), (1, 2)]));
+        assert!(!is_listed(7, &[(0, 1), (1, 1)]));
+        assert!(!is_listed(7, &[(0, 1), (0, 1)]));
+        assert!(!is_listed(7, &[(0, 1)]));
     }
 }

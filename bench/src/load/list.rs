@@ -47,6 +47,8 @@ pub(super) struct Scanner {
     healthy: Finder<'static>,
     disabled: Finder<'static>,
     version: Finder<'static>,
+    /// A config entry has these bytes, with its mark in place of the first ones.
+    config_padding: Vec<u8>,
 }
 
 impl Scanner {
@@ -59,6 +61,7 @@ impl Scanner {
             healthy: Finder::new(r#""healthy":true"#),
             disabled: Finder::new(r#""enabled":false"#),
             version: Finder::new(r#""lastRefTime":"#),
+            config_padding: vec![b'x'; plan.workload.config_bytes],
         }
     }
 
@@ -78,9 +81,16 @@ impl Scanner {
         })
     }
 
+    /// Reads a config entry, by itself or as a JSON string. Damaged content counts as unmarked.
     pub(super) fn config(&self, bytes: &[u8]) -> List {
-        let marks = Vec::from_iter(self.marks(bytes));
-        List { has_unmarked: marks.is_empty(), marks, ..List::default() }
+        let content = &bytes[self.mark.find(bytes).unwrap_or(bytes.len())..];
+        let is_in_mark = |it: u8| it.is_ascii_hexdigit() || matches!(it, b'z' | b'_');
+        let (mark, rest) =
+            content.split_at(content.iter().take_while(|&&it| is_in_mark(it)).count());
+        let padding = self.config_padding.get(mark.len()..).unwrap_or_default();
+        let is_whole = matches!(rest.strip_prefix(padding), Some([] | [b'"', ..]));
+        let marks = Vec::from_iter(self.marks(mark));
+        List { has_unmarked: marks.is_empty() || !is_whole, marks, ..List::default() }
     }
 
     /// Reads a Nacos list, by itself or inside a gRPC message.
@@ -156,4 +166,31 @@ fn number<T: TryFrom<u64>>(rest: &mut &[u8]) -> Option<T> {
         digits.fold((0, 0), |(len, value), digit| (len + 1, value * 10 + u64::from(digit - b'0')));
     *rest = rest.get(len + 1..).unwrap_or_default();
     T::try_from(value).ok().filter(|_| len > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::plan::Instance;
+    use crate::load::workload::Workload;
+
+    #[test]
+    fn a_config_entry_must_have_its_whole_content() {
+        let workload = Workload { services: 1, configs: 1, ..Workload::default() };
+        let plan = Plan::new(workload, 0xabc, None).expect("valid");
+        let content = plan.config_content(Instance {
+            topic: 1,
+            index: 0,
+            revision: 2,
+            generation: 0,
+            variant: 3,
+        });
+        let is_right = |text: &str| !Scanner::new(&plan).config(text.as_bytes()).has_unmarked;
+
+        assert!(is_right(&content) && is_right(&format!(r#"{{"content":"{content}"}}"#)));
+        assert!(!is_right(&content[..content.len() - 1]));
+        assert!(!is_right(&format!("{content}x")));
+        assert!(!is_right(&content.replacen("xx", "xy", 1)));
+        assert!(!is_right(""));
+    }
 }

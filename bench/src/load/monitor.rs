@@ -1,4 +1,4 @@
-//! Samples the measurement about once a second: the clients' tallies, and the servers' CPU time and memory. It also
+//! Samples the measurement about once a second, or once per round of a closed loop: the clients' tallies, and the servers' CPU time and memory. It also
 //! renews the access token.
 
 use std::collections::BTreeMap;
@@ -35,6 +35,7 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimingSample {
     pub(super) count: u64,
+    pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
     pub(crate) max_ms: f64,
 }
@@ -69,6 +70,7 @@ pub(super) async fn watch(
     let _ = ready.send(());
     let interval =
         Duration::from_secs_f64((duration / SAMPLES_MAX).max(1.0).min(duration / 4.0).max(0.05));
+    let interval = run.plan.workload.closed_loop.map_or(interval, |it| it.round);
     loop {
         let previous_at = samples.all.last().map_or(started_at, |it| it.ended_at);
         let is_last =
@@ -108,6 +110,7 @@ impl TimingSample {
     fn of(times: &Histogram<u64>) -> Self {
         Self {
             count: times.len(),
+            p50_ms: quantile_ms(times, 0.5),
             p99_ms: quantile_ms(times, 0.99),
             max_ms: quantile_ms(times, 1.0),
         }

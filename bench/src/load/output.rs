@@ -222,7 +222,7 @@ fn add_plots(page: &mut Report, results: &[(&str, &RunResult)]) {
     }
 }
 
-fn table_lines(rows: Vec<Json>) -> Vec<String> {
+pub(super) fn table_lines(rows: Vec<Json>) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();
     }
@@ -231,7 +231,7 @@ fn table_lines(rows: Vec<Json>) -> Vec<String> {
 }
 
 /// Wraps long lines at spaces.
-fn print_lines(lines: &[String]) -> io::Result<()> {
+pub(super) fn print_lines(lines: &[String]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for line in lines {
         let line = line.replace(char::is_control, " ");

@@ -28,7 +28,7 @@ use crate::harness::netns::NetnsGuard;
 use crate::harness::progress::StatusLine;
 use crate::harness::{host, interrupt, wire};
 
-/// A phase fails if no operation ends for this long.
+/// A phase fails if no operation ends for this long. A closed loop adds the tolerance, which its read-back may need.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -65,9 +65,18 @@ pub(crate) struct Outcome {
     pub(crate) skipped: u64,
     /// The finished steps of a ramp.
     pub(super) steps: Vec<StepOutcome>,
+    /// `None` unless a closed loop has run to its end.
+    pub(super) looped: Option<LoopOutcome>,
     /// Why the run has failed, apart from its findings.
     pub(crate) problems: Vec<String>,
     pub(crate) warnings: Vec<String>,
+}
+
+/// What a closed loop has measured beside its samples.
+pub(super) struct LoopOutcome {
+    /// The share of the time in which the generator's busiest thread needed a CPU.
+    pub(super) generator_demand: f64,
+    pub(super) read_back_time: Duration,
 }
 
 /// Checks that a workload can run, before any server is started for it.
@@ -131,12 +140,45 @@ impl Phases<'_> {
         }
         self.await_lists()?;
         self.workers.order(Order::Stall);
+        self.run.plan.workload.closed_loop.map_or(Ok(()), |it| self.start_loop(it.warm_up))
+    }
+
+    /// Starts a closed loop once the nodes have the data, and returns after the warm-up.
+    fn start_loop(&self, warm_up: Duration) -> io::Result<()> {
+        self.carry_out(Order::ReadBack, "reading the data back")?;
+        let started_at = *self.run.measured_from.get_or_init(Instant::now);
+        self.workers.order(Order::StartLoop);
+        while let Some(left) = warm_up.checked_sub(started_at.elapsed()) {
+            self.status.show(format!("warming up: {} s left", left.as_secs()));
+            sleep_until(Instant::now() + left.min(Duration::from_secs(1)))?;
+        }
         Ok(())
+    }
+
+    /// Lets the closed loop run for the duration, stops it, and reads its changes back.
+    fn finish_loop(&self, started_at: Instant) -> io::Result<LoopOutcome> {
+        let meter = Meter::of_pids(None);
+        sleep_until(started_at + Duration::from_secs_f64(self.run.plan.workload.duration))?;
+        let generator_demand = meter.stop().client_demand();
+        self.run.has_loop_ended.store(true, Ordering::Relaxed);
+        self.carry_out(Order::Check, "waiting for responses")?;
+        let answered_at = Instant::now();
+        self.carry_out(Order::ReadBack, "reading the changes back")?;
+        Ok(LoopOutcome { generator_demand, read_back_time: answered_at.elapsed() })
+    }
+
+    /// Gives an order, and waits until no operation is in progress.
+    fn carry_out(&self, order: Order, what: &str) -> io::Result<()> {
+        self.workers.order(order);
+        match self.complete(None, what, interrupt::check)? {
+            Some(left) => Err(io::Error::other(format!("{what} failed with {left} left"))),
+            None => Ok(()),
+        }
     }
 
     fn measure(&self, disruption: Option<Disruption<'_>>) -> io::Result<Outcome> {
         self.run.measured_from.get_or_init(Instant::now);
-        let (run, runtime, setup) = (self.run, runtime()?, self.run.take_tally());
+        let (run, runtime) = (self.run, runtime()?);
         let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
         thread::scope(|scope| {
             let monitor = scope.spawn(move || {
@@ -144,10 +186,13 @@ impl Phases<'_> {
                     .block_on(&runtime, monitor::watch(run, &self.status, ready, is_stopped))
             });
             let _ = is_ready.blocking_recv();
+            let (setup, mut looped) = (run.take_tally(), None);
             let meter = Meter::of_pids(Some(run.cluster.pids.clone()).filter(|it| !it.is_empty()));
             let (started_at, mut skipped, mut steps) = (Instant::now(), 0, Vec::new());
             let applied = if run.plan.workload.ramp {
                 Pacer::new(run, &self.workers, &self.status).run(&mut steps)
+            } else if run.plan.workload.closed_loop.is_some() {
+                self.finish_loop(started_at).map(|it| looped = Some(it))
             } else if let Some(disrupt) = disruption {
                 thread::scope(|scope| {
                     let load = scope.spawn(|| self.apply_load(started_at, &mut skipped));
@@ -189,6 +234,7 @@ impl Phases<'_> {
                 findings,
                 skipped,
                 steps,
+                looped,
                 problems,
                 warnings: Vec::new(),
             })
@@ -213,6 +259,8 @@ impl Phases<'_> {
         check: impl Fn() -> io::Result<()>,
     ) -> io::Result<Option<Remaining>> {
         let (mut least, mut progress_at) = (None, Instant::now());
+        let is_loop = self.run.plan.workload.closed_loop.is_some();
+        let timeout = if is_loop { STALL_TIMEOUT + self.run.tolerance() } else { STALL_TIMEOUT };
         loop {
             check()?;
             let clients = stage.map_or(0, |it| self.workers.advance(it));
@@ -222,7 +270,7 @@ impl Phases<'_> {
             }
             if least.is_none_or(|least| left < least) {
                 (least, progress_at) = (Some(left), Instant::now());
-            } else if progress_at.elapsed() > STALL_TIMEOUT {
+            } else if progress_at.elapsed() > timeout {
                 return Ok(Some(left));
             }
             self.status.show(format!("{what}: {left} left"));

@@ -297,7 +297,8 @@ fn load_warnings(outcome: &Outcome) -> impl Iterator<Item = String> {
     });
     let debug = cfg!(debug_assertions)
         .then(|| "this is a debug build, so its timings are not representative".to_owned());
-    // A ramp exceeds the limits on purpose, and has its own warnings.
-    let has_fixed_rates = !outcome.run.plan.workload.ramp;
+    // A ramp and a closed loop reach the limits on purpose, and have their own warnings.
+    let workload = &outcome.run.plan.workload;
+    let has_fixed_rates = !workload.ramp && workload.closed_loop.is_none();
     [limited, missed].into_iter().flatten().filter(move |_| has_fixed_rates).chain(debug)
 }

@@ -28,6 +28,8 @@ pub(super) struct StagePacer {
     waiting: Range<usize>,
     active: Vec<usize>,
     active_min: usize,
+    /// Further clients begin if the active ones take long.
+    overtakes_slow_clients: bool,
     /// When clients last began the stage.
     begun_at: Option<Instant>,
     // Bounded by the number of clients.
@@ -41,9 +43,17 @@ impl StagePacer {
             waiting: clients,
             active: Vec::new(),
             active_min: ACTIVE_CLIENTS_MIN.div_ceil(threads),
+            // Clients that cannot clean up must not keep the others from it.
+            overtakes_slow_clients: stage == Stage::Deregister,
             begun_at: None,
             finished_at: VecDeque::new(),
         }
+    }
+
+    /// Takes slow clients one by one. Nacos replicates all instances of a client in each second in which one of them
+    /// changes, so many clients with thousands of instances would overload it.
+    pub(super) fn for_large_clients(self) -> Self {
+        Self { active_min: 1, overtakes_slow_clients: false, ..self }
     }
 
     /// Returns the clients that begin the stage.
@@ -56,8 +66,7 @@ impl StagePacer {
         let expired = self.finished_at.partition_point(|&at| now - at >= TARGET_TIME);
         self.finished_at.drain(..expired);
         let (busy, limit) = (self.active.len(), self.finished_at.len().max(self.active_min));
-        // Clients that cannot clean up must not keep the others from it.
-        let is_stuck = self.stage == Stage::Deregister
+        let is_stuck = self.overtakes_slow_clients
             && self.begun_at.is_some_and(|at| now - at >= 2 * TARGET_TIME);
         let room = if is_stuck { busy.max(limit) } else { limit.saturating_sub(busy) };
         if room > 0 {
@@ -76,6 +85,16 @@ impl StagePacer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_clients_take_turns_however_long_they_need() {
+        let mut pacer = StagePacer::new(Stage::Deregister, 0..3, 1).for_large_clients();
+        let now = Instant::now();
+
+        assert_eq!(pacer.advance(now, |_| false), [0]);
+        assert!(pacer.advance(now + 10 * TARGET_TIME, |_| false).is_empty());
+        assert_eq!(pacer.advance(now + 20 * TARGET_TIME, |_| true), [1]);
+    }
 
     #[test]
     fn a_server_of_any_speed_stays_busy_and_has_a_short_queue() {

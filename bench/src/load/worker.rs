@@ -28,6 +28,9 @@ pub(super) enum Order {
     Check,
     Stall,
     StopConsuming,
+    StartLoop,
+    /// The clients of a closed loop query topics until those have every change.
+    ReadBack,
 }
 
 enum Command {
@@ -117,7 +120,11 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
     let clients = Vec::from_iter(
         (thread..run.plan.clients.len()).step_by(threads).map(|it| Client::start(run, it)),
     );
-    let mut pacer = StagePacer::new(Stage::Register, 0..clients.len(), threads);
+    let pacer_of = |stage| {
+        let pacer = StagePacer::new(stage, 0..clients.len(), threads);
+        if run.plan.workload.closed_loop.is_some() { pacer.for_large_clients() } else { pacer }
+    };
+    let mut pacer = pacer_of(Stage::Register);
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -154,7 +161,7 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),
             Some(Command::Advance(stage, reply)) => {
                 if pacer.stage != stage {
-                    pacer = StagePacer::new(stage, 0..clients.len(), threads);
+                    pacer = pacer_of(stage);
                 }
                 for &next in pacer.advance(Instant::now(), |it| clients[it].has_finished(stage)) {
                     clients[next].begin(stage);
@@ -176,6 +183,8 @@ fn carry_out(order: Order, clients: &[Rc<Client>]) -> usize {
             Order::Check => behind += client.check(now),
             Order::Stall => client.stall(),
             Order::StopConsuming => client.stop_consuming(),
+            Order::StartLoop => client.loop_calls.iter().for_each(|it| it.start()),
+            Order::ReadBack => client.loop_calls.iter().for_each(|it| it.start_read_back()),
         }
     }
     behind

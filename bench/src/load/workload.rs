@@ -1,5 +1,6 @@
 //! A workload: its sizes and rates, from a preset, a TOML file and flags.
 
+mod closed_loop;
 mod protocols;
 mod ramp_operation;
 
@@ -8,6 +9,7 @@ use std::path::Path;
 use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use closed_loop::{ClosedLoop, PeakOperation};
 pub(crate) use protocols::{Protocol, ProtocolMix};
 pub(crate) use ramp_operation::RampOperation;
 
@@ -104,6 +106,10 @@ pub(crate) struct Workload {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) operation: Option<RampOperation>,
+    /// Replaces the rates. Only `peak` sets it.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) closed_loop: Option<ClosedLoop>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -158,7 +164,7 @@ impl Preset {
     }
 }
 
-fn seconds(text: &str) -> Result<f64, &'static str> {
+pub(crate) fn seconds(text: &str) -> Result<f64, &'static str> {
     let mut units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3_600.0), ("", 1.0)].into_iter();
     let value = units
         .find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * factor));

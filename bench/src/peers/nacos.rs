@@ -5,6 +5,7 @@
 
 mod connection;
 pub(crate) mod payload;
+mod peaks;
 mod rates;
 
 use std::io;
@@ -16,6 +17,7 @@ use super::http2::first_frame;
 use super::{PUBLISHER, PubSubProtocol, Received};
 use connection::Connection;
 use payload::{Marker, TEXT};
+pub(crate) use peaks::{PeakClients, PeakOperation};
 pub(crate) use rates::{Heartbeats, Registrations};
 
 const SERVICE: &str = "com.example.Fanout";

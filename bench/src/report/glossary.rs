@@ -19,6 +19,9 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "server_us",
         "CPU time of the whole server process per delivery or registration, in microseconds, median of the rounds.",
     ),
+    ("wakeups_each", "Wake-ups of all threads of the server, per request or push."),
+    ("speedup", "The rate divided by that of one core."),
+    ("shared_cpus", "Whether a data core lacked a CPU of its own."),
     ("server_us_best", "The same in the best round."),
     ("client_us", "CPU time of the load generator per delivery, in microseconds."),
     (

@@ -37,6 +37,7 @@ pub(super) fn page(report: &Report) -> String {
                 }
                 main {
                     (headlines(&report.headlines))
+                    @if let Some(chart) = &report.chart { div.wide { (chart.draw()) } }
                     (goals(report))
                     @for chapter in &report.chapters { (self::chapter(chapter, &colour)) }
                     (environment(report))
@@ -194,7 +195,7 @@ fn colour(names: &[&str], name: &str) -> String {
 fn own_class(name: &str) -> Option<&'static str> {
     match name {
         "rollcall" => Some("series product"),
-        "floor" | "ideal" => Some("series yardstick dashed"),
+        "floor" | "ideal" | "linear" => Some("series yardstick dashed"),
         "floor+acks" | "toy" => Some("series yardstick"),
         _ => None,
     }

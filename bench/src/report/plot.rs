@@ -33,7 +33,8 @@ const IMAGE_STYLE: &str = "text{font:12px sans-serif;fill:#5b6675}\
     .title{font-size:14px;font-weight:600;fill:#1b2430}\
     .x,.label{text-anchor:middle}.y{text-anchor:end}.grid{stroke:#e9ecf0}\
     polyline{fill:none;stroke:currentColor;stroke-width:2}circle{fill:currentColor}\
-    .s0{color:#8791a0;stroke-dasharray:5 4}.s1{color:#2457d6}.s2{color:#d9480f}";
+    .s0{color:#8791a0;stroke-dasharray:5 4}.s1{color:#2457d6}.s2{color:#d9480f}\
+    .s3{color:#2b8a3e}.s4{color:#862e9c}";
 
 /// A line plot.
 #[derive(Debug)]

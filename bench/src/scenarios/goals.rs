@@ -8,8 +8,8 @@ use std::io;
 use serde_json::{Value as Json, json};
 
 use crate::args::{
-    Cores, Fanout, Goals, Idle, Journal, Listings, Nacos, Neighbours, Publish, Scaling, Stalled,
-    Storm, TEXT_BYTES,
+    Cores, Fanout, Goals, Idle, Journal, Listings, Nacos, Neighbours, Publish, Scaling,
+    ScalingLoad, Stalled, Storm, TEXT_BYTES,
 };
 use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
@@ -254,7 +254,10 @@ fn cores_apart(
         return Ok(());
     }
     let options = Scaling {
-        connections: sizes.connections,
+        core_counts: vec![2],
+        loads: vec![ScalingLoad::Bolt],
+        svg: None,
+        connections: Some(sizes.connections),
         outstanding: OUTSTANDING[1],
         round_ms: sizes.round_ms,
     };

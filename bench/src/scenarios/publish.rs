@@ -146,9 +146,23 @@ impl Generator {
         outstanding: usize,
         first: usize,
     ) -> io::Result<Self> {
+        Self::with_load(target, PublishLoad::new(options, outstanding, first, 0))
+    }
+
+    /// Like [`Self::connect`], but the numbering of the services also starts at `first`.
+    pub(crate) fn with_own_services(
+        target: &Target,
+        options: &Publish,
+        outstanding: usize,
+        first: usize,
+    ) -> io::Result<Self> {
+        Self::with_load(target, PublishLoad::new(options, outstanding, first, first))
+    }
+
+    fn with_load(target: &Target, load: PublishLoad) -> io::Result<Self> {
         let mut clients = Clients::new()?;
-        clients.connect(target.address, options.connections)?;
-        Ok(Self { clients, load: PublishLoad::new(options, outstanding, first) })
+        clients.connect(target.address, load.senders.len())?;
+        Ok(Self { clients, load })
     }
 
     /// Adds a connection that subscribes to every service.
@@ -249,11 +263,11 @@ struct PreparedFrame {
 }
 
 impl PublishLoad {
-    fn new(options: &Publish, outstanding: usize, first: usize) -> Self {
+    fn new(options: &Publish, outstanding: usize, first: usize, first_service: usize) -> Self {
         let connections = options.connections;
-        let service = |connection, number| {
+        let service = |connection: usize, number: usize| {
             let shift = if options.spread { number } else { 0 };
-            service((connection + shift) % connections)
+            service(first_service + (connection + shift) % connections)
         };
         let ready = |connection, number| {
             let publisher = (first + connection) * PUBLISHERS + number;

@@ -168,7 +168,7 @@ fn local_cluster(nodes: &Nodes) -> Cluster {
     cluster
 }
 
-fn remote_cluster(
+pub(super) fn remote_cluster(
     targets: &[Endpoint],
     access: &Access,
     protocols: ProtocolMix,
@@ -201,13 +201,13 @@ fn remote_cluster(
 }
 
 /// Leaves an earlier result as it is.
-fn check_writable(path: &Path) -> io::Result<()> {
+pub(super) fn check_writable(path: &Path) -> io::Result<()> {
     match File::create_new(path) {
         Ok(_) => fs::remove_file(path),
         Err(_) => File::options().append(true).create(true).open(path).map(drop),
     }
 }
 
-fn about<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> io::Error {
+pub(super) fn about<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> io::Error {
     move |why| io::Error::other(format!("{}: {why}", path.display()))
 }

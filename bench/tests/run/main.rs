@@ -339,6 +339,8 @@ fn a_mistake_gets_an_error_that_names_it() {
 
     folder.assert_fails("run --workload bad.toml", 2, "unknown field `provider`");
     folder.assert_fails("run --failover --nodes 2", 2, "three local");
+    folder.assert_fails("peak", 2, "needs --target");
+    folder.assert_fails(&format!("peak --target {http} --rounds 0"), 2, "at least one round");
     folder.assert_fails("compare bad.toml bad.toml", 1, "not a result");
     folder.assert_fails("run --json missing/result.json", 1, "missing/result.json");
     folder.assert_fails(&format!("run --target {}:1", ip(4)), 1, "Connection refused");
@@ -364,7 +366,7 @@ fn a_mistake_gets_an_error_that_names_it() {
 #[test]
 fn every_scenario_that_takes_a_target_can_be_repeated() {
     let (folder, ip) = (Folder::new(), ip(4));
-    let _node = folder.node(&ip, "");
+    let node = folder.node(&ip, "");
     folder.rollcall(&format!("status --wait 120 --http {ip}:9615"));
 
     for scenario in [
@@ -380,4 +382,33 @@ fn every_scenario_that_takes_a_target_can_be_repeated() {
             finish(folder.spawn(&format!("{scenario} --rounds 2 --check --target {ip}")), 0);
         }
     }
+    assert_peaks_are_found_and_plotted(&folder, &format!("--target {ip} --pid {}", node.0.id()));
+}
+
+fn assert_peaks_are_found_and_plotted(folder: &Folder, target: &str) {
+    let line = format!(
+        "peak {target} --clients 4 --services 8 --providers 2 --push-services 8 --consumers 2 --configs 4 \
+         --warm-up 0 --duration 1 --rounds 1"
+    );
+    finish(
+        folder.spawn(&format!("{line} --operations query --calls 2 --name a<b --json a.json")),
+        0,
+    );
+
+    let outputs = "--beside a.json --json result.json --html result.html --svg result.svg";
+    let (summary, _) = finish(folder.spawn(&format!("{line} {outputs}")), 0);
+
+    let result = folder.result();
+    let peaks = result["peaks"].as_array().expect("rows");
+    assert_eq!(peaks.len(), 6, "{summary}");
+    for peak in peaks {
+        assert!(peak["median"]["per_cpu_second"].as_f64() > Some(0.0), "{peak}");
+        assert!(peak["lists_checked"].as_u64() > Some(0), "{peak}");
+    }
+    assert!(summary.contains("Queries: the runs have different sizes"), "{summary}");
+    let image = folder.read("result.svg");
+    assert!(image.contains("a&lt;b") && image.contains("Pushed changes"), "{image}");
+    assert!(folder.read("result.html").contains(image.trim_end()));
+    finish(folder.spawn("compare result.json a.json --svg both.svg"), 0);
+    assert_eq!(folder.read("both.svg"), image);
 }

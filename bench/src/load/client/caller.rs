@@ -25,7 +25,7 @@ pub(super) struct Caller {
     pub(super) dialer: Rc<Dialer>,
     link: watch::Sender<Option<Rc<Link>>>,
     pub(super) permits: Semaphore,
-    /// An operation of a ramp has succeeded since the last heartbeat was due.
+    /// An operation of a ramp or a closed loop has succeeded since the last heartbeat was due.
     pub(super) was_answered: Cell<bool>,
 }
 

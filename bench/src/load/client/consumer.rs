@@ -86,6 +86,7 @@ impl Consumer {
         let mut seen = Observations::default();
         let ledger = run.ledger(self.topic);
         view.on_list(&ledger, list, arrival, &mut seen);
+        ledger.count_deliveries(seen.delays.len());
         let timing = match self.poll_interval() {
             Some(_) => Timing::Polled,
             None if run.plan.is_config(self.topic) => Timing::ConfigNotified,
@@ -236,18 +237,21 @@ pub(super) fn check_reply(
     reply: Reply,
     requested_at: Option<Instant>,
 ) {
-    let run = caller.run();
+    let (run, mut list) = (caller.run(), reply.list.unwrap_or_default());
+    caller.dialer.thread().tally().add(Counter::Lists, 1);
+    if run.ledger(topic).is_listed_in(topic, &mut list) {
+        return;
+    }
     let (mut view, mut seen, at) =
         (new_view(caller, topic), Observations::default(), Instant::now());
     view.assume_setup(&run.ledger(topic));
     view.on_list(
         &run.ledger(topic),
-        &reply.list.unwrap_or_default(),
+        &list,
         Arrival { node: reply.node, requested_at, at },
         &mut seen,
     );
     view.finish(at, false, &mut seen);
-    caller.dialer.thread().tally().add(Counter::Lists, 1);
     report(caller, seen);
 }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Instant;
 
+use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
 use super::caller::{CALLS_MAX, Caller, backoff};
@@ -43,6 +44,7 @@ pub(in crate::load) struct Providers {
     tasks: Cell<usize>,
     /// The number of revisions that are not done.
     changes: Cell<usize>,
+    revision_done: Notify,
     /// When a task last ran out of work.
     finished_at: Cell<Instant>,
 }
@@ -60,6 +62,7 @@ impl Providers {
             queue: RefCell::default(),
             tasks: Cell::new(0),
             changes: Cell::new(0),
+            revision_done: Notify::new(),
             finished_at: Cell::new(Instant::now()),
         })
     }
@@ -92,6 +95,17 @@ impl Providers {
         due_at: Option<Instant>,
     ) {
         self.change_at(self.position_of(topic), step, due_at);
+    }
+
+    /// Registers the next revision of that provider, and waits until it is done.
+    pub(super) async fn update(self: &Rc<Self>, topic: usize) {
+        let position = self.position_of(topic);
+        self.change_at(position, Step::Register, Some(Instant::now()));
+        let provider = &self.all[position];
+        let revision = self.caller.run().ledger(topic).providers[provider.index].latest();
+        while provider.done.get() < revision {
+            self.revision_done.notified().await;
+        }
     }
 
     fn change_at(self: &Rc<Self>, position: usize, step: Step, due_at: Option<Instant>) {
@@ -251,6 +265,7 @@ impl Providers {
             }
         }
         provider.done.set(instance.revision);
+        self.revision_done.notify_waiters();
         self.changes.update(|it| it - 1);
         self.caller.dialer.thread().end();
         Ok(())

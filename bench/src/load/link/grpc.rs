@@ -27,8 +27,8 @@ const SETUP_DELAY: Duration = Duration::from_millis(100);
 const SETUP: &str = r#"{"module":"internal","clientVersion":"Nacos-Java-Client:v2.5.1","tenant":"","abilityTable":{},"labels":{"source":"sdk","module":"naming","AppName":"rollcall-bench"}}"#;
 const INTERNAL: &str = r#"{"module":"internal"}"#;
 const CONFIG_NOT_FOUND: i64 = 300;
-/// Room for the JSON of a registration, apart from its metadata.
-const INSTANCE_REQUEST_BYTES: usize = 448;
+/// Room for the JSON of a request, apart from its metadata or content.
+const REQUEST_BYTES: usize = 448;
 
 pub(in crate::load) struct GrpcLink {
     pub(super) dialer: Rc<Dialer>,
@@ -117,11 +117,8 @@ impl GrpcLink {
         match request {
             _ if reads_config => {
                 reply.list = Some(run.scanner.config(body));
-                reply.md5 = payload::strings(&payload::MD5, body)
-                    .next()
-                    .unwrap_or_default()
-                    .escape_ascii()
-                    .to_string();
+                let md5 = payload::strings(&payload::MD5, body).next().unwrap_or_default();
+                reply.md5 = String::from_utf8_lossy(md5).into_owned();
             }
             Request::Query(_) | Request::Subscribe(_) => reply.list = Some(run.scanner.nacos(body)),
             Request::Listen(..) => reply.is_outdated = run.scanner.topic(body).is_some(),
@@ -171,7 +168,7 @@ async fn serve(
 
 /// Formats only the fields that differ between instances. The common metadata is already encoded.
 fn instance_request(plan: &Plan, instance: Instance, action: &str) -> String {
-    let mut json = String::with_capacity(INSTANCE_REQUEST_BYTES + plan.metadata_members.len());
+    let mut json = String::with_capacity(REQUEST_BYTES + plan.metadata_members.len());
     let _ = write!(
         json,
         concat!(
@@ -199,12 +196,22 @@ fn describe(plan: &Plan, request: Request<'_>) -> (&'static str, String) {
     let entry = |topic| {
         format!(r#""tenant":"{namespace}","group":"{GROUP}","dataId":"{}""#, plan.name(topic))
     };
-    let config = |topic, rest: &str| format!(r#"{{"module":"config",{}{rest}}}"#, entry(topic));
-    let naming = |topic, rest: &str| {
-        format!(
-            r#"{{"module":"naming","namespace":"{namespace}","groupName":"{GROUP}","serviceName":"{}",{rest}}}"#,
-            plan.name(topic)
-        )
+    let prefix = plan.name_prefix();
+    let config = |topic: usize, rest: &str| {
+        let mut json = String::with_capacity(REQUEST_BYTES + rest.len());
+        let _ = write!(
+            json,
+            r#"{{"module":"config","tenant":"{namespace}","group":"{GROUP}","dataId":"{prefix}{topic}"{rest}}}"#
+        );
+        json
+    };
+    let naming = |topic: usize, rest: &str| {
+        let mut json = String::with_capacity(REQUEST_BYTES);
+        let _ = write!(
+            json,
+            r#"{{"module":"naming","namespace":"{namespace}","groupName":"{GROUP}","serviceName":"{prefix}{topic}",{rest}}}"#
+        );
+        json
     };
     let instance = |it, action| ("InstanceRequest", instance_request(plan, it, action));
     match request {

@@ -21,6 +21,8 @@ use crate::load::workload::Protocol;
 
 /// A scenario measures how long a response takes, so its clients wait far longer than an SDK.
 const FLEET_TIMEOUT: Duration = Duration::from_secs(120);
+/// A client of a closed loop that gave up early would add requests to those that a slow server still works on.
+const CLOSED_LOOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
@@ -62,7 +64,13 @@ impl Dialer {
 
     /// The time limit for a connection attempt or a call.
     pub(super) fn timeout(&self) -> Duration {
-        if self.run.is_observed() { FLEET_TIMEOUT } else { TIMEOUT }
+        if self.run.is_observed() {
+            FLEET_TIMEOUT
+        } else if self.client.is_some() && self.run.plan.workload.closed_loop.is_some() {
+            CLOSED_LOOP_TIMEOUT
+        } else {
+            TIMEOUT
+        }
     }
 
     pub(super) fn address(&self, node: usize, protocol: Protocol) -> SocketAddr {

@@ -22,7 +22,8 @@ impl fmt::Display for KeyFigure {
 
 pub(in crate::load) fn key_figures(ramp: &RampSummary) -> Vec<KeyFigure> {
     let rate = |rate| format!("{}/s", format_number(rate));
-    let bound = if ramp.generator_limited { "at least " } else { "" };
+    let is_lower_bound = ramp.generator_limited || ramp.exceeded_capacity_per_second.is_some();
+    let bound = if is_lower_bound { "at least " } else { "" };
     let capacity = ramp.capacity_per_second.map(|it| KeyFigure {
         name: "Capacity",
         value: format!("{bound}{}", rate(it)),

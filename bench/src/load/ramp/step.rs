@@ -13,7 +13,7 @@ const SHORT_STEP_GROWTH_MAX: f64 = 0.25;
 /// A smaller rise of the latency is noise.
 const LATENCY_NOISE: Duration = Duration::from_millis(25);
 /// The demand for a CPU from which a thread of the generator is saturated.
-const GENERATOR_SATURATED_FROM: f64 = 0.9;
+pub(in crate::load) const GENERATOR_SATURATED_FROM: f64 = 0.9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

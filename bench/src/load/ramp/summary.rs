@@ -12,12 +12,16 @@ use crate::report::{ms, rounded};
 
 /// A recovered cluster's latency exceeds that before the overload by at most this.
 const RECOVERED_LATENCY_MARGIN: Duration = Duration::from_millis(500);
+/// A later step contradicts the capacity if it answers this many times as much: twice the resolution of the search.
+const EXCEEDED_FROM: f64 = 1.1;
 const SLICES_PER_POINT: usize = 6;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::load) struct RampSummary {
     pub(super) operation: RampOperation,
     pub(in crate::load) capacity_per_second: Option<f64>,
+    /// The highest answered rate after the search, if it is clearly above the capacity.
+    pub(super) exceeded_capacity_per_second: Option<f64>,
     pub(super) overload_answered_per_second: Option<f64>,
     pub(super) overload_percent_of_capacity: Option<f64>,
     /// Also `None` if the cluster has not recovered.
@@ -64,6 +68,7 @@ impl RampSummary {
         Self {
             operation,
             capacity_per_second: capacity.map(rounded),
+            exceeded_capacity_per_second: capacity.and_then(|it| rate_above(it, done)).map(rounded),
             overload_answered_per_second: overload.map(rounded),
             overload_percent_of_capacity: overload
                 .zip(capacity)
@@ -90,6 +95,15 @@ impl RampSummary {
             warnings.push(limited(", so the capacity may be higher"));
         } else if overload.is_some_and(|it| it.generator_limited) {
             warnings.push(limited(" in the overload, which distorts that figure"));
+        }
+        if let Some((rate, capacity)) =
+            self.exceeded_capacity_per_second.zip(self.capacity_per_second)
+        {
+            warnings.push(format!(
+                "a later step exceeded the capacity: it answered {:.0} % of it in time. The capacity is a lower \
+                 bound, and the overload was milder than stated. Warm the cluster up, and repeat the ramp.",
+                100.0 * rate / capacity
+            ));
         }
         if let Some(percent) = overload.map(|it| it.blocked_percent).filter(|&it| it >= 10.0) {
             warnings.push(format!(
@@ -130,6 +144,13 @@ impl StepSummary {
             timeline: outcome.slices.chunks(SLICES_PER_POINT).map(point).collect(),
         }
     }
+}
+
+fn rate_above(capacity: f64, done: &[StepOutcome]) -> Option<f64> {
+    let later =
+        done.iter().filter(|it| matches!(it.step.kind, StepKind::Rise | StepKind::Overload));
+    let highest = later.map(StepOutcome::answered_per_second).reduce(f64::max);
+    highest.filter(|&it| it > EXCEEDED_FROM * capacity)
 }
 
 /// The time from which all operations are served as usual. That must hold for at least the last fifth of the step.

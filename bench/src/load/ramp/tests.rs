@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::slices::{self, SliceCounts, Slices};
-use super::step::{RampStep, StepOutcome};
+use super::step::{RampStep, StepKind, StepOutcome};
 use super::summary::RampSummary;
 use super::{display, search};
 use crate::load::link::TIMEOUT;
@@ -15,6 +15,8 @@ const TICK_MS: u64 = 10;
 #[derive(Default)]
 struct Model {
     capacity: f64,
+    /// The capacity after the search.
+    warm_capacity: Option<f64>,
     /// A request that would wait longer is refused.
     wait_max: Option<Duration>,
     generator_rate_max: Option<f64>,
@@ -43,6 +45,9 @@ impl Model {
     }
 
     fn offer(&mut self, step: RampStep) -> StepOutcome {
+        if step.kind == StepKind::Headroom {
+            self.capacity = self.warm_capacity.unwrap_or(self.capacity);
+        }
         let (start, length) = (self.now, step.length(90.0));
         let sent_rate = step.rate.min(self.generator_rate_max.unwrap_or(f64::MAX));
         for tick in 0..length.as_millis() as u64 / TICK_MS {
@@ -120,6 +125,16 @@ fn a_slow_generator_is_named_as_the_limit() {
 
     assert_near(ramp.capacity_per_second, 5_000.0);
     assert!(ramp.warnings()[0].contains("generator was the limit"));
+    assert!(display::key_figures(&ramp)[0].value.starts_with("at least"));
+}
+
+#[test]
+fn a_capacity_that_later_steps_exceed_is_a_lower_bound() {
+    let ramp = Model { warm_capacity: Some(2_000.0), ..Model::shedding(1_000.0) }.ramp();
+
+    assert_near(ramp.capacity_per_second, 1_000.0);
+    assert_near(ramp.exceeded_capacity_per_second, 2_000.0);
+    assert!(ramp.warnings()[0].contains("exceeded the capacity"));
     assert!(display::key_figures(&ramp)[0].value.starts_with("at least"));
 }
 

@@ -26,6 +26,7 @@ pub(crate) struct ProtocolMix([u16; 3]);
 
 impl ProtocolMix {
     pub(crate) const BOLT: Self = Self([1, 0, 0]);
+    pub(crate) const HTTP: Self = Self([0, 0, 1]);
 
     pub(crate) fn has_nacos(self) -> bool {
         self.used().any(|it| it != Protocol::Bolt)

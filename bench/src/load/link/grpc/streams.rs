@@ -3,6 +3,7 @@
 //!
 //! As in the Java SDK, a call whose caller has given up keeps its stream until the server ends it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::Read as _;
 
@@ -150,8 +151,11 @@ impl ClientStreams {
             return Ok(());
         };
         stream.windows.on_received(stream.id, incoming.payload, out);
-        let mut data = std::mem::take(&mut stream.partial_message);
-        data.extend_from_slice(incoming.payload);
+        let mut data: Cow<'_, [u8]> = Cow::Borrowed(incoming.payload);
+        if !stream.partial_message.is_empty() {
+            stream.partial_message.extend_from_slice(incoming.payload);
+            data = Cow::Owned(std::mem::take(&mut stream.partial_message));
+        }
         if data.len() > MESSAGE_BYTES_MAX {
             return Err(format!("gRPC message exceeds {MESSAGE_BYTES_MAX} bytes").into());
         }
@@ -166,8 +170,7 @@ impl ClientStreams {
                 let _ = responder.send(Ok(message));
             }
         }
-        data.drain(..used);
-        stream.partial_message = data;
+        stream.partial_message = if used == 0 { data.into_owned() } else { data[used..].to_vec() };
         if incoming.has(END_STREAM) {
             self.on_end(incoming, None, out)?;
         }
