@@ -2,6 +2,8 @@
 //!
 //! Each rule reads the files of the repository as text and lists every place that breaks it.
 
+#[path = "tidy/execution_profile.rs"]
+mod execution_profile;
 #[path = "tidy/layers.rs"]
 mod layers;
 #[path = "tidy/log_targets.rs"]
