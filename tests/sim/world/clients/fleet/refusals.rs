@@ -55,7 +55,8 @@ pub(crate) fn run_batch_faults(seed: u64) -> Result<(), String> {
     let mut clients = nodes.map(|node| world.open_contender(node));
     for round in 0..6 {
         world.contend(&mut clients, SimWorld::small_batch, |world| match round {
-            2 | 3 => world.cut(owner, nodes[round]),
+            2 => world.cut(owner, nodes[2]),
+            3 => world.cut(owner, nodes[3]),
             4 => world.crash(owner).is_host_up = true,
             _ => {}
         })?;
