@@ -200,6 +200,7 @@ impl MetaState {
     }
 
     /// Returns whether a client's publishers, or subscribers, are refused.
+    #[inline]
     pub fn is_blacklisted(&self, side: RegistrationSide, ip: IpAddr) -> bool {
         let list = match side {
             RegistrationSide::Publisher => &self.blacklist.publishers,
@@ -209,10 +210,14 @@ impl MetaState {
     }
 
     /// Returns whether this kind of registration is disabled for a client of this application.
+    #[inline]
     pub fn is_client_off(&self, side: RegistrationSide, ip: IpAddr, app: &str) -> bool {
-        if self.off.is_empty() && self.apps_off.is_empty() {
-            return false;
-        }
+        let is_any_off = !self.off.is_empty() || !self.apps_off.is_empty();
+        is_any_off && self.has_off_entry(side, ip, app)
+    }
+
+    #[inline(never)]
+    fn has_off_entry(&self, side: RegistrationSide, ip: IpAddr, app: &str) -> bool {
         let ip = ip.to_canonical();
         let whole = self.off.get(&ip);
         let of_app = self.apps_off.get(&ip).and_then(|apps| apps.get(app));

@@ -23,6 +23,8 @@ use super::directory::Directory;
 pub(super) struct DatumStore {
     indexes: SeededMap<DataInfoId, usize>,
     datums: Slab<(DataInfoId, Datum)>,
+    /// The index of the last write, which its further steps look up again. It may be out of date.
+    last_written: usize,
     /// The number of datums that are services.
     service_count: usize,
     /// The index by slot. Only a cluster needs it, to move and replicate slots.
@@ -53,6 +55,7 @@ impl DatumStore {
         Self {
             indexes: seed.map(),
             datums: Slab::new(),
+            last_written: 0,
             service_count: 0,
             by_slot: None,
             lookups: None,
@@ -200,19 +203,27 @@ impl DatumStore {
         self.datums.iter_mut().for_each(|(_, (_, datum))| change(datum));
     }
 
+    #[inline]
+    fn index_of(&self, id: &DataInfoId) -> Option<usize> {
+        match self.datums.get(self.last_written) {
+            Some((last, _)) if last.is_same_copy(id) => Some(self.last_written),
+            _ => self.indexes.get(id).copied(),
+        }
+    }
+
     pub(super) fn get(&self, id: &DataInfoId) -> Option<&Datum> {
-        let &index = self.indexes.get(id)?;
+        let index = self.index_of(id)?;
         Some(&self.datums[index].1)
     }
 
     pub(super) fn get_mut(&mut self, id: &DataInfoId) -> Option<&mut Datum> {
-        let &index = self.indexes.get(id)?;
+        let index = self.index_of(id)?;
         Some(&mut self.datums[index].1)
     }
 
     /// Like `get_mut`, but also returns the index.
     pub(super) fn get_indexed_mut(&mut self, id: &DataInfoId) -> Option<(usize, &mut Datum)> {
-        let &index = self.indexes.get(id)?;
+        let index = self.index_of(id)?;
         Some((index, &mut self.datums[index].1))
     }
 
@@ -229,8 +240,8 @@ impl DatumStore {
 
     /// Like `get_or_insert`. A datum that `gets_publisher` counts as a service from then on.
     pub(super) fn get_for_write(&mut self, id: &DataInfoId, gets_publisher: bool) -> &mut Datum {
-        let index = match self.indexes.get(id) {
-            Some(&index) => index,
+        let index = match self.index_of(id) {
+            Some(index) => index,
             None => {
                 let index = self.datums.insert((id.clone(), Datum::default()));
                 self.indexes.insert(id.clone(), index);
@@ -240,6 +251,7 @@ impl DatumStore {
                 index
             }
         };
+        self.last_written = index;
         let datum = &mut self.datums[index].1;
         if !datum.is_service && gets_publisher {
             datum.is_service = true;

@@ -46,7 +46,6 @@ use cluster::{PeerInput, SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
 use interests::{Interests, ListRules};
 use refreshes::RefreshHandler;
-use registrations::PendingResponse;
 pub(super) use state::ServiceSide;
 
 /// Borrows the service side, and all that it can send to, for one event.
@@ -453,11 +452,8 @@ impl ServiceHandler<'_> {
                 registrations::RegistrationAction::AnswerWhenVisible { data_info_id, token } => {
                     self.side.degraded.answer_when_visible(&data_info_id, token)
                 }
-                registrations::RegistrationAction::Respond { pending: request, outcome } => {
-                    let PendingResponse { origin, register_id, version, .. } = request;
-                    self.context.options.writes.on_write();
-                    let message = ToSocket::Registered { origin, register_id, version, outcome };
-                    self.send_to_socket(origin.connect_id.core, message);
+                registrations::RegistrationAction::Respond { pending, outcome } => {
+                    self.respond(pending, outcome);
                 }
             }
         }

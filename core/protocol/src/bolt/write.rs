@@ -150,8 +150,8 @@ impl Begun {
     /// Fills in the length of the content and appends the checksum, if the protocol has one.
     #[inline]
     fn finish(self, out: &mut Vec<u8>) {
-        if let Ok(crc) = self.finish_with_shared(out, Shared { len: 0, crc: 0 }) {
-            out.extend(crc.into_iter().flatten());
+        if let Ok(Some(crc)) = self.finish_with_shared(out, Shared { len: 0, crc: 0 }) {
+            out.extend_from_slice(&crc);
         }
     }
 
@@ -159,6 +159,7 @@ impl Begun {
     ///
     /// The caller sends the bytes in `out`, then the shared part, then the returned checksum, if
     /// any. A frame that is too long for its length field is removed from `out`.
+    #[inline]
     pub fn finish_with_shared(
         self,
         out: &mut Vec<u8>,
@@ -171,14 +172,17 @@ impl Begun {
             return Err(FrameError::TooLarge { bytes, limit });
         };
         out[self.content_len_at..][..CONTENT_LEN_LEN].copy_from_slice(&content_len.to_be_bytes());
-        Ok(self.crc.then(|| {
-            let mut crc = Hasher::new();
-            crc.update(&out[self.start..]);
-            let shared_len = shared.len as u64;
-            crc.combine(&Hasher::new_with_initial_len(shared.crc, shared_len));
-            crc.finalize().to_be_bytes()
-        }))
+        Ok(self.crc.then(|| checksum(&out[self.start..], shared)))
     }
+}
+
+/// The checksum of a frame's own bytes and its shared part.
+#[inline(never)]
+fn checksum(own: &[u8], shared: Shared) -> [u8; 4] {
+    let mut crc = Hasher::new();
+    crc.update(own);
+    crc.combine(&Hasher::new_with_initial_len(shared.crc, shared.len as u64));
+    crc.finalize().to_be_bytes()
 }
 
 #[cfg(test)]

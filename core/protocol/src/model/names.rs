@@ -110,11 +110,13 @@ impl DataInfoId {
     }
 
     /// Returns the data id, as the application set it.
+    #[inline]
     pub fn data_id(&self) -> &str {
         &self.0.text[..self.0.data_id_len as usize]
     }
 
     /// Returns the instance id (tenant).
+    #[inline]
     pub fn instance_id(&self) -> &str {
         let rest = &self.0.text[self.0.data_id_len as usize..];
         match &rest[..self.0.instance_id_len as usize] {
@@ -124,6 +126,7 @@ impl DataInfoId {
     }
 
     /// Returns the group.
+    #[inline]
     pub fn group(&self) -> &str {
         match &self.0.text[(self.0.data_id_len + self.0.instance_id_len) as usize..] {
             "" => DEFAULT_GROUP,

@@ -209,10 +209,16 @@ impl Publisher {
     }
 
     /// Sets the holder's incarnation, cloning the record if it is shared.
+    #[inline]
     pub fn set_incarnation(self: &mut Arc<Self>, incarnation: u64) {
         if self.holder.incarnation != incarnation {
-            Arc::make_mut(self).holder.incarnation = incarnation;
+            self.replace_incarnation(incarnation);
         }
+    }
+
+    #[cold]
+    fn replace_incarnation(self: &mut Arc<Self>, incarnation: u64) {
+        Arc::make_mut(self).holder.incarnation = incarnation;
     }
 
     /// Returns whether the publisher was restored after a restart and its client has not registered
@@ -243,11 +249,13 @@ impl Publisher {
 
     /// Returns the publisher's memory use. The zone and application count even though they may be
     /// shared, because a client can invent new ones for each publisher.
+    #[inline]
     pub fn weight(&self) -> usize {
         OVERHEAD_BYTES + self.name_bytes() + self.pushed_bytes()
     }
 
     /// Returns the size of the registration id, zone and application.
+    #[inline]
     pub fn name_bytes(&self) -> usize {
         self.register_id.text_bytes() + self.zone.len() + self.app.len()
     }

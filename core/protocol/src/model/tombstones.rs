@@ -87,10 +87,16 @@ impl Tombstones {
     }
 
     /// Returns the highest precedence removed for this id.
+    #[inline]
     pub fn find(&self, data_info_id: &DataInfoId, register_id: &RegisterId) -> Option<Precedence> {
         if self.by_key.is_empty() {
             return None;
         }
+        self.look_up(data_info_id, register_id)
+    }
+
+    #[inline(never)]
+    fn look_up(&self, data_info_id: &DataInfoId, register_id: &RegisterId) -> Option<Precedence> {
         let key = (data_info_id.clone(), register_id.clone());
         self.by_key.get(&key).map(|&(newest, _)| newest)
     }

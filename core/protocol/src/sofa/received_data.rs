@@ -61,16 +61,15 @@ pub fn write_prefix<'a>(
     let mut writer = Writer::new(out);
     writer.raw(&DEFINITION);
     writer.object(0);
-    writer.text(prefix.data_info_id.data_id());
-    writer.text(prefix.data_info_id.group());
-    writer.text(prefix.data_info_id.instance_id());
-    writer.text(prefix.segment);
+    let id = prefix.data_info_id;
+    writer.texts([id.data_id(), id.group(), id.instance_id(), prefix.segment]);
     writer.ascii(prefix.scope.as_str().as_bytes());
     writer.long(prefix.version);
     writer.text(prefix.local_zone);
     write_register_ids(&mut writer, register_ids);
 }
 
+#[inline]
 pub(super) fn write_register_ids<'a>(
     writer: &mut Writer<'_>,
     register_ids: impl Iterator<Item = &'a RegisterId> + Clone,

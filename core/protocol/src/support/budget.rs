@@ -215,11 +215,14 @@ impl BudgetShare {
     }
 
     /// Returns whether `bytes` more may be used, reserving them from the node if necessary.
+    #[inline]
     pub fn has_room(&mut self, bytes: usize) -> bool {
         let missing = (self.used + bytes).saturating_sub(self.reserved);
-        if missing == 0 {
-            return true;
-        }
+        missing == 0 || self.reserve(missing)
+    }
+
+    #[cold]
+    fn reserve(&mut self, missing: usize) -> bool {
         // Other cores hold little unused memory. Near the limit, reserve only the bytes needed.
         let chunks = missing.next_multiple_of(self.chunk_bytes);
         let reserved = [chunks, missing].into_iter().find(|&bytes| self.node.reserve(bytes));

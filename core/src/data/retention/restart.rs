@@ -99,10 +99,20 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         data_info_id: &DataInfoId,
         publisher: &Arc<Publisher>,
     ) {
+        if publisher.awaits_client() {
+            self.count_awaited(now, data_info_id, publisher);
+        }
+    }
+
+    #[cold]
+    fn count_awaited(
+        &mut self,
+        now: Instant,
+        data_info_id: &DataInfoId,
+        publisher: &Arc<Publisher>,
+    ) {
         let state = &mut *self.writer.state;
-        if publisher.awaits_client()
-            && let Some(datum) = state.datums.get_mut(data_info_id)
-        {
+        if let Some(datum) = state.datums.get_mut(data_info_id) {
             datum.awaited_count += 1;
             state.retention.add_awaited(publisher, &mut state.capacity);
             state.retention.countdowns.schedule(now, data_info_id, publisher);

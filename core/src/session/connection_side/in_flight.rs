@@ -126,6 +126,7 @@ impl InFlightPushes {
     }
 
     /// Removes a push that is in flight, also from the lists of its connection and group.
+    #[inline(always)]
     pub(super) fn remove(
         &mut self,
         request_id: u32,

@@ -9,7 +9,9 @@ use crate::history::Cause;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
-use crate::session::core_message::{BatchRole, ClosedBy, RequestOrigin, ToSocket};
+use crate::session::core_message::{
+    BatchRole, ClosedBy, CountChange, RequestOrigin, ServiceRefusal, ToSocket,
+};
 
 use super::ServiceHandler;
 use super::registrations::{PendingResponse, RegistrationAction};
@@ -157,8 +159,26 @@ impl ServiceHandler<'_> {
             self.note_confirmed(token);
         }
         let actions = &mut self.side.registration_actions;
-        self.side.registrations.on_done(token, refused, actions);
-        self.perform_registration_actions();
+        let confirmed = self.side.registrations.on_done(token, refused, actions);
+        if !actions.is_empty() {
+            self.perform_registration_actions();
+        }
+        if let Some(pending) = confirmed {
+            let outcome = Ok(pending.count_change);
+            self.respond(pending, outcome);
+        }
+    }
+
+    #[inline]
+    pub(super) fn respond(
+        &mut self,
+        pending: PendingResponse,
+        outcome: Result<CountChange, Box<ServiceRefusal>>,
+    ) {
+        let PendingResponse { origin, register_id, version, .. } = pending;
+        self.context.options.writes.on_write();
+        let message = ToSocket::Registered { origin, register_id, version, outcome };
+        self.send_to_socket(origin.connect_id.core, message);
     }
 
     #[inline]

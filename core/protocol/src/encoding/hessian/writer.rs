@@ -16,6 +16,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes bytes that are already Hessian, such as class definitions or received strings.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
@@ -31,6 +32,8 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a 32-bit integer.
+    // For a constant, one branch remains.
+    #[inline(always)]
     pub fn int(&mut self, value: i32) {
         let [_, b1, b2, b3] = value.to_be_bytes();
         match value {
@@ -87,11 +90,20 @@ impl<'o> Writer<'o> {
 
     /// Writes a string.
     pub fn text(&mut self, text: &str) {
-        // Fast path: for one chunk of ASCII, bytes and units are the same.
-        if text.len() <= CHUNK_MAX && text.is_ascii() {
-            return self.ascii(text.as_bytes());
+        self.texts([text]);
+    }
+
+    /// Writes several strings, without a call for each.
+    #[inline(always)]
+    pub(crate) fn texts<const N: usize>(&mut self, texts: [&str; N]) {
+        for text in texts {
+            // Fast path: for one chunk of ASCII, bytes and units are the same.
+            if text.len() <= CHUNK_MAX && text.is_ascii() {
+                self.ascii(text.as_bytes());
+            } else {
+                self.chunks(text);
+            }
         }
-        self.chunks(text);
     }
 
     #[inline(never)]
@@ -157,6 +169,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Starts an untyped list. Its items and [`Writer::end`] must follow.
+    #[inline]
     pub fn list(&mut self, len: usize) {
         self.out.push(b'V');
         self.list_len(len);
@@ -194,6 +207,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Ends a list or map.
+    #[inline]
     pub fn end(&mut self) {
         self.out.push(b'z');
     }
@@ -209,6 +223,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Starts an object. The values of its fields must follow.
+    #[inline(always)]
     pub fn object(&mut self, class_index: usize) {
         self.out.push(b'o');
         self.index(class_index);
@@ -223,11 +238,13 @@ impl<'o> Writer<'o> {
         }
     }
 
+    #[inline]
     fn tagged(&mut self, tag: u8, bytes: &[u8]) {
         self.out.push(tag);
         self.out.extend_from_slice(bytes);
     }
 
+    #[inline(always)]
     fn index(&mut self, index: usize) {
         self.int(i32::try_from(index).expect("tables and lists have far fewer than 2^31 entries"));
     }
@@ -237,6 +254,7 @@ impl<'o> Writer<'o> {
         self.out.extend(length.to_be_bytes());
     }
 
+    #[inline]
     fn list_len(&mut self, len: usize) {
         match u8::try_from(len) {
             Ok(short) => self.tagged(b'n', &[short]),

@@ -96,6 +96,7 @@ impl PushScheduler {
     }
 
     /// Removes a push, if it is in flight.
+    #[inline(always)]
     pub(super) fn remove_push(
         &mut self,
         unacknowledged: &mut UnacknowledgedIds,
@@ -152,6 +153,7 @@ impl PushScheduler {
     }
 
     /// Releases one push's hold on the body of the group's topic.
+    #[inline(always)]
     pub(super) fn release_body(&mut self, group: GroupIndex) {
         let topic = self.groups[group.position()].topic;
         self.topics[topic.position()].release_body();

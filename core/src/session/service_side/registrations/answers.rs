@@ -15,22 +15,38 @@ use super::pending::{PendingResponse, RegistrationAction};
 use super::unconfirmed::{ChangeKind, UnconfirmedChange};
 
 impl SessionRegistrations {
-    /// Handles the owner's confirmation or rejection of a change.
+    /// Handles the owner's confirmation or rejection of a change. Returns the request that the caller must
+    /// accept after the actions.
+    #[inline]
+    #[must_use]
     pub(in crate::session::service_side) fn on_done(
         &mut self,
         token: Token,
         refused: Option<Denial>,
         actions: &mut Vec<RegistrationAction>,
-    ) {
+    ) -> Option<PendingResponse> {
         self.has_confirmed = true;
+        if let Some(denial) = refused {
+            self.on_denied(token, denial, actions);
+            return None;
+        }
+        let change = self.changes.find(token)?;
+        let (pending, predecessor) = (change.pending.take(), change.predecessor);
+        self.changes.remove(token);
+        if let Some(last) = predecessor.filter(|&it| self.changes.contains(it)) {
+            self.on_merged(last, None, actions);
+        }
+        pending
+    }
+
+    #[cold]
+    fn on_denied(&mut self, token: Token, denial: Denial, actions: &mut Vec<RegistrationAction>) {
         // A rejected predecessor passes its rollback target to this change, so that must still exist.
-        if refused.is_some()
-            && let Some(last) = self.changes.find(token).and_then(|it| it.predecessor.take())
-        {
-            self.on_merged(last, refused, actions);
+        if let Some(last) = self.changes.find(token).and_then(|it| it.predecessor.take()) {
+            self.on_merged(last, Some(denial), actions);
         }
         // The owner had no room for one copy of a repeated registration, but may have listed a later one.
-        if matches!(refused, Some(Denial::NoRoom(_)))
+        if matches!(denial, Denial::NoRoom(_))
             && self.changes.find(token).is_some_and(|it| it.is_repeated)
             && self.rebuild_message(token).is_some()
             && self.ask_again(token, actions)
@@ -40,17 +56,13 @@ impl SessionRegistrations {
         let Some(mut change) = self.changes.take(token) else {
             return;
         };
-        if let Some(last) = change.predecessor.filter(|&it| self.changes.contains(it)) {
-            self.on_merged(last, refused, actions);
-        }
         // A removal always takes effect. A denial concerns only its successor.
         if matches!(change.change, ChangeKind::Remove(_)) {
             actions.extend(change.pending.take().map(PendingResponse::accepted));
         }
-        match refused {
-            None => actions.extend(change.pending.map(PendingResponse::accepted)),
-            Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
-            Some(Denial::NoRoom(bound)) => self.on_limit_reached(token, change, bound, actions),
+        match denial {
+            Denial::Removed(removed) => self.on_superseded(token, change, removed, actions),
+            Denial::NoRoom(bound) => self.on_limit_reached(token, change, bound, actions),
         }
     }
 
@@ -72,7 +84,8 @@ impl SessionRegistrations {
             merged.push(token);
         }
         for token in merged.into_iter().rev() {
-            self.on_done(token, refused, actions);
+            let confirmed = self.on_done(token, refused, actions);
+            actions.extend(confirmed.map(PendingResponse::accepted));
         }
     }
 

@@ -630,6 +630,7 @@ fn check_count(
 }
 
 /// Checks that the budget allows replacing `replaced` bytes with `bytes`.
+#[inline]
 fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<(), RefusalReason> {
     if bytes <= replaced || share.has_room(bytes - replaced) {
         Ok(())
@@ -640,7 +641,7 @@ fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<
 
 /// Checks that the budget allows a connection to replace its claim. A change of health needs no room,
 /// and the bytes that it has taken above the limit cannot be used for anything else.
-#[inline]
+#[inline(always)]
 fn check_update(
     share: &mut BudgetShare,
     old: &Publisher,

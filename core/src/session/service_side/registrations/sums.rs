@@ -41,10 +41,14 @@ impl SumsBySlot {
         old: Option<&Publisher>,
         new: Option<&Publisher>,
     ) {
-        let Some(count) = self.count else {
-            return;
-        };
-        let sum = self.sums.entry(count.slot_of(service.ring_hash())).or_default();
+        if let Some(count) = self.count {
+            self.replace_in(count.slot_of(service.ring_hash()), old, new);
+        }
+    }
+
+    #[inline(never)]
+    fn replace_in(&mut self, slot: Slot, old: Option<&Publisher>, new: Option<&Publisher>) {
+        let sum = self.sums.entry(slot).or_default();
         if let Some(old) = old {
             *sum -= old;
         }

@@ -187,6 +187,15 @@ impl UnconfirmedChanges {
         Some(change)
     }
 
+    /// Like [`Self::take`], but saves the copies of a change that is no longer needed.
+    #[inline]
+    pub(super) fn remove(&mut self, token: Token) {
+        if let Some(position) = self.position_of(token) {
+            self.slots.remove(position);
+            self.drop_finished_deadlines();
+        }
+    }
+
     /// Makes the first deadline that of an unconfirmed change, so that no other wakes the core.
     fn drop_finished_deadlines(&mut self) {
         while self.deadlines.front().is_some_and(|&(_, token)| !self.contains(token)) {
