@@ -54,30 +54,34 @@ pub(crate) struct Peak {
 #[command(next_help_heading = "Sizes")]
 pub(crate) struct PeakSizes {
     /// Number of clients; raised to the providers or consumers of a service.
-    #[arg(long, default_value = "100", value_name = "N")]
+    #[arg(long, default_value = "100", value_name = "N", value_parser = count)]
     pub(crate) clients: NonZero<usize>,
     /// Overlapping calls of each client; an HTTP client has at most 4.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32))]
     pub(crate) calls: u8,
     /// Number of services for query.
-    #[arg(long, default_value = "100000", value_name = "N")]
+    #[arg(long, default_value = "100000", value_name = "N", value_parser = count)]
     pub(crate) services: NonZero<usize>,
     /// Providers per service for query and push.
-    #[arg(long, default_value = "10", value_name = "N")]
+    #[arg(long, default_value = "10", value_name = "N", value_parser = count)]
     pub(crate) providers: NonZero<usize>,
     /// Number of services for register, with one provider each [default: --services times --providers].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     pub(crate) register_services: Option<NonZero<usize>>,
     /// Number of services for push; each has at most one undelivered change.
-    #[arg(long, default_value = "2000", value_name = "N")]
+    #[arg(long, default_value = "2000", value_name = "N", value_parser = count)]
     pub(crate) push_services: NonZero<usize>,
     /// Consumers per service for push.
-    #[arg(long, default_value = "5", value_name = "N")]
+    #[arg(long, default_value = "5", value_name = "N", value_parser = count)]
     pub(crate) consumers: NonZero<usize>,
     /// Number of config entries.
-    #[arg(long, default_value = "200", value_name = "N")]
+    #[arg(long, default_value = "200", value_name = "N", value_parser = count)]
     pub(crate) configs: NonZero<usize>,
     /// Size of each config entry.
     #[arg(long, default_value_t = 5_120, value_name = "BYTES")]
     pub(crate) config_bytes: usize,
+}
+
+fn count(text: &str) -> Result<NonZero<usize>, &'static str> {
+    text.parse().map_err(|_| "expected a whole number of at least 1")
 }

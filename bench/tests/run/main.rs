@@ -405,7 +405,7 @@ fn assert_peaks_are_found_and_plotted(folder: &Folder, target: &str) {
         assert!(peak["median"]["per_cpu_second"].as_f64() > Some(0.0), "{peak}");
         assert!(peak["lists_checked"].as_u64() > Some(0), "{peak}");
     }
-    assert!(summary.contains("Queries: the runs have different sizes"), "{summary}");
+    assert!(summary.contains("Queries: the runs have different sizes: calls "), "{summary}");
     let image = folder.read("result.svg");
     assert!(image.contains("a&lt;b") && image.contains("Pushed changes"), "{image}");
     assert!(folder.read("result.html").contains(image.trim_end()));

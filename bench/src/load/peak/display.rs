@@ -86,12 +86,22 @@ fn warnings(results: &[PeakResult]) -> Vec<String> {
     let mut warnings = named(results, |it| &it.warnings);
     if let [first, second] = results {
         for peak in &first.peaks {
-            if second.peak(peak.operation).is_some_and(|it| it.sizes != peak.sizes) {
-                warnings.push(format!("{}: the runs have different sizes", peak.operation.title()));
+            if let Some(other) = second.peak(peak.operation).filter(|it| it.sizes != peak.sizes) {
+                let (title, sizes) =
+                    (peak.operation.title(), differences(&peak.sizes, &other.sizes));
+                warnings.push(format!("{title}: the runs have different sizes: {sizes}"));
             }
         }
     }
     warnings
+}
+
+/// Names the fields of two objects that differ, with both values.
+fn differences(first: &Json, second: &Json) -> String {
+    let fields = first.as_object().into_iter().flatten();
+    let differing = fields.filter(|&(name, value)| second[name] != *value);
+    let described = differing.map(|(name, value)| format!("{name} {value} and {}", second[name]));
+    described.collect::<Vec<_>>().join(", ")
 }
 
 /// The messages of all results, each with the name of its cluster.
