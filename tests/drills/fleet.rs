@@ -193,6 +193,21 @@ impl Fleet {
         self.watch_until(time, |_| false);
     }
 
+    /// Like [`Self::watch`], and requires that each application keeps the lists that it had at the last poll.
+    pub(crate) fn watch_unchanged_lists(&mut self, time: Duration) {
+        let kept: Vec<_> = self.applications.iter().map(|it| it.lists.clone()).collect();
+        let deadline = Instant::now() + time;
+        while Instant::now() < deadline {
+            self.watch(POLL_INTERVAL);
+            for (application, kept) in self.applications.iter().zip(&kept) {
+                let changed = kept.iter().filter(|(name, list)| application.lists[*name] != **list);
+                self.report.add(changed.map(|(service, _)| {
+                    Violation::new(application.sdk, "did not keep its list", service)
+                }));
+            }
+        }
+    }
+
     /// Checks the applications until a condition holds. Returns false on a timeout.
     pub(crate) fn watch_until(
         &mut self,
@@ -227,12 +242,18 @@ impl Fleet {
 
     /// Like [`Self::verify`], but does not change the settings, which needs a Raft leader.
     pub(crate) fn verify_without_leader(&mut self) {
-        self.report.note("changing every service");
-        self.site.replace_marker(self.expected.begin_round());
+        self.change_services();
         self.check_round();
     }
 
-    fn check_round(&mut self) {
+    /// Replaces one instance of every service.
+    pub(crate) fn change_services(&mut self) {
+        self.report.note("changing every service");
+        self.site.replace_marker(self.expected.begin_round());
+    }
+
+    /// Checks that each application sees the last change, and can still register.
+    pub(crate) fn check_round(&mut self) {
         self.watch_until(CHANGE_TIMEOUT, |it| it.current_violations().is_empty());
         if self.is_only_rust_listener_behind() {
             self.watch_until(RUST_LISTENER_TIMEOUT - CHANGE_TIMEOUT, |it| {

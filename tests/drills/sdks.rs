@@ -22,6 +22,8 @@ const OBSERVATION: Duration = Duration::from_secs(20);
 const DOWNTIME: Duration = Duration::from_secs(12);
 /// The time for which restored publishers stay listed, and one poll of an HTTP SDK.
 const REMOVAL_AFTER_RESTART: Duration = Duration::from_secs(40 + 15);
+/// Outlasts the slowest refresh of an SDK, and the time for which a node keeps a list without subscribers.
+const PUSH_STOP: Duration = Duration::from_secs(70);
 const BOLT_CONNECTIONS: &str = r#"rollcall_connections_by_protocol{protocol="bolt"}"#;
 const BALANCING_TIMEOUT: Duration = Duration::from_secs(150);
 /// A request of the Rust SDK has no timeout. At a frozen node, a listen ends only with the HTTP/2
@@ -38,6 +40,7 @@ fn no_ordinary_event_breaks_an_application() {
         ("quiet", quiet),
         ("quick-restart", |fleet| restart_each_node(fleet, Duration::ZERO)),
         ("slow-restart", |fleet| restart_each_node(fleet, DOWNTIME)),
+        ("stop-pushes", stop_pushes_while_providers_leave),
         ("balancing", balance_with_an_unreachable_node),
         ("first-key", add_the_first_key),
         ("rotation", rotate_the_keys),
@@ -97,6 +100,21 @@ fn restart_each_node(fleet: &mut Fleet, downtime: Duration) {
         fleet.poll();
     }
     fleet.watch(LONG_RECOVERY);
+    fleet.verify();
+}
+
+fn stop_pushes_while_providers_leave(fleet: &mut Fleet) {
+    fleet.launch([&VICTIM]);
+    fleet.site.admin("emergency stop-pushes").ok();
+    // The other nodes apply the switch a moment later.
+    fleet.watch(Duration::from_secs(1));
+    fleet.kill(VICTIM.name);
+    fleet.change_services();
+    fleet.watch_unchanged_lists(PUSH_STOP);
+    fleet.site.admin("emergency resume-pushes").ok();
+    fleet.expect_removal(&VICTIM, OBSERVATION);
+    fleet.check_round();
+    fleet.watch(OBSERVATION);
     fleet.verify();
 }
 
