@@ -20,6 +20,8 @@ use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
 
+pub use budget::WorkBudget;
+
 /// A value of a column. `None` is `NULL`.
 pub type SqlValue = Option<Arc<str>>;
 
@@ -80,8 +82,17 @@ pub fn read(
     source: &mut dyn Read,
     reserve: &mut dyn FnMut(usize) -> bool,
 ) -> Result<NacosDump, DumpMessage> {
+    read_within(source, reserve, &mut WorkBudget::default())
+}
+
+/// Like [`read`], for one of the scripts that share `work`.
+pub fn read_within(
+    source: &mut dyn Read,
+    reserve: &mut dyn FnMut(usize) -> bool,
+    work: &mut WorkBudget,
+) -> Result<NacosDump, DumpMessage> {
     let lexer =
-        lexer::Lexer::new(input::ScriptInput::new(source), budget::DumpBudget::new(reserve));
+        lexer::Lexer::new(input::ScriptInput::new(source), budget::DumpBudget::new(reserve, work));
     script::Script::new(lexer).run()
 }
 

@@ -19,8 +19,12 @@ pub const CONFIG_TOTAL_BYTES_MAX: usize = 256 << 20;
 pub const DUMP_VALUE_BYTES_MAX: usize = 4 * CONFIG_CONTENT_BYTES_MAX;
 /// Maximum memory for the rows of a SQL dump. Nacos 3 stores the default namespace twice.
 pub const DUMP_MEMORY_BYTES_MAX: usize = 3 * CONFIG_TOTAL_BYTES_MAX;
-/// Maximum number of operations on values in a SQL dump, in which each `UPDATE` examines every row.
+/// Maximum number of operations on values in the SQL dumps of one import. Each `UPDATE` examines every row.
 pub const DUMP_STEPS_MAX: usize = 200_000_000;
+/// The operations that any upload may take. A small one must not keep a node busy for long.
+pub const DUMP_UPLOAD_STEPS_MIN: usize = 10_000_000;
+/// The further operations for each byte of an upload.
+pub const DUMP_UPLOAD_STEPS_PER_BYTE: usize = 50;
 /// Maximum depth of an expression in a SQL dump.
 pub const DUMP_NESTING_MAX: usize = 32;
 /// Maximum number of columns of an imported table. Nacos has up to 17.

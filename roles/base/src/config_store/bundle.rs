@@ -36,6 +36,7 @@ pub struct ImportTarget<'a> {
 pub struct BundleReader<'a> {
     target: ImportTarget<'a>,
     reserve: &'a mut dyn FnMut(usize) -> bool,
+    work: dump::WorkBudget,
     /// The position of each key among the entries.
     positions: BTreeMap<String, usize>,
     content_bytes: usize,
@@ -49,11 +50,18 @@ impl<'a> BundleReader<'a> {
         Self {
             target,
             reserve,
+            work: dump::WorkBudget::default(),
             positions: BTreeMap::new(),
             content_bytes: 0,
             has_zip_file: false,
             bundle: Export::default(),
         }
+    }
+
+    /// Sets the work that all SQL dumps together may take.
+    #[must_use]
+    pub fn with_work(self, work: dump::WorkBudget) -> Self {
+        Self { work, ..self }
     }
 
     /// Adds a file or a folder. The error says why all of it is unusable.
@@ -85,7 +93,7 @@ impl<'a> BundleReader<'a> {
         let is_dump = has_extension(name, "sql");
         let part = match self.target.group {
             Some(group) if !is_dump => self.read_plain(group, name, source)?,
-            _ => match dump::read(source, self.reserve) {
+            _ => match dump::read_within(source, self.reserve, &mut self.work) {
                 Ok(dump) if is_dump || !dump.configs.is_empty() || !dump.tenants.is_empty() => {
                     rows::to_export(name, dump, self.target.namespace)?
                 }

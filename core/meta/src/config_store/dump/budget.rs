@@ -5,7 +5,37 @@ use crate::limits;
 /// The memory of a value or of a part of an expression, apart from its text.
 pub(super) const VALUE_OVERHEAD_BYTES: usize = 96;
 /// Processing this much text counts as one step.
-const STEP_BYTES: usize = 16;
+pub(super) const STEP_BYTES: usize = 16;
+
+/// The work that is left for all scripts of one import.
+pub struct WorkBudget {
+    steps_left: usize,
+    is_abandoned: Box<dyn Fn() -> bool>,
+}
+
+impl WorkBudget {
+    /// The budget for an upload of this size. It ends early once `is_abandoned`.
+    pub fn of_upload(bytes: usize, is_abandoned: impl Fn() -> bool + 'static) -> Self {
+        let earned = bytes.saturating_mul(limits::DUMP_UPLOAD_STEPS_PER_BYTE);
+        let steps = earned.saturating_add(limits::DUMP_UPLOAD_STEPS_MIN);
+        Self { steps_left: steps.min(limits::DUMP_STEPS_MAX), is_abandoned: Box::new(is_abandoned) }
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), &'static str> {
+        if (self.is_abandoned)() {
+            return Err("the request has ended");
+        }
+        let left = self.steps_left.checked_sub(steps);
+        self.steps_left = left.unwrap_or_default();
+        left.map(drop).ok_or("the SQL takes too much work; run it in MySQL and import a dump")
+    }
+}
+
+impl Default for WorkBudget {
+    fn default() -> Self {
+        Self { steps_left: limits::DUMP_STEPS_MAX, is_abandoned: Box::new(|| false) }
+    }
+}
 
 pub(super) struct DumpBudget<'a> {
     reserve: &'a mut dyn FnMut(usize) -> bool,
@@ -13,12 +43,12 @@ pub(super) struct DumpBudget<'a> {
     kept_bytes: usize,
     /// The memory of the current statement or row.
     pub(super) temporary_bytes: usize,
-    steps: usize,
+    work: &'a mut WorkBudget,
 }
 
 impl<'a> DumpBudget<'a> {
-    pub(super) fn new(reserve: &'a mut dyn FnMut(usize) -> bool) -> Self {
-        Self { reserve, reserved_bytes: 0, kept_bytes: 0, temporary_bytes: 0, steps: 0 }
+    pub(super) fn new(reserve: &'a mut dyn FnMut(usize) -> bool, work: &'a mut WorkBudget) -> Self {
+        Self { reserve, reserved_bytes: 0, kept_bytes: 0, temporary_bytes: 0, work }
     }
 
     /// Accounts for memory that outlives the statement.
@@ -40,11 +70,7 @@ impl<'a> DumpBudget<'a> {
 
     /// Accounts for an operation on a text of this size.
     pub(super) fn work(&mut self, bytes: usize) -> Result<(), String> {
-        self.steps += 1 + bytes / STEP_BYTES;
-        if self.steps > limits::DUMP_STEPS_MAX {
-            return Err("the script takes too much work; run it in MySQL and import a dump".into());
-        }
-        Ok(())
+        Ok(self.work.spend(1 + bytes / STEP_BYTES)?)
     }
 
     fn check(&mut self) -> Result<(), String> {
@@ -66,5 +92,32 @@ pub(super) fn check_length(bytes: usize) -> Result<(), String> {
     match limits::DUMP_VALUE_BYTES_MAX {
         limit if bytes > limit => Err(format!("a value is too long: limit is {limit} bytes")),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::read_within;
+    use super::*;
+
+    fn failure(work: &mut WorkBudget) -> Option<String> {
+        let script = format!("SET @a='{}'; SET @b=REPLACE(@a,'y','z');", "x".repeat(16_000));
+        read_within(&mut script.as_bytes(), &mut |_| true, work).err().map(|it| it.why)
+    }
+
+    #[test]
+    fn the_scripts_of_an_import_share_its_work() {
+        let mut work = WorkBudget { steps_left: 10_000, ..WorkBudget::default() };
+
+        assert_eq!(failure(&mut work), None);
+        let why = (0..10).find_map(|_| failure(&mut work)).expect("the budget ends");
+        assert!(why.contains("too much work"), "{why}");
+    }
+
+    #[test]
+    fn an_abandoned_upload_gets_no_work() {
+        let why = failure(&mut WorkBudget::of_upload(1 << 20, || true));
+
+        assert_eq!(why.as_deref(), Some("the request has ended"));
     }
 }

@@ -128,6 +128,7 @@ impl Expression {
             (_, [text, from, _]) if from.is_empty() => return Ok(Some(Some(text.clone()))),
             (_, [text, from, to]) => {
                 let count = text.matches(&**from).count();
+                budget.work(count * super::budget::STEP_BYTES)?;
                 budget.add_value(text.len() - count * from.len() + count * to.len())?;
                 text.replace(&**from, to)
             }
