@@ -32,7 +32,7 @@ pub(crate) use guard::tests;
 pub use guard::{ConfigGrant, Credential, Grant, Guard, Verification, check_name, check_service};
 pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
 pub use refusal_limiter::RefusalLimiter;
-pub use revocation::{KeyChange, Revocation};
+pub use revocation::{BoltPrincipals, KeyChange, Revocation};
 pub use rollcall_protocol::refusal::{Refusal, RefusalKind};
 pub use throttle::{Attempt, EstablishedKeys, GuessTarget, Throttle, Verdict};
 

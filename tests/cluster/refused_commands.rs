@@ -117,6 +117,7 @@ const FILES: [(&str, &str); 4] = [
 
 const SUCCESS: &str = r#"{"success":true}"#;
 const FAILURE: &str = r#"{"success":false,"message":"the reason"}"#;
+const PREVIEW: &str = r#"{"changes":[],"warnings":[]}"#;
 const STATUS: &str = r#"{"cluster":null,"troubles":[],"nodes":[]}"#;
 const LOAD: &str = r#"{"upMs":1,"residentBytes":1,"cores":[]}"#;
 const BUSIEST: &str = r#"{"services":[],"silent":[]}"#;
@@ -322,7 +323,7 @@ fn a_refusal_after_the_first_step_fails_the_command() {
     let draining = r#"{"cluster":"c","troubles":[],"nodes":[{"name":"n1","roles":"data","version":"1","slots":{"owned":2,"copied":3}}]}"#;
     let unsettled = r#"{"cluster":null,"troubles":["starting"],"nodes":[]}"#;
     let cases: [(&str, &[&str], &str, &str); 10] = [
-        ("restore BACKUP", &[SUCCESS], "", "restored only 1 of 2 settings"),
+        ("restore BACKUP", &[PREVIEW, SUCCESS], "", "restored only 1 of 2 settings"),
         ("meta replace n1 n2", &[SUCCESS], "", "`rollcall meta remove n1`"),
         ("drain n1", &[SUCCESS], "", "progress is unknown"),
         ("drain n1", &[SUCCESS, draining], "n1: 5 slots left\n", "progress is unknown"),

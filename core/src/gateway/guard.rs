@@ -228,10 +228,13 @@ impl Guard {
         Some(Principal::key(&name, id)).filter(|it| self.key_name(Some(it)).is_none())
     }
 
-    /// Whether `login` may stand behind what its connection has registered as these `holders`.
+    /// Whether `login` may stand behind what its connection has registered as these `holders`. A
+    /// certificate stands in only until the connection's key exists.
     fn may_adopt(&self, login: &Principal, holders: [Option<&Principal>; 2]) -> bool {
         let mut holders = holders.into_iter().flatten();
-        holders.all(|it| it.name == login.name && self.key_name(Some(it)).is_none())
+        holders.all(|it| {
+            it.is_certificate() || it.name == login.name && self.key_name(Some(it)).is_none()
+        })
     }
 
     /// Whether `principal` is the existing key that a credential claims, so that checking the

@@ -31,6 +31,11 @@ impl Principal {
         Self { name: name.into(), generation: None }
     }
 
+    /// Whether it is the holder of a certificate, and not of a key.
+    pub fn is_certificate(&self) -> bool {
+        self.generation.is_none()
+    }
+
     /// The owner of this principal's registrations.
     pub fn owner(&self) -> RegistrationOwner {
         RegistrationOwner::new(&self.name, self.generation)

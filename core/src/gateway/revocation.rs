@@ -36,13 +36,28 @@ impl KeyChange {
     }
 }
 
+/// What the Bolt connections of one core have presented.
+#[derive(Debug, Default)]
+pub struct BoltPrincipals {
+    /// The principals of those that have authenticated.
+    pub verified: BTreeMap<ConnectId, Vec<Principal>>,
+    /// Those that have registered with a signature that matched no key at the time.
+    pub unverified: BTreeSet<ConnectId>,
+}
+
+impl FromIterator<(ConnectId, Vec<Principal>)> for BoltPrincipals {
+    fn from_iter<I: IntoIterator<Item = (ConnectId, Vec<Principal>)>>(verified: I) -> Self {
+        Self { verified: verified.into_iter().collect(), ..Self::default() }
+    }
+}
+
 /// A change of the keys, with the identities of one core's connections.
 #[derive(Debug)]
 pub struct Revocation {
     /// The change.
     pub change: KeyChange,
-    /// The principals of the Bolt connections that have authenticated.
-    pub principals: BTreeMap<ConnectId, Vec<Principal>>,
+    /// The identities of the Bolt connections.
+    pub principals: BoltPrincipals,
     /// The open gateway connections. The gateway holds their grants and ends them itself.
     pub spared: BTreeSet<ConnectId>,
 }
@@ -72,7 +87,8 @@ impl Revocation {
         self.may_publish(&self.change.after, connect_id, id, service)
     }
 
-    /// The keys of a connection also cover what it has published before they existed.
+    /// The keys of a connection also cover what it has published before they existed, which
+    /// has no owner or belongs to its certificate.
     fn may_publish(
         &self,
         guard: &Guard,
@@ -80,9 +96,9 @@ impl Revocation {
         id: &RegisterId,
         service: &DataInfoId,
     ) -> bool {
-        let mut principals = self.principals.get(&connect_id).into_iter().flatten();
+        let mut principals = self.principals.verified.get(&connect_id).into_iter().flatten();
         guard.allows_publisher(id, service)
-            || id.owner().is_none()
+            || id.owner().is_none_or(|it| it.is_certificate())
                 && principals.any(|it| guard.allows(Some(it), Permission::Publish, service))
     }
 
@@ -94,7 +110,7 @@ impl Revocation {
         is_value: bool,
     ) -> bool {
         let guard = &self.change.after;
-        let principals = self.principals.get(&connect_id).into_iter().flatten();
+        let principals = self.principals.verified.get(&connect_id).into_iter().flatten();
         principals.map(Some).chain([None]).any(|principal| {
             if is_value {
                 guard.allows_value(principal, id)

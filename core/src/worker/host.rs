@@ -4,14 +4,13 @@
 //! The machine is generic over its host, so these calls are static and queue nothing.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::time::Duration;
 
 use crate::admission::{AdmissionControl, AdmissionCounts, AdmissionDecision, WorkProgress};
 use crate::cluster::link::PeerSilence;
 use crate::engine::{ClientEffect, Engine, Observer};
-use crate::gateway::Principal;
+use crate::gateway::BoltPrincipals;
 use crate::gateway::config_store::ConfigListeners;
 use crate::gateway::leases::LeaseMessage;
 use crate::machine::{Instant, Now};
@@ -90,8 +89,8 @@ pub trait ClientIo: CoreParts {
     fn bolt_connections(&self) -> Vec<ConnectId>;
     /// Whether a Bolt connection is left, even one that is closing.
     fn has_bolt_connections(&self) -> bool;
-    /// The principals of the Bolt connections that have authenticated.
-    fn bolt_principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>>;
+    /// The identities of the Bolt connections.
+    fn bolt_principals(&mut self) -> BoltPrincipals;
     /// Notifies a gRPC client of every config entry that it listens to. Returns false if there is
     /// none.
     fn notify_all_listens(&mut self, id: ConnectId) -> bool;

@@ -93,6 +93,9 @@ impl UserCopier {
                             // Without a mark, the user is imported once the other key is removed.
                             _ => return CopyOutcome::conflict(),
                         };
+                        if data.first_user.0 == Some(true) && &*data.outcome == "updated" {
+                            warn_about_first_user(name);
+                        }
                         job.set_mark(User, name, mark);
                         outcome
                     },
@@ -116,6 +119,13 @@ impl UserCopier {
         }
         Ok(())
     }
+}
+
+fn warn_about_first_user(name: &str) {
+    warn(&format!(
+        "user {name} is also the first user of Rollcall; after the import, its passwords from Rollcall and from Nacos both \
+         have the role administer, until `rollcall access rotate-key {name}` replaces them"
+    ));
 }
 
 /// The request that imports each user.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use rollcall_base::auth::node_guard::NodeGuard;
 use rollcall_core::auth::ANONYMOUS;
-use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
+use rollcall_core::gateway::{
+    BoltPrincipals, ConnectionIdentity, Credential, Guard, Principal, Refusal,
+};
 use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, RegisterId, RegistrationOwner, Uuid};
@@ -31,8 +33,9 @@ pub struct BoltPermissions {
     clients: HashMap<ConnectId, BoltClient>,
     /// The signatures that matched no key. A restore may bring the key. Bounded by the connections.
     unmatched: BTreeMap<ConnectId, UnmatchedSignature>,
-    /// By slot, the connection whose first registration was searched for a signature.
-    searched: Vec<Option<ConnectId>>,
+    /// By slot, the connection whose first subscriber was searched for a signature, and the same
+    /// for the first publisher. A client may sign only what needs a key.
+    searched: Vec<[Option<ConnectId>; 2]>,
 }
 
 struct UnmatchedSignature {
@@ -79,7 +82,7 @@ impl BoltPermissions {
     }
 
     /// The principals of each connection, including the keys that its earlier signature matches.
-    pub fn principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    pub fn principals(&mut self) -> BoltPrincipals {
         let all = |client: &BoltClient| client.identity.principals().cloned().collect();
         let mut principals: BTreeMap<_, Vec<_>> =
             self.clients.iter().map(|(&id, it)| (id, all(it))).collect();
@@ -92,7 +95,10 @@ impl BoltPermissions {
             }
             principals.entry(id).or_default().extend(signature.principal.clone());
         }
-        principals
+        BoltPrincipals {
+            verified: principals,
+            unverified: self.unmatched.keys().copied().collect(),
+        }
     }
 
     /// The principals that one connection has under these keys.
@@ -106,7 +112,7 @@ impl BoltPermissions {
         known.cloned().chain(matched).collect()
     }
 
-    /// Keeps the signature of a connection's first registration while access control is off.
+    /// Keeps the signature of a connection's first publisher or subscriber while access control is off.
     #[inline]
     pub(crate) fn on_open_request(
         &mut self,
@@ -115,11 +121,14 @@ impl BoltPermissions {
         request: &ClientRequest,
     ) {
         let slot = id.slot as usize;
-        if self.searched.get(slot) == Some(&Some(id)) || request.required_permission().is_none() {
+        let side = usize::from(matches!(request, ClientRequest::Publisher { .. }));
+        if self.searched.get(slot).is_some_and(|it| it[side] == Some(id))
+            || request.required_permission().is_none()
+        {
             return;
         }
-        self.searched.resize(self.searched.len().max(slot + 1), None);
-        self.searched[slot] = Some(id);
+        self.searched.resize(self.searched.len().max(slot + 1), [None; 2]);
+        self.searched[slot][side] = Some(id);
         if let Some(credentials) = Credentials::of(frame) {
             self.keep_unmatched(id, &credentials);
         }
@@ -159,7 +168,7 @@ impl BoltPermissions {
         let Some((permission, service)) = request.required_permission() else {
             return;
         };
-        let credentials = Credentials::of(frame);
+        let credentials = Credentials::of(frame).filter(|it| !self.has_key_of(id, it));
         let throttled = credentials
             .as_ref()
             .and_then(|it| self.authenticate(id, Credential::Signature(it), session).err());
@@ -175,11 +184,15 @@ impl BoltPermissions {
                 None => RefusalReason::PermissionDenied(name.into()),
             });
         }
-        let is_unmatched = principal.is_none();
         drop(guard);
-        if let Some(credentials) = credentials.filter(|_| is_unmatched) {
+        if let Some(credentials) = credentials.filter(|it| !self.has_key_of(id, it)) {
             self.keep_unmatched(id, &credentials);
         }
+    }
+
+    /// Whether a connection has authenticated as the key that a signature names.
+    fn has_key_of(&self, id: ConnectId, signed: &Credentials<'_>) -> bool {
+        self.guard.borrow().is_authenticated_as(self.principal(id), Credential::Signature(signed))
     }
 
     fn principal(&self, id: ConnectId) -> Option<&Principal> {
@@ -193,9 +206,6 @@ impl BoltPermissions {
         session: impl FnOnce() -> &'a Session,
     ) -> Result<(), Refusal> {
         let guard = self.guard.borrow();
-        if guard.is_authenticated_as(self.principal(id), credential) {
-            return Ok(());
-        }
         let session = session();
         let Some(peer) = session.peer(id) else {
             return Ok(());

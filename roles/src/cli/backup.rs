@@ -172,7 +172,9 @@ fn restore_settings(client: &CommandClient, sections: &Sections) -> Result<usize
     let total: usize = sections.values().map(Vec::len).sum();
     if total == 0 {
         // An empty backup is sent too: the result must not claim success for a node that would refuse it.
-        client.post_for_data(BACKUP, &json!(sections).to_string())?;
+        // Without `values`, the node does not repeat the warning about its other credentials.
+        let others = BTreeMap::from_iter(sections.iter().filter(|(kind, _)| *kind != VALUES));
+        client.post_for_data(BACKUP, &json!(others).to_string())?;
         return Ok(0);
     }
     let batches = sections.iter().flat_map(|(kind, settings)| {

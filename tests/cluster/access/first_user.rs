@@ -4,7 +4,7 @@ use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::cluster::form;
 use rollcall_tests::{Cli, Cluster, Options, Rollcall, eventually, http};
 
-use super::passwords::{user, with_file};
+use super::passwords::{self, import, user, with_file};
 use super::send;
 
 const PASSWORD: &str = "the-first-password";
@@ -43,6 +43,56 @@ fn a_node_creates_the_first_user_once() {
     node.restart();
     assert_eq!(first.log_in(&node), None);
     assert_eq!(http::request(node.nacos(), "POST", WRITE, None).status, 403);
+}
+
+#[test]
+fn an_administrator_of_nacos_is_imported_beside_a_first_user_with_its_name() {
+    let options = Options::cores(1).with_nacos().set("access.first_user", "shop");
+    let node = Rollcall::with(options.set("access.first_password", PASSWORD));
+    let users = [user("shop", PASSWORD), user("shop", passwords::PASSWORD)];
+    assert_eq!(import(&node, "shop", "nothing"), "kept");
+
+    let outcomes = ["operate", "operate", "nothing"].map(|role| import(&node, "shop", role));
+
+    assert_eq!(outcomes, ["updated", "unchanged", "kept"]);
+    for key in &users {
+        assert_only_the_user_has_access(&node, key);
+    }
+    with_file(passwords::SIGNING_KEY, |file| {
+        let accept = Cli::line("access accept-nacos-tokens --until 1h --key-file").arg(file);
+        accept.key(Some(&users[0])).at(node.addresses.meta).ok()
+    });
+    assert!(passwords::accepts(&node, passwords::TOKENS[0]));
+    run_access_ok(&node, &["rotate-key", "shop", "--overlap=0"]);
+    assert_eq!(users.map(|it| it.log_in(&node)), [None, None]);
+}
+
+#[test]
+fn a_restore_names_the_first_user_that_an_empty_disk_has_brought_back() {
+    let start = || Rollcall::with(Options::cores(1).set("access.first_password", PASSWORD));
+    let (lost, node) = (start(), start());
+    Key::add(&lost, "orders", &[]);
+    run_access_ok(&lost, &["remove-key", "nacos"]);
+    let backup = Cli::line("backup").at(lost.addresses.meta).ok();
+    Key::add(&node, "later", &[]);
+    let named = |keys| format!("stay valid: key nacos (the first user), {keys};");
+    let without_keys = r#"{"values":[],"clientsOff":[]}"#;
+
+    for (backup, keys) in [(&*backup, "key later"), (without_keys, "key later, key orders")] {
+        for line in ["restore --dry-run", "restore"] {
+            let run = |file: &str| Cli::line(line).arg(file).at(node.addresses.meta).output();
+            let output = with_file(backup, run);
+            let warnings = String::from_utf8_lossy(&output.stderr);
+
+            assert!(output.status.success(), "{output:?}");
+            assert_eq!(warnings.matches(&named(keys)).count(), 1, "{line}: {warnings}");
+        }
+        for path in ["/api/operators/preview", "/api/operators"] {
+            let warnings = http::post(node.addresses.meta, path, backup).json()["warnings"].take();
+
+            assert!(warnings[0].to_string().contains(&named(keys)), "{path}: {warnings}");
+        }
+    }
 }
 
 #[test]

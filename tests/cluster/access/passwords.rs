@@ -12,9 +12,9 @@ const LIST: &str = "/nacos/v1/ns/instance/list?serviceName=shop";
 pub(super) const PASSWORD: &str = "Old@pass 1";
 /// Made by libxcrypt.
 const HASH: &str = "$2a$04$abcdefghijklmnopqrstuuRCbdbuszg4YM67xsflzenRy8d.UQYNq";
-const SIGNING_KEY: &str = "dGhlIHNpZ25pbmcga2V5IG9mIHRoZSBOYWNvcyBpbiB0aGVzZSB0ZXN0cw==";
+pub(super) const SIGNING_KEY: &str = "dGhlIHNpZ25pbmcga2V5IG9mIHRoZSBOYWNvcyBpbiB0aGVzZSB0ZXN0cw==";
 /// For `shop` until 2100, with HS256, HS384 and HS512.
-const TOKENS: [&str; 3] = [
+pub(super) const TOKENS: [&str; 3] = [
     "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ.3EJiiyaLWJSOd2myxyMt3LWF0Yertb3dJvTLS9tSmGw",
     "eyJhbGciOiJIUzM4NCJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ.7VIQBlFxV5-u3ezh4JQwhd1vq5CODgCPRfcvp7bZKFvE3d0YD_GtESXsPtIxh8Dt",
     "eyJhbGciOiJIUzUxMiJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ._gmsPPFUuBG-Kdhomj5MQQA9nt0HDJxXyE7PZRKIhJWVNGhrc1XBVOsopf8swcIomG33A8iOxQx7C9VvZp7kiw",
@@ -44,7 +44,7 @@ pub(super) fn import(node: &Rollcall, name: &str, may: &str) -> Json {
 }
 
 /// Whether HTTP accepts the token. It must not be throttled, and gRPC must agree.
-fn accepts(node: &Rollcall, token: &str) -> bool {
+pub(super) fn accepts(node: &Rollcall, token: &str) -> bool {
     let status = http::get(node.nacos(), &format!("{LIST}&accessToken={token}")).status;
     let mut client = NacosGrpcClient::connect(node.nacos_grpc());
     client.token = Some(token.to_owned());

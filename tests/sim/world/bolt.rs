@@ -1,13 +1,12 @@
 //! The Bolt port of a simulated core, which all kinds of Bolt client share. Like the real one, it reuses
 //! the slots of closed connections, checks permissions, and pauses a connection that has no credit.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rollcall_core::admission::RequestSource;
 use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::Principal;
+use rollcall_core::gateway::{BoltPrincipals, Principal};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::session::{self, ClosedBy, RefusalReason};
 
@@ -48,7 +47,7 @@ impl BoltPort {
         self.sockets.iter().filter(|it| it.is_open).map(|it| it.id)
     }
 
-    pub(super) fn principals(&self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    pub(super) fn principals(&self) -> BoltPrincipals {
         let open = self.sockets.iter().filter(|it| it.is_open);
         open.filter_map(|it| Some((it.id, vec![it.principal.clone()?]))).collect()
     }

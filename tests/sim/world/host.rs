@@ -3,14 +3,13 @@
 //! The host makes no decisions. Each method passes a call on to the model of one kind of I/O.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::admission::{AdmissionControl, AdmissionDecision};
 use rollcall_core::engine::{ClientEffect, Engine};
-use rollcall_core::gateway::Principal;
+use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::gateway::config_store::ConfigListeners;
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::stored::ListingEffect;
@@ -181,7 +180,7 @@ impl ClientIo for SimHost<'_> {
         self.state().bolt.ids().next().is_some()
     }
 
-    fn bolt_principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    fn bolt_principals(&mut self) -> BoltPrincipals {
         self.state().bolt.principals()
     }
 

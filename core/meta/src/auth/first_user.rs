@@ -6,7 +6,10 @@
 //! A full store forgets removals, and a cluster imports none from a single node. A separate record
 //! therefore keeps a removed user from being created again.
 
-use super::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, Pattern, STORE_GROUP};
+use super::provisional::is_password_id;
+use super::{
+    ANONYMOUS, AccessKey, AdminRole, ImportState, KeySecret, PasswordHash, Pattern, STORE_GROUP,
+};
 use crate::cluster_settings::first_user_id;
 use crate::state::FIRST_USER_VERSION;
 use crate::{MetaCommand, MetaState};
@@ -19,10 +22,14 @@ pub fn is_due(settings: &MetaState, name: &str) -> bool {
         && settings.values_in(STORE_GROUP).all(|(id, _)| id.data_id() == ANONYMOUS)
 }
 
+fn with_all_permissions() -> AccessKey {
+    let all = || vec![Pattern::from("*")];
+    AccessKey::new(all(), all(), AdminRole::Administer, 0).with_config(all(), all())
+}
+
 /// The command that creates the user, with all permissions.
 pub fn command(root: &Secret, name: &str, hash: PasswordHash) -> MetaCommand {
-    let all = || vec![Pattern::from("*")];
-    let mut key = AccessKey::new(all(), all(), AdminRole::Administer, 0).with_config(all(), all());
+    let mut key = with_all_permissions();
     key.password_hash = Some(hash);
     key.identify_password(root, None, 0);
     MetaCommand::Put {
@@ -38,6 +45,46 @@ pub fn missing_record(settings: &MetaState, name: &str) -> Option<MetaCommand> {
     let is_missing = settings.provided(&AccessKey::id(name)).is_some()
         && settings.provided(&data_info_id).is_none();
     is_missing.then(|| MetaCommand::Put { data_info_id, version: 1, value: "created".into() })
+}
+
+/// Whether a key is as the nodes have created it.
+pub fn is_unchanged(settings: &MetaState, name: &str) -> bool {
+    settings.provided(&AccessKey::id(name)).is_some_and(|it| it.version == FIRST_USER_VERSION)
+}
+
+/// Whether a key is the first user, and also serves an administrator of Nacos.
+pub fn is_shared(key: &AccessKey) -> bool {
+    key.previous.iter().any(KeySecret::is_endless)
+}
+
+/// The key that accepts the passwords of both the first user and `imported`, if that is an
+/// administrator of Nacos with the same name. Clients need the one password, and the operator may have
+/// no credential but the other.
+pub fn shared_with(
+    settings: &MetaState,
+    name: &str,
+    imported: &AccessKey,
+    now_ms: u64,
+) -> Option<AccessKey> {
+    let is_administrator = imported.power() >= AdminRole::Operate;
+    let mut key = AccessKey::find(settings, name).filter(|_| is_administrator)?;
+    let password_hash = imported.password_hash.clone();
+    if key.imported == Some(ImportState::Unchanged) {
+        return is_shared(&key).then_some(AccessKey { password_hash, ..key });
+    }
+    // The record has no name, so a rotated user is recognized by how it was created.
+    let is_first_user = is_unchanged(settings, name)
+        || settings.provided(&first_user_id()).is_some()
+            && is_password_id(key.generation())
+            && key == with_all_permissions().with_secrets_of(&key);
+    if !is_first_user || key.imported.is_some() {
+        return None;
+    }
+    key.rotate(password_hash, now_ms, u64::MAX).ok()?;
+    // The tokens of Nacos count for a secret that is one of the key's generations.
+    key.add_alias(key.born_ms);
+    key.imported = Some(ImportState::Unchanged);
+    Some(key)
 }
 
 #[cfg(test)]
@@ -106,6 +153,61 @@ pub(crate) mod tests {
 
         assert_eq!(settings.provided(&AccessKey::id("nacos")), None);
         assert!(!is_due(&settings, "nacos"));
+    }
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn imported(role: AdminRole, digit: &str) -> AccessKey {
+        let password_hash = PasswordHash::parse(&format!("$2a$10${}", digit.repeat(53)));
+        AccessKey { password_hash, ..AccessKey::new(Vec::new(), Vec::new(), role, NOW_MS) }
+    }
+
+    fn with_user(key: &AccessKey) -> MetaState {
+        let change = MetaCommand::Put {
+            data_info_id: AccessKey::id("nacos"),
+            version: 7,
+            value: key.value(),
+        };
+        after(vec![create(b'a'), record_user(), change])
+    }
+
+    #[test]
+    fn an_administrator_of_nacos_adds_its_password_until_the_next_rotation() {
+        let first = AccessKey::find(&after(vec![create(b'a')]), "nacos").expect("a key");
+        let mut rotated = first.clone();
+        rotated.rotate(None, NOW_MS - 1, NOW_MS - 1).expect("room");
+        let [one, other] = ["1", "2"].map(|it| imported(AdminRole::Operate, it));
+
+        for (settings, own) in [(after(vec![create(b'a')]), first), (with_user(&rotated), rotated)]
+        {
+            let shared = shared_with(&settings, "nacos", &one, NOW_MS).expect("the first user");
+            let mut key =
+                shared_with(&with_user(&shared), "nacos", &other, NOW_MS).expect("shared");
+
+            let hashes = Vec::from_iter(key.secrets(2 * NOW_MS).map(|it| it.password_hash));
+            assert_eq!(hashes, [other.password_hash.clone(), own.password_hash.clone()]);
+            assert_eq!((key.power(), key.generation()), (own.power(), own.generation()));
+            assert!(key.has_imported_secret(NOW_MS) && key.overlap_until_ms(NOW_MS).is_none());
+            key.rotate(None, NOW_MS, NOW_MS).expect("room");
+            assert!(key.secrets(NOW_MS).count() == 1 && !key.has_imported_secret(NOW_MS));
+        }
+    }
+
+    #[test]
+    fn no_other_user_of_nacos_gets_the_role_and_no_other_key_is_shared() {
+        let settings = after(vec![create(b'a'), record_user()]);
+        let first = AccessKey::find(&settings, "nacos").expect("a key");
+        let narrowed = AccessKey { publish: Vec::new(), ..first.clone() };
+        let changed = AccessKey { imported: Some(ImportState::Changed), ..first };
+
+        assert_eq!(
+            shared_with(&settings, "nacos", &imported(AdminRole::Nothing, "1"), NOW_MS),
+            None
+        );
+        for key in [narrowed, changed, AccessKey { born_ms: NOW_MS, ..with_all_permissions() }] {
+            let administrator = imported(AdminRole::Operate, "1");
+            assert_eq!(shared_with(&with_user(&key), "nacos", &administrator, NOW_MS), None);
+        }
     }
 
     #[test]

@@ -22,6 +22,13 @@ pub struct KeySecret {
     pub(super) password_hash: Option<PasswordHash>,
 }
 
+impl KeySecret {
+    /// Whether it is valid until the next rotation.
+    pub(super) fn is_endless(&self) -> bool {
+        self.until_ms == u64::MAX
+    }
+}
+
 /// The state of a key that was imported from Nacos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -51,7 +58,7 @@ impl AccessKey {
         generation == self.generation() || self.aliases.contains(&generation)
     }
 
-    fn add_alias(&mut self, generation: u64) {
+    pub(super) fn add_alias(&mut self, generation: u64) {
         if !self.has_generation(generation) {
             self.aliases.insert(0, generation);
             self.aliases.truncate(limits::KEY_ALIASES_MAX);
@@ -188,9 +195,23 @@ impl AccessKey {
         std::iter::once(current).chain(previous.cloned())
     }
 
-    /// When the last previous secret ends, if one is valid.
+    /// When the last previous secret ends, if one is valid and has an end.
     pub fn overlap_until_ms(&self, now_ms: u64) -> Option<u64> {
-        self.secrets(now_ms).skip(1).map(|it| it.until_ms).max()
+        self.secrets(now_ms).filter(|it| !it.is_endless()).map(|it| it.until_ms).max()
+    }
+
+    /// Whether it accepts a secret or password that `other` has never had.
+    pub fn has_secret_beyond(&self, other: &Self, now_ms: u64) -> bool {
+        // A password id without a hash stands only for the tokens of another secret.
+        let is_credential =
+            |it: &KeySecret| it.password_hash.is_some() || !is_password_id(it.born_ms);
+        self.secrets(now_ms).filter(is_credential).any(|it| !other.has_secret(it.born_ms, 0))
+    }
+
+    /// The times of the valid secrets that were generated, and not chosen.
+    pub fn generated_secrets(&self, now_ms: u64) -> impl Iterator<Item = u64> {
+        let generated = self.secrets(now_ms).filter(|it| it.password_hash.is_none());
+        generated.map(|it| it.born_ms).filter(|&it| !is_password_id(it))
     }
 
     /// Whether the password that came from Nacos is valid.

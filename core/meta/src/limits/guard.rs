@@ -58,6 +58,8 @@ pub const PROVISIONAL_WAIT_MAX: Duration = Duration::from_secs(2);
 pub const PROVISIONAL_THROTTLE_GROUPS: u8 = 32;
 /// How long provisional tokens work after their login was linked to a key.
 pub const LINKED_TOKEN_TTL_MS: u64 = 10 * 60_000;
+/// How long a restore hashes generated secrets to link their provisional logins. The next login links the others.
+pub const RESTORE_LINK_TIME_MAX: Duration = Duration::from_secs(5);
 /// The shortest time between two attempts of a node to link one provisional login to its key.
 pub const LOGIN_LINK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of other generations that count as one key. The oldest makes room for another.

@@ -8,7 +8,7 @@ use crate::gateway::Caller;
 use crate::gateway::homes::{HomeCandidate, Placement};
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{Incarnation, NodeId};
+use crate::model::names::{Incarnation, NodeId, OwnerTag};
 use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::Instance;
 
@@ -260,6 +260,11 @@ impl Lease {
             self.holder.login = login.cloned().map(Arc::new);
         }
         is_new
+    }
+
+    /// Whether the login that stands behind this lease is that of `owner`.
+    pub(super) fn has_login_of(&self, owner: Option<OwnerTag>) -> bool {
+        self.holder.login.as_ref().is_some_and(|it| Some(it.owner_tag()) == owner)
     }
 
     /// Restarts the timers for a request with this stamp.

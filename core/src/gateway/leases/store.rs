@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::machine::Instant;
+use crate::model::names::OwnerTag;
 
 use super::key::{LeaseClient, LeaseKey};
 use super::lease::Lease;
@@ -110,7 +111,21 @@ impl LeaseStore {
         self.in_any_cluster(key).map(|(it, _)| Arc::clone(it)).collect()
     }
 
-    /// The highest stamp of those leases, or 0.
+    /// The owner under which the user of `key` has registered its subject before its key existed:
+    /// a certificate, or else none.
+    pub(super) fn former_owner(&self, key: &LeaseKey) -> Option<OwnerTag> {
+        let keyless = LeaseClient { subject: key.client.subject.clone(), owner: None };
+        let clients = self.indexes.published.range(&keyless..).map(|(client, _)| client);
+        let owners = clients.take_while(|it| it.subject == keyless.subject).map(|it| it.owner);
+        let mut others = owners.flatten().filter(|&it| Some(it) != key.client.owner);
+        others.find(|&owner| {
+            let mut former = key.clone();
+            former.client.owner = Some(owner);
+            self.in_any_cluster(former).any(|(_, it)| it.has_login_of(key.client.owner))
+        })
+    }
+
+    /// The highest stamp of the leases that differ from `key` at most in the cluster, or 0.
     pub(super) fn highest_stamp_in_any_cluster(&self, key: LeaseKey) -> u64 {
         self.in_any_cluster(key).fold(0, |highest, (_, it)| highest.max(it.stamp))
     }

@@ -308,7 +308,10 @@ impl LeaseTable {
         };
         let owner = write.caller.owner_tag();
         let own = find(owner);
-        if own.is_empty() && owner.is_some() { find(None) } else { own }
+        if own.is_empty() && owner.is_some() {
+            return find(self.store.former_owner(&LeaseKey::new(&write.request, owner)));
+        }
+        own
     }
 
     fn renew(
@@ -341,15 +344,12 @@ impl LeaseTable {
             }
         };
         // The same leases as in `resolve`.
-        let mut renew_of = |owner| {
-            self.store.update_matching(
-                LeaseKey::new(&write.request, owner),
-                in_any_cluster,
-                &mut renew,
-            )
-        };
-        let owner = write.caller.owner_tag();
-        let is_known = renew_of(owner) || owner.is_some() && renew_of(None);
+        let (key_of, owner) = (|it| LeaseKey::new(&write.request, it), write.caller.owner_tag());
+        let mut is_known = self.store.update_matching(key_of(owner), in_any_cluster, &mut renew);
+        if !is_known && owner.is_some() {
+            let former = key_of(self.store.former_owner(&key_of(owner)));
+            is_known = self.store.update_matching(former, in_any_cluster, &mut renew);
+        }
         for (key, cause) in changed {
             self.publish(&key, cause, out);
         }
@@ -493,12 +493,11 @@ impl LeaseTable {
         let stamp = self.store.get(key).map_or(0, |it| it.stamp);
         let mut others = self.store.find_in_any_cluster(LeaseKey::clone(key));
         if key.client.owner.is_some() {
-            let mut keyless = LeaseKey::clone(key);
-            let owner = keyless.client.owner.take();
-            let user_of =
-                |key: &LeaseKey| Some(self.store.get(key)?.holder.login.as_ref()?.owner_tag());
-            let found = self.store.find_in_any_cluster(keyless).into_iter();
-            others.extend(found.filter(|it| user_of(it) == owner));
+            let mut former = LeaseKey::clone(key);
+            former.client.owner = self.store.former_owner(key);
+            let is_of_user = |it: &Lease| it.has_login_of(key.client.owner);
+            let found = self.store.find_in_any_cluster(former).into_iter();
+            others.extend(found.filter(|it| self.store.get(it).is_some_and(is_of_user)));
         }
         for other in others {
             let is_earlier = |it: &Lease| it.stamp <= stamp && !it.is_awaited;

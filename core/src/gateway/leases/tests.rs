@@ -519,3 +519,22 @@ fn a_registration_with_a_key_replaces_the_lease_that_its_user_kept_without_one()
         assert_eq!(cluster.removals, [Cause::Replaced]);
     }
 }
+
+#[test]
+fn a_key_replaces_or_ends_the_lease_that_its_user_has_registered_under_a_certificate() {
+    let login = caller(Some("a")).principal.map(Into::into);
+    let early = Caller { principal: Some(Principal::certificate("host")), login, ..caller(None) };
+    for (request, cause) in
+        [(register(ADDRESS), Cause::Replaced), (deregister(ADDRESS), Cause::Deregistered)]
+    {
+        let mut cluster = TestCluster::new(1);
+        cluster.request(1, &early, register(ADDRESS));
+        cluster.wait(1_000);
+
+        cluster.send_as(1, Some("b"), request.clone());
+        assert!(cluster.removals.is_empty());
+        cluster.send_as(1, Some("a"), request);
+
+        assert_eq!(cluster.removals, [cause]);
+    }
+}

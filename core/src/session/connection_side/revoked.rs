@@ -3,6 +3,9 @@
 //! Bolt cannot tell a client that a registration has ended, and a client registers again only after
 //! a reconnect. A connection is therefore closed when it has nothing left, or when a permission
 //! that it lost returns. Until then its other registrations are not disturbed.
+//!
+//! The node keeps only one of the signatures that it could not verify. A connection with such
+//! signatures is closed at any loss, so that each registration is checked with its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,14 +65,14 @@ impl RevokedRegistrations {
             return;
         }
         // The keys may have changed again while the home core removed the publishers.
-        let has_regained = self
-            .latest
-            .as_ref()
-            .is_some_and(|latest| lost.iter().any(|it| it.is_allowed(connect_id, latest)));
+        let may_regain = self.latest.as_ref().is_some_and(|latest| {
+            latest.principals.unverified.contains(&connect_id)
+                || lost.iter().any(|it| it.is_allowed(connect_id, latest))
+        });
         let all = self.by_connection.entry(connect_id).or_default();
         all.extend(lost);
         let is_empty = connection.publishers == 0 && connection.subscriptions == 0;
-        if is_empty || has_regained || all.len() > limits::REGISTRATIONS_PER_CONNECTION_MAX {
+        if is_empty || may_regain || all.len() > limits::REGISTRATIONS_PER_CONNECTION_MAX {
             out.push(Effect::Close(connect_id));
         }
     }

@@ -1,13 +1,13 @@
 //! A change of the access keys ends exactly the registrations that it no longer allows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::node::{TestSessionNode, ZONE};
 use crate::auth::ANONYMOUS;
 use crate::gateway::tests::{caller, guard, key};
-use crate::gateway::{Guard, KeyChange, Revocation};
+use crate::gateway::{BoltPrincipals, Guard, KeyChange, Revocation};
 use crate::history::{Cause, Change};
 use crate::model::names::{ConnectId, RegisterId, RegistrationOwner};
 use crate::session::{ClosedBy, Event};
@@ -62,6 +62,45 @@ fn a_connection_keeps_what_is_still_allowed_and_is_closed_when_a_permission_retu
     assert!(node.closed.is_empty());
     change(&mut node, &[client], [keys(&[&kept, "x"]), keys(&["*"])]);
     assert_eq!(node.closed, [client]);
+}
+
+#[test]
+fn a_key_covers_what_its_connection_has_published_under_a_certificate() {
+    let mut node = TestSessionNode::new(2);
+    let (service, clients) = (node.service_at(1), [node.open(0), node.open(0)]);
+    for (client, name) in clients.into_iter().zip(["signs", "unsigned"]) {
+        let id = RegisterId::new(name).scoped_to(Some(RegistrationOwner::new("host", None)));
+        node.publish_as(&id.to_string(), ZONE, client, &service, 1, name);
+    }
+
+    change(&mut node, &clients[..1], [guard(&[]), keys(&["*"])]);
+
+    assert_eq!(node.stored(&service), ["signs"]);
+    assert_eq!(node.closed, clients[1..]);
+}
+
+#[test]
+fn a_connection_with_unverified_signatures_is_closed_at_any_loss() {
+    let mut node = TestSessionNode::new(1);
+    let clients = [node.open(0), node.open(0), node.open(0)];
+    for (client, service) in clients.into_iter().zip(["lost", "lost", "kept"]) {
+        node.subscribe(client, "kept", "first");
+        node.subscribe(client, service, "second");
+    }
+    let after = guard(&[(ANONYMOUS, key(&[], &["kept"], 1))]);
+    let revocation = Revocation {
+        change: KeyChange { before: guard(&[]), after },
+        principals: BoltPrincipals {
+            verified: BTreeMap::new(),
+            unverified: clients[1..].iter().copied().collect(),
+        },
+        spared: BTreeSet::new(),
+    };
+
+    node.send(0, Event::KeysChanged(Arc::new(revocation)));
+    node.run();
+
+    assert_eq!(node.closed, [clients[1]]);
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! Backup and restore of the operator settings and the config entries as one JSON document.
 
+mod logins;
 pub mod preview;
+pub mod retained;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rollcall_base::http::reply::{self, ApiError};
@@ -23,19 +26,35 @@ use crate::config_store::import::audit_detail;
 use crate::config_store::record::{self, ConfigRecord};
 use crate::node::AdminNode;
 use crate::settings;
+use retained::RetainedCredential;
 
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Backup {
-    values: Vec<BackupValue>,
+    values: Option<Vec<BackupValue>>,
     /// The data id, instance id and group of each value to remove. Only `import-nacos` sends any.
     removed_values: Vec<[String; 3]>,
-    clients_off: Vec<DisabledClient>,
+    clients_off: Option<Vec<DisabledClient>>,
     configs: Vec<ConfigRecord>,
     /// The sections that the backup's author could not read.
     #[serde(rename = "omitted")]
     _omitted: Vec<String>,
+}
+
+impl Backup {
+    /// Whether it has both kinds of settings, like every backup. Commands send one kind at a time.
+    fn is_whole(&self) -> bool {
+        self.values.is_some() && self.clients_off.is_some()
+    }
+
+    fn keys(&self) -> BTreeMap<String, AccessKey> {
+        let keys = self.values.iter().flatten().filter_map(|it| {
+            let key = AccessKey::from_stored(&DataInfoId::new("", "", &it.group), &it.data)?;
+            Some((it.data_id.clone(), key))
+        });
+        keys.collect()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -157,11 +176,17 @@ pub(crate) async fn restore(
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
     // Values that this node has already are skipped.
     settings::require_current(node).await?;
+    let saved_keys = backup.is_whole().then(|| backup.keys());
     // The entries come last, after the keys that protect them.
     let mut commands = commands(node, call, backup)?;
-    let effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
+    let mut effects = side_effects(&node.meta(), &commands, call.access.requires_keys);
+    if let Some(keys) = saved_keys {
+        let retained = RetainedCredential::find(&node.meta(), &keys, &commands, node.wall_ms());
+        effects.splice(..0, RetainedCredential::warning(&retained));
+    }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
+    logins::link(node, &call.access, &mut commands).await;
     let effects = [effects, warnings::without_syntax(node, &entries)].concat();
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
@@ -249,9 +274,9 @@ fn commands(
 ) -> Result<Vec<MetaCommand>, ApiError> {
     // The key that shows it may be in another request of the same restore.
     let hides_hashes = call.params.boolean("hidesHashes")?.unwrap_or_default()
-        || backup.values.iter().any(|it| hides_hash(&it.group, &it.data));
+        || backup.values.iter().flatten().any(|it| hides_hash(&it.group, &it.data));
     let (state, mut commands) = (node.meta(), Vec::new());
-    for mut value in backup.values {
+    for mut value in backup.values.unwrap_or_default() {
         let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
         value.data = keys::restored_value(node, &id, value.data, hides_hashes);
         let before = state.provided(&id);
@@ -274,6 +299,7 @@ fn commands(
     let off = backup
         .clients_off
         .into_iter()
+        .flatten()
         .map(|off| OffApp { app: off.app.map(|app| app.as_str().into()), client: off.client });
     let off: Vec<_> = off.filter(|off| !is_applied(off)).collect();
     let batches = off.chunks(limits::CLIENTS_OFF_BATCH_MAX);

@@ -160,6 +160,13 @@ pub(super) fn restored_value(
     merged.filter(|it| *it != key).map_or(value, |it| it.value().to_string())
 }
 
+/// The key that admits all clients during a restore. No key of an operator has its creation time.
+pub(super) fn temporary_anonymous() -> AccessKey {
+    let everything = || vec![Pattern::from("*")];
+    AccessKey::new(everything(), everything(), AdminRole::Nothing, 0)
+        .with_config(everything(), everything())
+}
+
 /// Keeps an open registry open until a restore has stored all its keys. They are committed one by one,
 /// so the first would lock out the clients of the others. This also completes an interrupted restore.
 pub(super) fn close_after_last_key(
@@ -168,10 +175,7 @@ pub(super) fn close_after_last_key(
     commands: &mut Vec<MetaCommand>,
     has_more_keys: bool,
 ) {
-    let everything = || vec![Pattern::from("*")];
-    // No key of an operator has this creation time.
-    let open = AccessKey::new(everything(), everything(), AdminRole::Nothing, 0)
-        .with_config(everything(), everything());
+    let open = temporary_anonymous();
     let data_info_id = AccessKey::id(ANONYMOUS);
     let is_key = |it: &MetaCommand| matches!(it, MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id));
     let must_open = !access.requires_keys

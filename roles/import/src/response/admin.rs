@@ -32,8 +32,11 @@ pub(crate) struct AddedKeySecret {
 
 /// The result of `/api/access/import`.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct ImportedKey {
     pub(crate) outcome: LenientText,
+    /// Whether the user shares its key with the first user.
+    pub(crate) first_user: Lenient<bool>,
 }
 
 /// `/api/access/nacos-tokens`.

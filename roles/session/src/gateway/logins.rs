@@ -143,13 +143,14 @@ impl Gateway {
 }
 
 impl ConnectionLogin {
-    /// The key that the last token stands for, if `principal` has none.
+    /// The key that the last token stands for, unless `principal` is an existing key.
     pub(super) fn gained_key(
         &self,
         guard: &Guard,
         principal: Option<&Principal>,
     ) -> Option<Principal> {
-        let (token, at_ms) = self.token.as_ref().filter(|_| guard.key_name(principal).is_none())?;
+        let key = principal.filter(|it| !it.is_certificate());
+        let (token, at_ms) = self.token.as_ref().filter(|_| guard.key_name(key).is_none())?;
         // A token cannot be guessed, so this needs no throttle.
         guard.verify(Credential::Token(token), *at_ms)?.principal
     }

@@ -1,12 +1,11 @@
 //! Connects the machine of a data core to the front ends of its clients.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rollcall_base::messages::MeshMessage;
 use rollcall_core::admission::AdmissionDecision;
 use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::Principal;
+use rollcall_core::gateway::BoltPrincipals;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, DEFAULT_ZONE};
@@ -167,7 +166,7 @@ impl ClientIo for CoreIo {
         self.frontends.bolt.connections() > 0
     }
 
-    fn bolt_principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    fn bolt_principals(&mut self) -> BoltPrincipals {
         self.handler.permissions.principals()
     }
 

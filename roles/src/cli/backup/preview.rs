@@ -1,8 +1,11 @@
 //! Asks the node what a restore would change: for `--dry-run`, and for the warnings that precede a restore.
 
+use std::collections::BTreeSet;
+
 use rollcall_admin::api::backup::preview::{
     RestorePreview, SettingAction, SettingChange, SettingKind,
 };
+use rollcall_admin::api::backup::retained::RetainedCredential;
 use rollcall_admin::config_store::import::ImportAction;
 use rollcall_admin::config_store::record::ConfigRecord;
 use rollcall_core::auth::ANONYMOUS;
@@ -36,13 +39,13 @@ pub(super) fn dry_run(
 ) -> Result<Output, StatusError> {
     let mut preview = RestorePreview::default();
     if let Some(sections) = settings {
-        if !has_preview(client)? {
+        let Some(found) = fetch(client, sections, |_| true)? else {
             return Err(StatusError::Refused(format!(
                 "{} does not serve this command, so it cannot preview a restore; nothing was changed; use --http to name an admin HTTP port of a node with a release after 0.5.0",
                 client.address
             )));
-        }
-        preview = fetch(client, sections, |_| true)?;
+        };
+        preview = found;
     }
     let entries = entry_rows(client, configs)?;
     preview.warnings.iter().chain(&preview.cut_offs).for_each(|warning| warn(warning));
@@ -55,39 +58,35 @@ pub(super) fn dry_run(
     Ok(table(["WOULD BE", "KIND", "NAME", "DETAILS"], rows).then(summary))
 }
 
-/// Prints how restoring the access keys among these settings would change their secrets.
+/// Prints how restoring the access keys among these settings would change their secrets, and which
+/// credentials they lack.
 pub(super) fn warn_about_secrets(
     client: &CommandClient,
     sections: &Sections,
 ) -> Result<(), StatusError> {
-    if !sections.values().flatten().any(is_key) {
-        return Ok(());
-    }
-    if has_preview(client)? {
-        fetch(client, sections, is_key)?.warnings.iter().for_each(|warning| warn(warning));
-    } else {
-        warn(
+    match fetch(client, sections, is_key)? {
+        Some(preview) => preview.warnings.iter().for_each(|warning| warn(warning)),
+        None if sections.values().flatten().any(is_key) => warn(
             "this node cannot preview a restore, which may revive secrets that were rotated away and replace passwords",
-        );
+        ),
+        None => {}
     }
     Ok(())
 }
 
-/// The request is small, because a node that lacks the route does not read the body.
-fn has_preview(client: &CommandClient) -> Result<bool, StatusError> {
-    let response = client.send("POST", PREVIEW, "{}")?;
-    if response.status == 404 {
-        return Ok(false);
-    }
-    client.parse::<RestorePreview>(&response.accept(client, PREVIEW)?).map(|_| true)
-}
-
-/// The preview of the settings that `is_included` selects.
+/// The preview of the settings that `is_included` selects, or `None` if the node does not serve it.
 fn fetch(
     client: &CommandClient,
     sections: &Sections,
     is_included: fn(&Value) -> bool,
-) -> Result<RestorePreview, StatusError> {
+) -> Result<Option<RestorePreview>, StatusError> {
+    // The first request is small, because a node that lacks the route does not read the body.
+    let response = client.send("POST", PREVIEW, "{}")?;
+    if response.status == 404 {
+        return Ok(None);
+    }
+    let of_nothing: RestorePreview = client.parse(&response.accept(client, PREVIEW)?)?;
+    let mut retained = BTreeSet::from_iter(of_nothing.retained);
     let batches = sections.iter().flat_map(|(kind, settings)| {
         let batches = preview_batches(settings.iter().filter(|it| is_included(it)));
         batches.into_iter().map(move |batch| (kind, batch))
@@ -102,8 +101,14 @@ fn fetch(
         total.changes.extend(part.changes);
         total.warnings.extend(part.warnings);
         total.cut_offs.extend(part.cut_offs);
+        retained.extend(part.retained);
     }
-    Ok(total)
+    // Each response also names the keys that are in the other requests.
+    let keys = sections.values().flatten().filter(|it| is_key(it));
+    let names = BTreeSet::from_iter(keys.filter_map(|it| it["dataId"].as_str()));
+    retained.retain(|it| it.missing_key().is_none_or(|name| !names.contains(name)));
+    total.warnings.extend(RetainedCredential::warning(&Vec::from_iter(retained)));
+    Ok(Some(total))
 }
 
 /// Divides one section into requests. The keys go together, because any of them may admit a client.

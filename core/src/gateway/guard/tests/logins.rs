@@ -70,6 +70,19 @@ fn an_early_login_holds_only_the_key_with_its_password() {
 }
 
 #[test]
+fn a_login_stands_behind_a_certificate_but_not_behind_another_key() {
+    let (open, after) = (guard(&[]), guard(&[("a", created("p"))]));
+    let login = Arc::new(Principal::key("a", created("p").generation()));
+
+    for (holder, stays) in [(Principal::certificate("b"), true), (Principal::key("b", 1), false)] {
+        let grant = open.authorize(&caller_of(Some(holder)), Permission::Publish, &service("shop"));
+        let adopted = grant.expect("allowed").with_login(&after, &login);
+
+        assert_eq!(adopted.is_some_and(|it| after.still_allows(&it)), stays);
+    }
+}
+
+#[test]
 fn a_publisher_without_an_owner_keeps_its_grace_period_if_a_key_has_a_password() {
     let (before, after) = (guard(&[]), guard(&[("a", created("p"))]));
     let change = KeyChange { before, after };

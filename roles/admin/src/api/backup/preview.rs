@@ -10,6 +10,8 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
+use super::logins;
+use super::retained::RetainedCredential;
 use crate::api::{ApiCall, keys, openness};
 use crate::node::AdminNode;
 use crate::settings;
@@ -24,6 +26,9 @@ pub struct RestorePreview {
     /// Lines that name the clients that the restored keys would cut off.
     #[serde(default, rename = "cutOffs", skip_serializing_if = "Vec::is_empty")]
     pub cut_offs: Vec<String>,
+    /// The credentials that stay valid and that the request does not have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<RetainedCredential>,
 }
 
 /// A setting that a restore would change.
@@ -74,13 +79,16 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     }
     let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
     settings::require_current(node).await?;
+    let (is_whole, saved_keys) = (backup.is_whole(), backup.keys());
     let mut commands = super::commands(node, call, backup)?;
+    let retained = RetainedCredential::find(&node.meta(), &saved_keys, &commands, node.wall_ms());
     let has_keys = AccessKey::any_exists(&node.meta());
     // An interrupted restore may have left its temporary key. A complete one leaves no trace of it.
     if has_keys {
         keys::close_after_last_key(node, &call.access, &mut commands, has_more_keys);
     }
-    let mut preview = RestorePreview::default();
+    let warnings = Vec::from_iter(RetainedCredential::warning(&retained).filter(|_| is_whole));
+    let mut preview = RestorePreview { warnings, retained, ..RestorePreview::default() };
     for command in &commands {
         preview.add(&node.meta(), command, node.wall_ms());
     }
@@ -91,6 +99,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
                 .to_owned(),
         );
     }
+    logins::link(node, &call.access, &mut commands).await;
     preview.cut_offs = openness::foresee(node, &call.access, &commands).await;
     Ok(reply::json(&preview))
 }

@@ -3,7 +3,9 @@
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::http::time::utc;
-use rollcall_core::auth::{AccessKey, AdminRole, ImportState, NacosTokens, PasswordHash, Pattern};
+use rollcall_core::auth::{
+    AccessKey, AdminRole, ImportState, NacosTokens, PasswordHash, Pattern, first_user,
+};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster_settings::nacos_tokens_id;
@@ -57,17 +59,26 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
         key = key.with_secrets_of(existing);
     }
     key.password_hash = Some(hash);
+    let shared = first_user::shared_with(&node.meta(), name, &key, node.wall_ms());
+    let is_shared = shared.is_some();
+    let key = shared.unwrap_or(key);
+    let is_replaceable = |it: &AccessKey| {
+        is_shared || it.imported == Some(ImportState::Unchanged) && !first_user::is_shared(it)
+    };
     let (outcome, is_change) = match existing {
         None => ("created", true),
         Some(it) if it == key => ("unchanged", false),
-        Some(it) if it.imported == Some(ImportState::Unchanged) => ("updated", true),
+        Some(it) if is_replaceable(&it) => ("updated", true),
         Some(_) => ("kept", false),
     };
     if is_change && let Some(why) = obstacle(node, call, name, &key).await? {
         return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
     }
     let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
-    let data = json!({"accessKey": name, "outcome": outcome});
+    let mut data = json!({"accessKey": name, "outcome": outcome});
+    if is_shared {
+        data["firstUser"] = true.into();
+    }
     let response = openness::apply(node, &call.access, commands, Some(data)).await?;
     Ok(with_detail(response, format!("name={name:?} outcome={outcome}")))
 }

@@ -1,0 +1,57 @@
+//! Keeps the clients that have logged in with a generated secret while its key was missing.
+//!
+//! Such a login is known only by the id of its password. A key with a chosen password has that id.
+//! For a generated secret, the restore computes it before the key takes effect.
+
+use rollcall_base::auth::passwords::hash_password;
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_core::auth::{ANONYMOUS, AccessKey, derive_secret, password_id, password_salt};
+use rollcall_core::limits;
+use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_io::executor::rt;
+
+use crate::api::openness;
+use crate::node::AdminNode;
+
+/// Links the provisional logins to the keys that `commands` create. Hashing is slow, so it is skipped
+/// unless the keys would cut off a client.
+pub(super) async fn link(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: &mut [MetaCommand],
+) {
+    let Some(root) = &access.root_secret else {
+        return;
+    };
+    let has_new_keys = commands.iter().any(|it| new_key(&node.meta(), it).is_some());
+    if !has_new_keys || openness::foresee(node, access, commands).await.is_empty() {
+        return;
+    }
+    let (until, now_ms) = (node.monotonic() + limits::RESTORE_LINK_TIME_MAX, node.wall_ms());
+    for command in commands.iter_mut().take_while(|_| node.monotonic() < until) {
+        let key = new_key(&node.meta(), command);
+        let (Some(mut key), MetaCommand::Put { data_info_id, value, .. }) = (key, command) else {
+            continue;
+        };
+        let name = data_info_id.data_id();
+        for born_ms in Vec::from_iter(key.generated_secrets(now_ms)) {
+            let (secret, salt) = (derive_secret(root, name, born_ms), password_salt(root, name));
+            let hash = rt::on_thread(move || hash_password(secret.as_bytes(), salt)).await;
+            if hash
+                .flatten()
+                .is_some_and(|it| key.link_login(born_ms, password_id(root, &it), now_ms))
+            {
+                *value = key.value();
+            }
+        }
+    }
+}
+
+/// The key that a command creates, if clients can log in with it.
+fn new_key(state: &MetaState, command: &MetaCommand) -> Option<AccessKey> {
+    let MetaCommand::Put { data_info_id: id, value, .. } = command else {
+        return None;
+    };
+    let is_new = || id.data_id() != ANONYMOUS && state.value(id).is_none();
+    AccessKey::from_stored(id, value).filter(|_| is_new())
+}
