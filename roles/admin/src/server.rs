@@ -110,12 +110,13 @@ impl AdminServer {
         let checked =
             access::check(&self.access, route.policy, with_secret, peer, &self.node.meta());
         let grant = match checked {
-            Err(error) if console::denied_form::is_returned(&error, head) => {
+            Err(error) if console::denied_form::is_returned(&error, head, &self.access) => {
                 self.on_rejected(role, head, peer, &error);
                 let context = AdmittedRoute { found, grant: Err(error) };
                 return Ok(Admitted::Here { context, urgency: RoutePolicy::READ.urgency });
             }
-            checked => checked?,
+            Err(error) => return Err(console::denied_form::cause(error, head, &self.access)),
+            Ok(grant) => grant,
         };
         reply::check_accept(&head.headers, route.produces)?;
         let admitted_route = AdmittedRoute { found, grant: Ok(grant) };

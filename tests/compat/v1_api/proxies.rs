@@ -97,6 +97,48 @@ fn listed(server: SocketAddr) -> Vec<String> {
     values(&list["providers"]).into_iter().map(Into::into).collect()
 }
 
+/// Sends a form as a browser does from a page at `origin`. The proxy has the name `ops.example`.
+fn submit(proxy: &Proxy, origin: &str, cookie: &str, path: &str, form: &str) -> http::Reply {
+    let (port, length) = (proxy.address.port(), form.len());
+    let request = format!(
+        "POST /console/{path} HTTP/1.1\r\nHost: ops.example:{port}\r\nOrigin: {origin}\r\nCookie: {cookie}\r\n\
+         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{form}"
+    );
+    http::exchange(proxy.address, &request)
+}
+
+#[test]
+fn the_forms_of_the_console_pass_nginx_and_those_of_other_pages_do_not() {
+    const SIGN_IN: &str = "secret=nacos:the-password";
+    let options = Options::cores(1).set("access.first_password", "the-password");
+    let node = Rollcall::with(options.set("admin.host_names", "ops.example"));
+
+    for (directives, namespace) in [
+        ("", "id=a&name=a"),
+        ("proxy_set_header Host $host;", "id=b&name=b"),
+        ("proxy_set_header Host $http_host;", "id=c&name=c"),
+        ("proxy_set_header Host $host:$proxy_port; proxy_http_version 1.0;", "id=d&name=d"),
+    ] {
+        let nginx = Proxy::nginx(node.addresses.session, directives);
+        let own = format!("http://ops.example:{}", nginx.address.port());
+        let signed_in = submit(&nginx, &own, "a=b", "sign-in", SIGN_IN);
+        let cookie = signed_in.header("set-cookie").and_then(|it| it.split(';').next());
+        let cookie = cookie.unwrap_or_else(|| panic!("{directives}: {signed_in:?}"));
+        let forms = [("namespaces", namespace), ("clients/off", "ips=10.0.0.7"), ("sign-out", "")];
+
+        assert_eq!(submit(&nginx, "http://other.example", "a=b", "sign-in", SIGN_IN).status, 403);
+        for (path, form) in forms {
+            for other in ["http://other.example", "http://ops.example:1", "null"] {
+                let reply = submit(&nginx, other, cookie, path, form);
+                let is_refused = reply.status == 403 && reply.body.contains("cross-origin form");
+                assert!(is_refused, "{directives} {other} {path}: {reply:?}");
+            }
+            let reply = submit(&nginx, &own, cookie, path, form);
+            assert_eq!(reply.status, 303, "{directives} {path}: {reply:?}");
+        }
+    }
+}
+
 #[test]
 fn events_pass_nginx_as_they_happen() {
     let node = Rollcall::with(Options::cores(2));

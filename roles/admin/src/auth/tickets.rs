@@ -7,15 +7,16 @@
 //! ```
 //!
 //! A ticket is valid on all nodes of a cluster, becomes invalid when its secret does, and does
-//! not reveal the secret.
+//! not reveal the secret. One that is issued through a proxy ends with the origin of the sign-in.
 
 use std::time::Duration;
 
-use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
-use hyper::{HeaderMap, Method};
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer};
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, derive_secret};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
@@ -23,6 +24,7 @@ use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 
 use super::access::VerifiedSecret;
+use super::form_origin::FormOrigin;
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
 const COOKIE_NAME: &str = "rollcall";
@@ -59,6 +61,7 @@ impl Tickets {
         meta_state: &MetaState,
         now_ms: u64,
         is_tls: bool,
+        origin: FormOrigin<'_>,
     ) -> Option<HeaderValue> {
         let key_name = match credential.split_once(':') {
             _ if is_same(access.token.as_ref(), credential) => TOKEN_KEY_NAME,
@@ -76,10 +79,14 @@ impl Tickets {
                 .expect("the ticket lifetime in milliseconds fits in u64");
         let proof = self.proof(credential, expires_ms);
         let key_name = utf8_percent_encode(key_name, NON_ALPHANUMERIC);
+        let origin = match origin {
+            FormOrigin::Own => String::new(),
+            FormOrigin::Proxy(origin) => origin_suffix(origin),
+        };
         let secure = if is_tls { "; Secure" } else { "" };
         let age = LIFETIME.as_secs();
         let text = format!(
-            "{COOKIE_NAME}={expires_ms}.{proof}.{key_name}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
+            "{COOKIE_NAME}={expires_ms}.{proof}.{key_name}{origin}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
         );
         HeaderValue::from_str(&text).ok()
     }
@@ -101,12 +108,13 @@ impl Tickets {
         let path = head.uri.path();
         let subpath = path.strip_prefix(PATH)?;
         let is_console_path = subpath.is_empty() || subpath.starts_with('/');
-        if !is_console_path || bearer(&head.headers).is_some() || !is_read_or_same_origin(head) {
+        if !is_console_path || bearer(&head.headers).is_some() || check_form(head, access).is_err()
+        {
             return None;
         }
         let credential = tickets(&head.headers).find_map(|ticket| {
-            let (expires_ms, rest) = ticket.split_once('.')?;
-            let (proof, key_name) = rest.split_once('.')?;
+            let mut parts = ticket.split('.');
+            let (expires_ms, proof, key_name) = (parts.next()?, parts.next()?, parts.next()?);
             let expires_ms = expires_ms.parse().ok().filter(|expires_ms| *expires_ms > now_ms)?;
             let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
             let credentials = match &*key_name {
@@ -161,21 +169,32 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     pairs.filter_map(|pair| pair.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='))
 }
 
-/// Whether the request is a read or comes from a page of this origin. Other origins cannot see the
-/// response to a read. A form from another port of this host is same-site and carries the cookie,
-/// so its origin must be checked.
-pub(crate) fn is_read_or_same_origin(head: &RequestHead) -> bool {
-    if [Method::GET, Method::HEAD].contains(&head.method) {
-        return true;
+/// Checks that the request is a read, or a form from a page of the console. A form from another port of this
+/// host is same-site and carries the cookie. Behind a proxy, only the origin of the sign-in tells the two apart.
+pub(crate) fn check_form(head: &RequestHead, access: &AccessPolicy) -> Result<(), ApiError> {
+    let FormOrigin::Proxy(origin) = FormOrigin::of(head, access)? else {
+        return Ok(());
+    };
+    // Such a page can add cookies, but cannot read or change the ticket.
+    let suffix = origin_suffix(origin);
+    if tickets(&head.headers).all(|ticket| ticket.ends_with(&suffix)) {
+        Ok(())
+    } else {
+        Err(ApiError::Forbidden {
+            why: "cross-origin form rejected: you signed in at another port of this host; open /console/sign-in here and sign in again",
+        })
     }
-    let text = |name| head.headers.get(name).and_then(|it| it.to_str().ok());
-    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://"));
-    let host = text(HOST).or(head.uri.authority().map(|it| it.as_str()));
-    origin.is_some_and(|(_, origin)| host == Some(origin))
+}
+
+/// The end of a ticket that was issued through a proxy.
+fn origin_suffix(origin: &str) -> String {
+    format!(".{}", utf8_percent_encode(origin, NON_ALPHANUMERIC))
 }
 
 #[cfg(test)]
 mod tests {
+    use hyper::Method;
+
     use super::*;
 
     const TOKEN: &str = "correct-horse-battery";
@@ -190,7 +209,14 @@ mod tests {
     }
 
     fn ticket(tickets: &Tickets, access: &AccessPolicy, credential: &str) -> Option<String> {
-        let cookie = tickets.issue(credential, access, &MetaState::default(), NOW, false)?;
+        let cookie = tickets.issue(
+            credential,
+            access,
+            &MetaState::default(),
+            NOW,
+            false,
+            FormOrigin::Own,
+        )?;
         let cookie = cookie.to_str().expect("text").to_owned();
         assert!(!cookie.contains(TOKEN) && cookie.contains("HttpOnly; SameSite=Strict"));
         Some(cookie.split(';').next().expect("a pair").to_owned())

@@ -1,16 +1,17 @@
 //! Returns a form to a user whose sign-in has ended, so that its text is not lost without the script.
 
 use hyper::Method;
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, ORIGIN};
 use maud::html;
 use rollcall_base::config::redaction::{redact_echo, redact_url};
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 
 use super::{ROOT, SIGN_IN, error_page, is_console_path, message_page};
-use crate::auth::tickets::is_read_or_same_origin;
+use crate::auth::tickets::check_form;
 
 /// The fields that a user has not typed.
 const HIDDEN: [&str; 5] = ["md5", "base", "origin", "release", "reviewed"];
@@ -19,16 +20,28 @@ const HIDDEN: [&str; 5] = ["md5", "base", "origin", "release", "reviewed"];
 ///
 /// Another site must not be able to prepare a form here. A request without credentials may be no
 /// larger than one that signs in.
-pub(crate) fn is_returned(error: &ApiError, head: &RequestHead) -> bool {
+pub(crate) fn is_returned(error: &ApiError, head: &RequestHead, access: &AccessPolicy) -> bool {
     let length = head.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
     let length = length.and_then(|it| it.parse::<usize>().ok());
     matches!(error, ApiError::Unauthorized { .. } | ApiError::Forbidden { .. })
         && head.method == Method::POST
         && is_console_path(head.uri.path())
         && head.uri.path() != SIGN_IN
-        && is_read_or_same_origin(head)
+        && check_form(head, access).is_ok()
         && !head.headers.contains_key(AUTHORIZATION)
         && length.is_some_and(|it| it <= limits::HTTP_BODY_BYTES_MAX)
+}
+
+/// The error to show for a rejected request. If a form's ticket did not count because of its origin, that is the cause.
+pub(crate) fn cause(error: ApiError, head: &RequestHead, access: &AccessPolicy) -> ApiError {
+    let is_denied_form = matches!(error, ApiError::Forbidden { .. })
+        && is_console_path(head.uri.path())
+        && head.headers.contains_key(ORIGIN)
+        && !head.headers.contains_key(AUTHORIZATION);
+    match check_form(head, access) {
+        Err(cause) if is_denied_form => cause,
+        _ => error,
+    }
 }
 
 /// The error, with a form that repeats the request. It shows nothing that the node stores.

@@ -9,8 +9,9 @@ use rollcall_io::http::{HttpResponse, RequestHead};
 use super::AdminServer;
 use crate::api::ApiCall;
 use crate::auth::access;
+use crate::auth::form_origin::FormOrigin;
 use crate::auth::route_policy::RoutePolicy;
-use crate::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
+use crate::auth::tickets::{Tickets, check_form, with_bearer};
 use crate::console::{self, ConsoleUser, PageContext};
 
 const INVALID_SECRET: &str = "invalid token or access key";
@@ -44,7 +45,7 @@ impl AdminServer {
     /// `/console/sign-in` with the form fields `secret` and `next`.
     pub(super) async fn sign_in(&self, call: &ApiCall) -> Result<HttpResponse, ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
-        check_origin(head)?;
+        let origin = FormOrigin::of(head, &self.access)?;
         let form = Params::from_form(&head.headers, &call.request.body)?;
         let retry = |error| {
             self.on_rejected(call.port, head, peer, &error);
@@ -66,7 +67,8 @@ impl AdminServer {
         };
         let secret = verified.reveal();
         let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
-        let cookie = self.tickets.issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
+        let cookie =
+            self.tickets.issue(secret, &self.access, &self.node.meta(), now_ms, is_tls, origin);
         let Some(cookie) = cookie else {
             return retry(ApiError::Unauthorized { why: INVALID_SECRET });
         };
@@ -88,19 +90,12 @@ impl AdminServer {
 }
 
 /// `/console/sign-out`.
-pub(super) async fn sign_out(_: &AdminServer, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    check_origin(&call.request.head)?;
+pub(super) async fn sign_out(
+    admin: &AdminServer,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    check_form(&call.request.head, &admin.access)?;
     let mut response = console::redirect("");
     response.headers_mut().insert(SET_COOKIE, Tickets::clear_cookie());
     Ok(response)
-}
-
-fn check_origin(head: &RequestHead) -> Result<(), ApiError> {
-    if is_read_or_same_origin(head) {
-        Ok(())
-    } else {
-        Err(ApiError::Forbidden {
-            why: "cross-origin form rejected; submit it from the console of this node",
-        })
-    }
 }

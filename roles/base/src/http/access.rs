@@ -217,7 +217,7 @@ impl AccessPolicy {
     }
 
     /// Whether `host`, with or without a port, is a name of this node.
-    fn is_own_host_name(&self, host: &str) -> bool {
+    pub fn is_own_host_name(&self, host: &str) -> bool {
         let name = match host.strip_prefix('[') {
             Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
             None => host.rsplit_once(':').map_or(host, |(name, _)| name),
@@ -225,9 +225,12 @@ impl AccessPolicy {
         if host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok() {
             return true;
         }
-        let name = name.strip_suffix('.').unwrap_or(name);
-        let own_name = self.host_names.iter().map(String::as_str);
-        own_name.chain(["localhost"]).any(|own_name| own_name.eq_ignore_ascii_case(name))
+        is_same_name(name, "localhost") || self.is_listed_host_name(name)
+    }
+
+    /// Whether the configuration lists this name, which has no port.
+    pub fn is_listed_host_name(&self, name: &str) -> bool {
+        self.host_names.iter().any(|listed| is_same_name(name, listed))
     }
 }
 
@@ -240,6 +243,10 @@ impl fmt::Debug for AccessPolicy {
             .field("host_names", &self.host_names)
             .finish()
     }
+}
+
+fn is_same_name(given: &str, own: &str) -> bool {
+    given.strip_suffix('.').unwrap_or(given).eq_ignore_ascii_case(own)
 }
 
 /// The bearer token of the `Authorization` header.
