@@ -197,6 +197,28 @@ fn an_open_admin_port_is_warned_of_once() {
 }
 
 #[test]
+fn a_grpc_port_that_sdks_do_not_find_is_warned_of() {
+    for (http, grpc, advice) in [
+        ("localhost:18848", "localhost:9848", Some("set grpc to localhost:19848")),
+        ("localhost:8848", "localhost:19848", Some("set grpc to localhost:9848")),
+        ("0.0.0.0:8848", "localhost:9848", Some("set grpc to 0.0.0.0:9848")),
+        ("10.0.0.1:8848", "10.0.0.2:9848", Some("set grpc to 10.0.0.1:9848")),
+        ("localhost:65000", "localhost:9848", Some("set http to a port up to 64535")),
+        ("localhost:18848", "127.0.0.1:19848", None),
+        ("10.0.0.1:8848", "0.0.0.0:9848", None),
+        ("localhost:0", "localhost:0", None),
+        ("localhost:18848", "off", None),
+        ("off", "localhost:19848", None),
+    ] {
+        let text = format!("nacos.http = {http:?}\nnacos.grpc = {grpc:?}\naccess.open = []\n");
+
+        let warnings = parse("file", &text).expect("valid").warnings().concat();
+
+        assert_eq!(warnings.rsplit_once("; ").map(|it| it.1), advice, "{text}");
+    }
+}
+
+#[test]
 fn a_session_that_clients_cannot_be_told_is_warned_of() {
     let warnings = |text: &str| {
         let text = format!("{text}[access]\nopen = [\"bolt\"]\n");

@@ -3,6 +3,7 @@
 mod client;
 mod fields;
 mod forms;
+mod grpc_port;
 mod heartbeats;
 mod operators;
 mod persistent;
@@ -13,6 +14,7 @@ mod ref_time;
 mod requests;
 mod round_trips;
 mod sdks;
+mod unsupported;
 mod updates;
 
 use std::cell::Cell;

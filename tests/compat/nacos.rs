@@ -6,6 +6,7 @@ mod connections;
 mod lookups;
 mod migration;
 mod operators;
+mod unsupported;
 mod updates;
 
 use std::cell::Cell;

@@ -131,6 +131,12 @@ impl ClientKind {
     }
 }
 
+/// The command that runs a source file in the folder of the Nacos 3 SDK, for calls that the older SDKs lack.
+pub fn nacos_3_program(file: &str) -> Command {
+    const MODULE: &str = "nacos-3.2.1";
+    java(MODULE, &clients().join("java").join(MODULE).join(file).to_string_lossy())
+}
+
 fn java(module: &str, program: &str) -> Command {
     static BUILT: OnceLock<()> = OnceLock::new();
     BUILT.get_or_init(|| build_java(".", &JAVA_MODULES));

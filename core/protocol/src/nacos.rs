@@ -35,6 +35,7 @@ pub mod service_info;
 pub mod settings;
 pub mod timers;
 pub mod tools;
+pub mod unsupported;
 
 use std::ops::Deref;
 

@@ -59,7 +59,9 @@ pub fn may_shed(sdk: Sdk, call: CallType) -> bool {
         }
         // Spring Cloud Gateway would drop all its routes, and a failed health check ends a connection.
         CallType::ServiceList | CallType::Check => false,
-        CallType::Query | CallType::Config(_) | CallType::Unknown => true,
+        // Its refusal would be an `ErrorResponse`, which suspends the other calls.
+        CallType::Unknown => false,
+        CallType::Query | CallType::Config(_) => true,
     }
 }
 
@@ -191,6 +193,11 @@ mod tests {
                 assert!(!suspends(sdk, call, kind), "{sdk:?} {call:?} {kind:?}");
             }
         }
+    }
+
+    #[test]
+    fn an_unsupported_call_gets_its_own_failure_from_an_overloaded_node_too() {
+        assert!(!SDKS.into_iter().any(|sdk| may_shed(sdk, CallType::Unknown)));
     }
 
     #[test]

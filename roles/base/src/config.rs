@@ -192,6 +192,7 @@ impl Config {
         [
             self.open_admin_warning(),
             self.unreachable_bolt_warning(),
+            self.nacos.misplaced_grpc_warning(),
             self.ipv6_warning(),
             self.unused_cluster_warning(),
             self.plaintext_links_warning(),

@@ -75,9 +75,7 @@ fn the_reference_says_which_requests_are_supported() {
     for (name, methods) in documented() {
         if let Some(&is_supported) = methods.get("") {
             let response = client.call(&name, &json!({}));
-            if is_supported
-                == (response["errorCode"] == 302 || says_unsupported(&response.to_string()))
-            {
+            if is_supported == says_unsupported(&response.to_string()) {
                 faults.push(format!("{name}: {response}"));
             }
             continue;

@@ -17,7 +17,7 @@ use super::credentials::PresentedCredentials;
 use super::envelope::RequestEnvelope;
 use super::failure::CallType;
 use super::push_order::PushKind;
-use super::{Instance, NacosService, PersistentInstance, json_reader, split_group};
+use super::{Instance, NacosService, PersistentInstance, json_reader, split_group, unsupported};
 
 /// The default number of services on a page.
 const PAGE_SIZE: usize = 20;
@@ -157,9 +157,7 @@ pub enum NacosRequestError {
     #[error("malformed request: {0}")]
     Malformed(String),
     /// A message type that is not supported.
-    #[error(
-        "unsupported request type {0:?}: Rollcall implements only the naming and configuration services of Nacos"
-    )]
+    #[error("unsupported request type {0:?}: {reason}", reason = unsupported::reason(.0))]
     UnknownType(String),
     /// A required field is missing, or a field is invalid or too long.
     #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
@@ -171,8 +169,17 @@ impl NacosRequestError {
     pub fn code(&self) -> u16 {
         match self {
             Self::Malformed(_) => 500,
-            Self::UnknownType(_) => 302,
+            Self::UnknownType(_) => unsupported::NOT_IMPLEMENTED,
             Self::InvalidField(_) => 400,
+        }
+    }
+
+    /// The error of a call whose body cannot be read. An unsupported type may use a known field name in another way.
+    #[cold]
+    fn for_type(self, request_type: &str) -> Self {
+        match CallType::named(request_type.as_bytes()) {
+            CallType::Unknown => Self::UnknownType(request_type.to_owned()),
+            _ => self,
         }
     }
 }
@@ -231,10 +238,12 @@ impl<'a> NacosCall<'a> {
     pub fn decode(message: &'a [u8]) -> Result<Self, NacosRequestError> {
         let envelope = RequestEnvelope::read(message).map_err(NacosRequestError::Malformed)?;
         let (request_id, request) = if envelope.kind.starts_with("Config") {
-            let (request_id, request) = decode_config(envelope.kind, envelope.body)?;
+            let (request_id, request) = decode_config(envelope.kind, envelope.body)
+                .map_err(|it| it.for_type(envelope.kind))?;
             (request_id, NacosRequest::Configuration(request))
         } else {
-            let mut fields: RequestFields<'a> = parse(envelope.body)?;
+            let mut fields: RequestFields<'a> =
+                parse(envelope.body).map_err(|it| it.for_type(envelope.kind))?;
             let request_id = fields.request_id.take().unwrap_or_default();
             (request_id, NacosRequest::from_fields(envelope.kind, &mut fields)?)
         };
@@ -510,8 +519,9 @@ mod tests {
                 400,
             ),
             ("BatchInstanceRequest", r#"{"serviceName":"a","type":"remove"}"#, 400),
-            ("LockOperationRequest", "{}", 302),
-            ("", "", 302),
+            ("LockOperationRequest", "{}", 501),
+            ("QueryPromptRequest", r#"{"labels":[]}"#, 501),
+            ("", "", 501),
         ];
 
         for (kind, json, code) in faults {

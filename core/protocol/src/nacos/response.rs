@@ -60,12 +60,15 @@ const SUCCESS_BEFORE_ID: &[u8] =
 /// Holds most messages without growing.
 const TEXT_CAPACITY: usize = 128;
 
-/// The abilities that Nacos 3 clients check before they use a feature.
-const ABILITIES: [(&str, bool); 4] = [
+/// The abilities that Nacos 3 clients check before they use a feature. Java tries some features
+/// whose ability is not listed.
+const ABILITIES: [(&str, bool); 6] = [
     ("supportPersistentInstanceByGrpc", true),
     ("fuzzyWatch", false),
     ("lock", false),
     ("mcp", false),
+    ("agent", false),
+    ("agentCardV1", false),
 ];
 
 impl NacosResponse {

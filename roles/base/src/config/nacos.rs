@@ -1,6 +1,6 @@
 //! `[nacos]`: listeners and options for Nacos clients.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use rollcall_core::limits;
@@ -13,6 +13,8 @@ use super::network_list::NetworkList;
 use super::settings::RawSettings;
 
 const YES_OR_NO: &str = "must be true or false";
+/// What SDKs add to the port of their server address.
+const GRPC_PORT_OFFSET: u16 = 1_000;
 
 /// The keys of `[nacos]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -69,6 +71,30 @@ impl NacosConfig {
             is_isolated: !self.shares_services,
             clusters_are_zones: self.clusters_are_zones,
         }
+    }
+
+    /// Warns if SDKs that are given the HTTP address do not reach the gRPC port.
+    pub(super) fn misplaced_grpc_warning(&self) -> Option<String> {
+        let (ListenOrOff::At(http), ListenOrOff::At(grpc)) = (self.http, self.grpc) else {
+            return None;
+        };
+        if http.port() == 0 || grpc.port() == 0 {
+            return None;
+        }
+        let expected = http.port().checked_add(GRPC_PORT_OFFSET).map(|port| match http {
+            Listen::Localhost(_) => Listen::Localhost(port),
+            Listen::At(address) => Listen::At(SocketAddr::new(address.ip(), port)),
+        });
+        let is_hidden = grpc.is_loopback() && !http.is_loopback();
+        let advice = match expected {
+            Some(expected) if expected.overlaps(grpc) && !is_hidden => return None,
+            Some(expected) => format!("set grpc to {expected}"),
+            None => format!("set http to a port up to {}", u16::MAX - GRPC_PORT_OFFSET),
+        };
+        Some(format!(
+            "[nacos] grpc = {grpc} is not where Nacos SDKs look for it: they use the host of [nacos] http = {http} \
+             and its port plus {GRPC_PORT_OFFSET}; {advice}"
+        ))
     }
 
     pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {

@@ -12,9 +12,10 @@ use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
 use rollcall_core::protocol::nacos::push_order::PushOrder;
 use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
+use rollcall_core::protocol::nacos::request::NacosRequestError;
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::sdk::Sdk;
-use rollcall_core::protocol::nacos::{InstanceFilter, service_info};
+use rollcall_core::protocol::nacos::{InstanceFilter, service_info, unsupported};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::virtual_connections::{CallResult, Reply};
 use rollcall_io::grpc::GrpcSendQueue;
@@ -121,6 +122,18 @@ impl GrpcStream {
         gateway.refuse(Protocol::NacosGrpc, self.client.peer, refusal);
         let message = redact_echo(&refusal.message);
         let response = failure.encode(self.call_type, &self.request_id, &message);
+        self.client.outbox.respond(self.number, response);
+    }
+
+    /// Fails a call that is malformed or of an unsupported type.
+    pub(crate) fn fail_undecoded(self, gateway: &Gateway, error: NacosRequestError) {
+        let NacosRequestError::UnknownType(request_type) = &error else {
+            let failure = answers::undecodable(self.client.sdk.get(), &error);
+            return self.fail(gateway, failure, &error.into());
+        };
+        let message = redact_echo(&error.to_string());
+        let response = unsupported::response(request_type, &self.request_id, &message);
+        gateway.refuse(Protocol::NacosGrpc, self.client.peer, &error.into());
         self.client.outbox.respond(self.number, response);
     }
 }

@@ -33,8 +33,7 @@ impl Nacos {
             Ok(call) => call,
             Err(error) => {
                 let (call_type, request_id) = NacosCall::identify(message);
-                let failure = answers::undecodable(client.sdk.get(), &error);
-                return stream(call_type, request_id).fail(&self.gateway, failure, &error.into());
+                return stream(call_type, request_id).fail_undecoded(&self.gateway, error);
             }
         };
         self.trace(client, &request);

@@ -1,7 +1,8 @@
 //! Routes a request of the Nacos HTTP API to its area, and renders a refusal.
 
+use hyper::StatusCode;
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::Form;
+use rollcall_core::protocol::nacos::{Form, unsupported};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use crate::gateway::HttpError;
@@ -14,6 +15,8 @@ use super::versions::NacosHttpCall;
 use super::{Nacos, config_store, naming, tools};
 
 const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this path of the Nacos API, or it is outside [nacos] context_path";
+const NO_AI_REGISTRY: &str =
+    "unsupported request: Rollcall has no AI registry for MCP servers, agents, prompts or skills";
 
 /// The `Allow` header of a path, or `None` if the path is unknown.
 pub(crate) fn allowed_methods(path: &str) -> Option<String> {
@@ -55,7 +58,15 @@ impl Nacos {
             Some(AreaOperation::Config(it)) => {
                 Box::pin(self.config_store.on_request(it, request)).await
             }
+            None if unsupported::is_ai_path(request.path) => Ok(self.refuse_ai_request(request)),
             None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),
         }
+    }
+
+    /// After a 404, an SDK would take the prompt for absent, and its subscription for a success.
+    fn refuse_ai_request(&self, request: &RoutedRequest<'_>) -> HttpResponse {
+        let refusal = Refusal::new(RefusalKind::NotFound, NO_AI_REGISTRY);
+        self.gateway.refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+        request.respond(HttpError(StatusCode::NOT_IMPLEMENTED, refusal.message).into())
     }
 }

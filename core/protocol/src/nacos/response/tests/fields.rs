@@ -166,9 +166,10 @@ fn configuration_messages_have_the_fields_of_nacos() {
 #[test]
 fn requests_about_the_connection_have_the_fields_of_nacos() {
     let probe = json!({"requestId": "detection", "module": "internal"});
-    // The last three abilities are those of Nacos 3.
+    // The last five abilities are those of Nacos 3.
     let table = json!({
         "supportPersistentInstanceByGrpc": true, "fuzzyWatch": false, "lock": false, "mcp": false,
+        "agent": false, "agentCardV1": false,
     });
     let setup = json!({"requestId": "abilities", "module": "internal", "abilityTable": table});
 
