@@ -1,4 +1,5 @@
 # Three nodes on one host. See docs/operations/containers.md.
+# In .env, put a secret that contains $ in single quotes, or Compose takes the rest for a variable.
 name: rollcall
 
 x-node: &node

@@ -1,5 +1,6 @@
-//! The Compose file.
+//! The Compose file, and the Compose guide.
 
+use std::fs;
 use std::process::Command;
 
 use rollcall_tests::drivers::require;
@@ -40,6 +41,42 @@ fn the_services_of_the_compose_file_form_a_cluster() {
     publisher.register_ok(&service.publish(Some(&["10.0.0.7:80".into()])));
     subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["10.0.0.7:80"]);
+}
+
+#[test]
+fn the_guide_keeps_the_password_and_the_ports_of_a_project() {
+    require("the Compose guide", &["docker-compose"]);
+    let guide = fs::read_to_string(format!("{TUNING}/../docs/getting-started/replace-nacos.md"));
+    let guide = guide.unwrap();
+    let blocks = |language: &str| {
+        let blocks = guide.split("```").filter_map(|it| it.strip_prefix(language));
+        blocks.collect::<Vec<_>>()
+    };
+    let (yaml, ports) = (blocks("yaml"), "- 18848:8848\n      - 19848:9848");
+    let application = format!("services:\n  shop:\n    image: shop{}", yaml[1]);
+    let file = yaml[0].replace("# Keep your project's own lines here.", ports);
+    let folder = tempfile::Builder::new().prefix("project").tempdir().unwrap();
+    fs::write(folder.path().join("compose.yaml"), file.replace("services:\n", &application))
+        .unwrap();
+    fs::write(folder.path().join(".env"), blocks("ini").concat()).unwrap();
+
+    let mut compose = Command::new("docker-compose");
+    compose.args(["config", "--format", "json"]).current_dir(&folder);
+    let rendered = compose.output().unwrap();
+
+    assert!(rendered.status.success(), "{rendered:?}");
+    let project: Value = serde_json::from_slice(&rendered.stdout).unwrap();
+    let (node, shop) = (&project["services"]["nacos"], &project["services"]["shop"]);
+    let published = items(&node["ports"]).iter().map(|port| text(&port["published"]));
+    assert_eq!(Vec::from_iter(published), ["18848", "19848", "9603"]);
+    for password in [
+        &node["environment"]["ROLLCALL__ACCESS__FIRST_PASSWORD"],
+        &shop["environment"]["SPRING_CLOUD_NACOS_CONFIG_PASSWORD"],
+        &shop["environment"]["SPRING_CLOUD_NACOS_DISCOVERY_PASSWORD"],
+    ] {
+        // The output is a Compose file again, so it doubles each `$`.
+        assert_eq!(password, "Pa$$word1");
+    }
 }
 
 fn text(value: &Value) -> &str {
