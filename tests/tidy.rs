@@ -8,6 +8,8 @@ mod execution_profile;
 mod layers;
 #[path = "tidy/log_targets.rs"]
 mod log_targets;
+#[path = "tidy/workflows.rs"]
+mod workflows;
 
 use std::fs;
 use std::path::{Path, PathBuf};

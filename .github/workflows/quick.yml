@@ -23,7 +23,7 @@ jobs:
       # Tests leave orphaned processes, which an init process must reap.
       options: --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Let root use the checkout

@@ -9,7 +9,23 @@ permissions:
   contents: read
 
 jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Compare the tag with the version
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+          if [ "${GITHUB_REF_NAME#v}" != "$version" ]; then
+            echo "the tag is $GITHUB_REF_NAME, but Cargo.toml has version $version" >&2
+            exit 1
+          fi
+
   build:
+    needs: version
     strategy:
       fail-fast: false
       matrix:
@@ -19,7 +35,7 @@ jobs:
     # The package needs at least the C library that it was built with. The version is rust-version of Cargo.toml.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Let root use the checkout
@@ -41,7 +57,7 @@ jobs:
             kill "$!"
             wait "$!"
           done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: rollcall-${{ matrix.runner }}
           path: target/artifacts
@@ -49,13 +65,15 @@ jobs:
 
   # A job of its own, so that no build script runs with a token that can write.
   publish:
-    needs: build
+    needs: [version, build]
+    # If one platform fails, the files of the other are still attached, and the run is reported as failed.
+    if: ${{ !cancelled() && needs.version.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - name: Write the checksums

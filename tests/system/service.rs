@@ -21,6 +21,8 @@ fn the_unit_serves_once_started_restarts_after_a_kill_and_stops_gracefully() {
     let service = Registration::new("service", "publisher");
     publisher.register_ok(&service.publish(Some(&["here".into()])));
     assert_eq!(host.property("StatusText"), "serving");
+    // A minimal system has no procps, which provides this program.
+    host.shell("[ ! -e /bin/kill ] || mount --bind /dev/null /bin/kill").expect("it is hidden");
     host.systemctl("reload rollcall").expect("the unit reloads");
     publisher.heartbeat();
     eventually("the journal is written", || {
