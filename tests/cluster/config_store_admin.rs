@@ -1,5 +1,6 @@
 //! Config entries as operators manage them: `rollcall config`, backups and the admin API.
 
+mod advice;
 mod backup;
 mod console;
 mod gray;

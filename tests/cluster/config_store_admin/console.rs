@@ -33,7 +33,7 @@ impl Operator<'_> {
         http::send(server, "POST", path, &headers, fields)
     }
 
-    fn previews(self, path: &str, fields: &str, files: Files<'_>) -> Reply {
+    pub(super) fn previews(self, path: &str, fields: &str, files: Files<'_>) -> Reply {
         self.submits(&format!("{path}/preview"), fields, files)
     }
 
@@ -56,7 +56,7 @@ fn assert_page(reply: &Reply, status: u16, text: &str) {
     assert!(reply.status == status && reply.body.contains(text), "{status} {text}: {reply:?}");
 }
 
-fn start() -> Rollcall {
+pub(super) fn start() -> Rollcall {
     Rollcall::with(Options::cores(1).set("admin.token", TOKEN))
 }
 

@@ -1,6 +1,6 @@
 //! The SQL reader: no input causes a panic, and rows are read back however they are written.
 
-use rollcall_core::meta::config_store::dump::{self, DumpMessage, NacosDump};
+use rollcall_core::meta::config_store::dump::{self, DumpError, NacosDump};
 
 use super::choices::Choices;
 
@@ -71,7 +71,7 @@ pub fn valid_script(choices: &[u8]) -> String {
     writer.script
 }
 
-fn read(mut bytes: &[u8]) -> Result<NacosDump, DumpMessage> {
+fn read(mut bytes: &[u8]) -> Result<NacosDump, DumpError> {
     dump::read(&mut bytes, &mut |_| true)
 }
 

@@ -3,11 +3,14 @@
 //! The result is what the tables hold after the `mysql` client has run the script. A statement that
 //! may change them is either applied or an error. Other statements are skipped without being stored.
 
+mod backslashes;
 mod budget;
 mod changes;
+mod completeness;
 mod condition;
 mod definition;
 mod expression;
+mod foreign;
 mod input;
 mod lexer;
 mod schema;
@@ -62,7 +65,7 @@ pub struct TenantInfoRow {
     pub description: SqlValue,
 }
 
-/// An error or a warning. It quotes nothing of the script, which may hold passwords.
+/// A warning. It quotes nothing of the script, which may hold passwords.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DumpMessage {
     /// The line, counted from 1.
@@ -77,11 +80,28 @@ impl fmt::Display for DumpMessage {
     }
 }
 
+/// Why a script cannot be read. Like a warning, it quotes nothing.
+#[derive(Debug, PartialEq, Eq)]
+pub struct DumpError {
+    /// The line, counted from 1.
+    pub line: usize,
+    /// What is wrong.
+    pub why: String,
+    /// Whether the file is evidently a dump. Otherwise it may not be SQL at all.
+    pub is_dump: bool,
+}
+
+impl fmt::Display for DumpError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, self.why)
+    }
+}
+
 /// Reads a script in UTF-8 or UTF-16. It asks `reserve` for memory first, and fails at a refusal.
 pub fn read(
     source: &mut dyn Read,
     reserve: &mut dyn FnMut(usize) -> bool,
-) -> Result<NacosDump, DumpMessage> {
+) -> Result<NacosDump, DumpError> {
     read_within(source, reserve, &mut WorkBudget::default())
 }
 
@@ -90,7 +110,7 @@ pub fn read_within(
     source: &mut dyn Read,
     reserve: &mut dyn FnMut(usize) -> bool,
     work: &mut WorkBudget,
-) -> Result<NacosDump, DumpMessage> {
+) -> Result<NacosDump, DumpError> {
     let lexer =
         lexer::Lexer::new(input::ScriptInput::new(source), budget::DumpBudget::new(reserve, work));
     script::Script::new(lexer).run()

@@ -19,10 +19,10 @@ use std::io::{Read, Seek};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use rollcall_core::meta::config_store::{ConfigEntry, ConfigKey};
-use rollcall_core::model::names::DEFAULT_GROUP;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 
 use crate::config_store::imported_entry::ImportedAttributes;
+use crate::config_store::kind::has_extension;
 use apps::Apps;
 use layout::{ArchivedFile, Layout};
 use memory::ReaderMemory;
@@ -43,6 +43,7 @@ const UTF16_EXPANSION: usize = 3;
 const NAME_CHARS_MAX: usize = 512;
 /// The memory of a line of the report, apart from its text.
 const LINE_OVERHEAD_BYTES: usize = 96;
+const DUMP_ADVICE: &str = "to import a SQL dump, unpack the zip file and choose the dump itself";
 
 /// The content of an export.
 #[derive(Default)]
@@ -71,9 +72,9 @@ pub enum UnlistedFiles {
 pub(super) enum Grouping<'a> {
     /// The folder of a file is its group, as in Nacos.
     Folders,
-    /// The same, with a warning unless all files are in the default group.
+    /// The same, with a warning unless a folder is named like a group.
     FoldersWithWarning,
-    /// The same, but the default group must be among the folders.
+    /// The same, but a folder must be named like a group.
     ExportOnly,
     /// All files are in this group, whatever their folders.
     Single(&'a str),
@@ -163,18 +164,30 @@ impl ExportReader<'_, '_> {
         if layout.files.iter().any(ArchivedFile::is_metadata) {
             self.options.grouping = Grouping::Folders;
         }
-        if matches!(self.options.grouping, Grouping::Single(_)) {
-            return Ok(self.read_project(&layout.files)?);
+        if let Grouping::Single(group) = self.options.grouping {
+            return Ok(self.read_project(&layout.files, group)?);
         }
         let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
         let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
-        self.check_groups(&entries)?;
+        if matches!(self.options.grouping, Grouping::FoldersWithWarning)
+            && entries.is_empty()
+            && let Some(dump) = in_root.iter().find(|file| has_extension(&file.path[0], "sql"))
+        {
+            return Err(format!("it holds {:.NAME_CHARS_MAX$}; {DUMP_ADVICE}", dump.name()).into());
+        }
+        self.check_groups(&entries, !in_root.is_empty())?;
         for file in &layout.outside {
             self.warn(&file.name(), "ignored, because it is outside the export")?;
         }
         for file in in_root.into_iter().filter(|file| Some(file.index) != top_metadata) {
             match file.name().as_str() {
                 name @ (YAML_METADATA | APP_METADATA) => self.read_metadata(file.index, name)?,
+                name if has_extension(name, "sql") => {
+                    self.warn(
+                        name,
+                        "ignored, because it is a SQL script; import that file by itself",
+                    )?;
+                }
                 name => self.warn(name, "ignored, because it is not in the folder of a group")?,
             }
         }
@@ -182,23 +195,38 @@ impl ExportReader<'_, '_> {
     }
 
     /// The folders of a project are rarely groups, and clients would not find such entries.
-    fn check_groups(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
-        let advice = "to import all files into one group, choose it (--group DEFAULT_GROUP)";
-        let groups = || files.iter().map(|file| file.path[0].as_str());
-        match (self.options.grouping, groups().find(|it| *it != DEFAULT_GROUP)) {
-            (Grouping::ExportOnly, _) if !groups().any(|it| it == DEFAULT_GROUP) => Err(format!(
-                "it is not an unpacked export; {advice}; for a SQL dump, name its file"
+    ///
+    /// An older export may have no metadata either, and one group for all its files would break it.
+    fn check_groups(&mut self, files: &[&ArchivedFile], has_others: bool) -> Result<(), String> {
+        if files.iter().any(|file| paths::is_usual_group(&file.path[0])) {
+            return Ok(());
+        }
+        let is_project = has_others || files.iter().any(|file| file.path.len() > 2);
+        let option = if is_project { "--group DEFAULT_GROUP" } else { "--group NAME" };
+        let advice = format!("for a project's files, choose the group that it reads ({option})");
+        match (self.options.grouping, files.first()) {
+            (Grouping::ExportOnly, _) => Err(format!(
+                "it names no groups; for an export, import the zip file; {advice}; for a SQL dump, name its file"
             )),
-            (Grouping::ExportOnly | Grouping::FoldersWithWarning, Some(group)) => self.warn(
-                group,
-                &format!("the names of folders such as this one become groups; {advice}"),
+            (Grouping::FoldersWithWarning, Some(file)) => self.warn(
+                &file.path[0],
+                &format!(
+                    "the names of folders such as this one become groups, which is right for an export; only {advice}"
+                ),
             ),
             _ => Ok(()),
         }
     }
 
     /// Reads a project's folder, which also holds files other than config.
-    fn read_project(&mut self, files: &[ArchivedFile]) -> Result<(), String> {
+    fn read_project(&mut self, files: &[ArchivedFile], group: &str) -> Result<(), String> {
+        let mut folders = files.iter().flat_map(ArchivedFile::folder);
+        if let Some(other) = folders.find(|it| paths::is_usual_group(it) && *it != group) {
+            let what = format!(
+                "its files go into the group {group}; to keep the groups of an export, choose none (omit --group)"
+            );
+            self.warn(other, &what)?;
+        }
         let mut entries = Vec::new();
         for file in files.iter().filter(|file| !file.is_in_hidden_folder()) {
             match file.path.last().and_then(|name| paths::other_than_config(name)) {
@@ -283,7 +311,21 @@ impl ExportReader<'_, '_> {
         }
         let key =
             ConfigKey::new(self.options.namespace, group, data_id).map_err(|it| it.to_string())?;
-        let content = self.content(file.index)?;
+        let content = self.content(file.index);
+        // Without metadata, the folder may be one that a dump was zipped with.
+        if matches!(self.options.grouping, Grouping::FoldersWithWarning)
+            && !paths::is_usual_group(group)
+            && has_extension(data_id, "sql")
+        {
+            match &content {
+                Err(why) => return Err(format!("{why}; {DUMP_ADVICE}")),
+                Ok(text) if text.contains("config_info") || text.contains("CONFIG_INFO") => {
+                    return Err(format!("it is SQL for the database of Nacos; {DUMP_ADVICE}"));
+                }
+                Ok(_) => {}
+            }
+        }
+        let content = content?;
         let imported = ImportedAttributes {
             kind: attributes.kind.as_deref(),
             app: attributes.app.as_deref(),

@@ -2,6 +2,7 @@
 //!
 //! `rollcall config import` and the console share it.
 
+mod packing;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ use super::imported_entry::ImportedAttributes;
 use super::kind::has_extension;
 
 const CHUNK_BYTES: u64 = 64 << 10;
+/// How Nacos begins the name of an export.
+const EXPORT_PREFIX: &str = "nacos_config_export";
 const NEEDS_GROUP: &str = "it is neither a zip file nor a SQL dump (*.sql); to import it as one \
                            entry, choose its group (--group DEFAULT_GROUP)";
 
@@ -68,7 +71,8 @@ impl<'a> BundleReader<'a> {
     pub fn add_path(&mut self, path: &Path) -> Result<(), String> {
         let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
         if path.is_dir() {
-            let part = self.read_files(&mut FolderFiles::list(path)?, Grouping::ExportOnly)?;
+            let part = self
+                .read_files(&mut FolderFiles::list(path)?, grouping(&name, Grouping::ExportOnly))?;
             return self.merge(&name, part);
         }
         let file = File::open(path).map_err(|error| error.to_string())?;
@@ -78,15 +82,20 @@ impl<'a> BundleReader<'a> {
     /// Adds a file. For a zip file, the caller reserves [`archive::directory_memory_bytes`] first.
     pub fn add_file(&mut self, name: &str, source: &mut dyn Source) -> Result<(), String> {
         let mut head = Vec::new();
-        source.take(4).read_to_end(&mut head).map_err(|error| error.to_string())?;
-        if matches!(*head, [b'P', b'K', 3..=7, 4..=8]) || has_extension(name, "zip") {
+        source
+            .take(packing::HEAD_BYTES)
+            .read_to_end(&mut head)
+            .map_err(|error| error.to_string())?;
+        if matches!(*head, [b'P', b'K', 3..=7, 4..=8, ..]) || has_extension(name, "zip") {
             self.has_zip_file = true;
-            let part =
-                self.read_files(&mut ZippedFiles::new(source)?, Grouping::FoldersWithWarning)?;
+            let part = self.read_files(
+                &mut ZippedFiles::new(source)?,
+                grouping(name, Grouping::FoldersWithWarning),
+            )?;
             return self.merge(name, part);
         }
-        if head.starts_with(&[0x1f, 0x8b]) {
-            return Err("it is compressed with gzip; unpack it first".to_owned());
+        if let Some(packer) = packing::packer(&head) {
+            return Err(format!("it is packed with {packer}; unpack it first"));
         }
         // A pipe cannot be rewound.
         let source = &mut head.as_slice().chain(source);
@@ -98,7 +107,7 @@ impl<'a> BundleReader<'a> {
                     rows::to_export(name, dump, self.target.namespace)?
                 }
                 Ok(_) => return Err(NEEDS_GROUP.to_owned()),
-                Err(error) if is_dump => return Err(error.to_string()),
+                Err(error) if is_dump || error.is_dump => return Err(error.to_string()),
                 Err(error) => return Err(format!("{NEEDS_GROUP}; as SQL, it fails on {error}")),
             },
         };
@@ -198,6 +207,11 @@ impl<'a> BundleReader<'a> {
     fn require_memory(&mut self, bytes: usize) -> Result<(), &'static str> {
         (self.reserve)(bytes).then_some(()).ok_or("there is not enough memory to read it")
     }
+}
+
+/// The folders of an export are its groups, even if it has no metadata.
+fn grouping(name: &str, otherwise: Grouping<'static>) -> Grouping<'static> {
+    if name.starts_with(EXPORT_PREFIX) { Grouping::Folders } else { otherwise }
 }
 
 /// The number of entries by namespace and group.

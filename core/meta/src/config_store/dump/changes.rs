@@ -1,7 +1,9 @@
 //! `INSERT`, `REPLACE`, `UPDATE` and `DELETE`.
 
+use super::backslashes::{BackslashCheck, PlainReading};
 use super::condition::ConditionParser;
 use super::expression::Expression;
+use super::foreign::OTHER_DATABASE_ADVICE;
 use super::lexer::Lexer;
 use super::table::{SqlRow, SqlTable, text_bytes};
 use super::variables::SqlVariables;
@@ -24,6 +26,8 @@ pub(super) struct TableChange<'p, 'a> {
     pub(super) lexer: &'p mut Lexer<'a>,
     pub(super) table: &'p mut SqlTable,
     pub(super) variables: &'p SqlVariables,
+    /// The line of the first content that may have lost a backslash.
+    pub(super) lost_backslash_line: &'p mut Option<usize>,
 }
 
 impl TableChange<'_, '_> {
@@ -72,7 +76,10 @@ impl TableChange<'_, '_> {
             let (line, assignments) = (self.lexer.line, self.assignments()?);
             return Ok(vec![self.new_row(line, &assignments)?]);
         }
-        let (fields, count_min) = self.column_list()?;
+        let (positions, count_min) = self.column_list()?;
+        let SqlTable { schema, columns, .. } = &*self.table;
+        let columns: Vec<_> =
+            positions.iter().map(|it| (*it, schema.field(&columns[*it]))).collect();
         if !self.lexer.accept("values value")? {
             return Err(self.lexer.expected("`VALUES`"));
         }
@@ -81,9 +88,11 @@ impl TableChange<'_, '_> {
             let (line, mut count, mut assignments) = (self.lexer.line, 0, Vec::new());
             self.lexer.budget.temporary_bytes = 0;
             self.lexer.require("(")?;
+            let mut check = BackslashCheck::default();
             while count == 0 || self.lexer.accept(",")? {
-                let value = Expression::parse(self.lexer)?;
-                if let Some(&Some(field)) = fields.get(count) {
+                let (position, field) = columns.get(count).copied().unzip();
+                let value = self.value(position, &mut check)?;
+                if let Some(field) = field.flatten() {
                     assignments.push(FieldAssignment { field, value });
                 }
                 count += 1;
@@ -92,21 +101,52 @@ impl TableChange<'_, '_> {
                 return Err(self.lexer.expected("`,` or `)` after a value"));
             }
             self.lexer.line = line;
-            if !(count_min..=fields.len()).contains(&count) {
-                return Err(format!("the row has {count} values for {} columns", fields.len()));
+            if !(count_min..=columns.len()).contains(&count) {
+                return Err(format!("the row has {count} values for {} columns", columns.len()));
             }
+            self.check_backslashes(check, line)?;
             rows.push(self.new_row(line, &assignments)?);
             self.lexer.advance()?;
         }
         Ok(rows)
     }
 
-    /// The field for each value of a row, and how many values a row has at least.
-    fn column_list(&mut self) -> Result<(Vec<Option<usize>>, usize), String> {
+    /// Parses the value for the column at `position`.
+    fn value(
+        &mut self,
+        position: Option<usize>,
+        check: &mut BackslashCheck,
+    ) -> Result<Expression, String> {
+        let value = Expression::parse(self.lexer)?;
+        let plain = self.lexer.plain_reading.take();
+        // The string may have ended with a backslash, and run into the next one.
+        if plain.as_ref().is_some_and(PlainReading::has_escape)
+            && !self.lexer.is_at_end()
+            && !self.lexer.is(", ) where on limit order collate")
+        {
+            return Err(format!(
+                "a string with backslashes runs into other text; check its quotes, or {OTHER_DATABASE_ADVICE}"
+            ));
+        }
+        if let (Some(position), Expression::Literal(Some(text))) = (position, &value) {
+            check.add(&self.table.columns[position], text, plain);
+        }
+        Ok(value)
+    }
+
+    fn check_backslashes(&mut self, check: BackslashCheck, line: usize) -> Result<(), String> {
+        if check.is_doubtful()? {
+            self.lost_backslash_line.get_or_insert(line);
+        }
+        Ok(())
+    }
+
+    /// The position of the column for each value of a row, and how many values a row has at least.
+    fn column_list(&mut self) -> Result<(Vec<usize>, usize), String> {
         let SqlTable { schema, columns, is_created, .. } = &*self.table;
         if !self.lexer.accept("(")? {
             let count_min = if *is_created { columns.len() } else { schema.columns_min };
-            return Ok((columns.iter().map(|it| schema.field(it)).collect(), count_min));
+            return Ok(((0..columns.len()).collect(), count_min));
         }
         let mut positions = Vec::new();
         while positions.is_empty() || self.lexer.accept(",")? {
@@ -117,7 +157,8 @@ impl TableChange<'_, '_> {
             positions.push(position);
         }
         self.lexer.require(")")?;
-        Ok((positions.iter().map(|it| schema.field(&columns[*it])).collect(), positions.len()))
+        let count = positions.len();
+        Ok((positions, count))
     }
 
     fn new_row(&mut self, line: usize, assignments: &[FieldAssignment]) -> Result<SqlRow, String> {
@@ -161,17 +202,18 @@ impl TableChange<'_, '_> {
 
     /// Parses a list of `column = value`, and returns those for the kept columns.
     fn assignments(&mut self) -> Result<Vec<FieldAssignment>, String> {
-        let mut assignments = Vec::new();
+        let (line, mut assignments) = (self.lexer.line, Vec::new());
+        let mut check = BackslashCheck::default();
         loop {
             let column = self.lexer.name()?;
-            self.table.position(&column)?;
+            let position = self.table.position(&column)?;
             self.lexer.require("=")?;
-            let value = Expression::parse(self.lexer)?;
+            let value = self.value(Some(position), &mut check)?;
             if let Some(field) = self.table.schema.field(&column) {
                 assignments.push(FieldAssignment { field, value });
             }
             if !self.lexer.accept(",")? {
-                return Ok(assignments);
+                return self.check_backslashes(check, line).map(|()| assignments);
             }
         }
     }

@@ -4,8 +4,8 @@ use std::io::Read;
 
 /// Even, so that no UTF-16 unit is split.
 const CHUNK_BYTES: usize = 16 << 10;
-/// How far the lexer may look ahead.
-pub(super) const LOOKAHEAD_BYTES: usize = 16;
+/// How far the lexer may look ahead: enough to recognize a line by its beginning.
+const LOOKAHEAD_BYTES: usize = 256;
 
 #[derive(Clone, Copy)]
 enum ScriptEncoding {

@@ -1,10 +1,14 @@
 //! Splits a script into tokens, by the rules of the `mysql` client and of the server.
 
+use super::backslashes::PlainReading;
 use super::budget::{DumpBudget, check_length};
-use super::input::{LOOKAHEAD_BYTES, ScriptInput};
+use super::completeness::OpenMarkers;
+use super::foreign::{self, OTHER_DATABASE_ADVICE};
+use super::input::ScriptInput;
 
 /// Longer than any name in MySQL.
 const NAME_BYTES_MAX: usize = 256;
+const DELIMITER_BYTES_MAX: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SqlToken {
@@ -40,6 +44,11 @@ pub(super) struct Lexer<'a> {
     pub(super) is_skimming: bool,
     /// Whether skipped parentheses have held a `:=`, which may have changed any variable.
     pub(super) has_skipped_assignment: bool,
+    /// The other reading of the last string, if the two differ.
+    pub(super) plain_reading: Option<PlainReading>,
+    pub(super) markers: OpenMarkers,
+    /// Whether anything so far is found only in a dump.
+    pub(super) is_dump: bool,
     delimiter: Vec<u8>,
     /// Whether this is within `/*! */`, whose content the server runs.
     is_in_versioned_comment: bool,
@@ -56,6 +65,9 @@ impl<'a> Lexer<'a> {
             text: Vec::new(),
             is_skimming: false,
             has_skipped_assignment: false,
+            plain_reading: None,
+            markers: OpenMarkers::default(),
+            is_dump: false,
             delimiter: b";".to_vec(),
             is_in_versioned_comment: false,
         }
@@ -78,6 +90,11 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn is_at_end(&self) -> bool {
         matches!(self.token, SqlToken::Delimiter | SqlToken::EndOfFile)
+    }
+
+    /// Whether the script ends here, without a delimiter.
+    pub(super) fn is_cut_off(&mut self) -> bool {
+        self.token != SqlToken::Delimiter && self.input.peek().is_ok_and(<[u8]>::is_empty)
     }
 
     /// Consumes the current token if it is one of these.
@@ -120,7 +137,7 @@ impl<'a> Lexer<'a> {
     /// Consumes a name.
     pub(super) fn name(&mut self) -> Result<String, String> {
         if self.token == SqlToken::Text {
-            return Err("expected a name, not a string; only the SQL of MySQL is supported".into());
+            return Err(format!("expected a name, not a string; {OTHER_DATABASE_ADVICE}"));
         }
         if !matches!(self.token, SqlToken::Word | SqlToken::Name)
             || self.text.len() > NAME_BYTES_MAX
@@ -177,8 +194,8 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn change_delimiter(&mut self) -> Result<(), String> {
         self.delimiter = self.command_argument(b"")?;
-        if self.delimiter.len() > LOOKAHEAD_BYTES {
-            return Err(format!("the delimiter is too long: limit is {LOOKAHEAD_BYTES} bytes"));
+        if self.delimiter.len() > DELIMITER_BYTES_MAX {
+            return Err(format!("the delimiter is too long: limit is {DELIMITER_BYTES_MAX} bytes"));
         }
         Ok(())
     }
@@ -218,6 +235,9 @@ impl<'a> Lexer<'a> {
         let is_in_line = |byte| byte != b'\n' && byte != b'\r';
         loop {
             self.line = self.input.line;
+            if is_first {
+                self.observe_line()?;
+            }
             let count = match self.input.peek()? {
                 [b'\r', next, ..] if self.line == 1 && is_in_line(*next) => {
                     self.input.line_break = b'\r';
@@ -239,6 +259,18 @@ impl<'a> Lexer<'a> {
             };
             self.input.consume(count);
         }
+    }
+
+    /// Looks at the beginning of a statement, or of a comment between statements.
+    fn observe_line(&mut self) -> Result<(), String> {
+        let next = self.input.peek()?;
+        if next.first().is_none_or(u8::is_ascii_whitespace) {
+            return Ok(());
+        }
+        self.markers.observe(next, self.line);
+        let refusal = foreign::refusal(next);
+        self.is_dump |= refusal.is_some() || self.markers.first_line().is_some();
+        refusal.map_or(Ok(()), |why| Err(why.into()))
     }
 
     fn open_comment(&mut self) -> Result<(), String> {
@@ -279,6 +311,7 @@ impl<'a> Lexer<'a> {
     fn read_quoted(&mut self, quote: u8, has_escapes: bool) -> Result<(), String> {
         let has_cr_lines = self.input.line_break == b'\r';
         self.input.consume(1);
+        self.plain_reading = None;
         loop {
             let next = self.input.peek()?;
             let (count, byte) = match *next {
@@ -298,7 +331,14 @@ impl<'a> Lexer<'a> {
                     continue;
                 }
             };
-            self.input.consume(count);
+            let source = self.input.consume(count);
+            if has_escapes
+                && !self.is_skimming
+                && source.first() != Some(&quote)
+                && source != [byte]
+            {
+                self.plain_reading.get_or_insert_default().add_replaced(&self.text, source);
+            }
             if self.make_room(1)? {
                 self.text.push(byte);
             }

@@ -2,11 +2,12 @@
 
 use super::changes::{OnDuplicate, TableChange};
 use super::definition::DefinitionParser;
+use super::foreign::OTHER_DATABASE_ADVICE;
 use super::lexer::{Lexer, SqlToken};
 use super::schema::{self, SCHEMAS};
 use super::table::{SqlRow, SqlTable};
 use super::variables::SqlVariables;
-use super::{ConfigInfoRow, DumpMessage, NacosDump, TenantInfoRow, unrelated};
+use super::{ConfigInfoRow, DumpError, DumpMessage, NacosDump, TenantInfoRow, unrelated};
 
 /// The words that begin a statement that commits the open transaction.
 const COMMITTING_WORDS: &str = "commit begin start create alter drop truncate rename lock unlock";
@@ -22,6 +23,7 @@ pub(super) struct Script<'a> {
     is_in_transaction: bool,
     /// The line of the first change that is not committed.
     uncommitted_line: Option<usize>,
+    lost_backslash_line: Option<usize>,
     warnings: Vec<DumpMessage>,
 }
 
@@ -40,29 +42,18 @@ impl<'a> Script<'a> {
             statement_line: 1,
             is_in_transaction: false,
             uncommitted_line: None,
+            lost_backslash_line: None,
             warnings: Vec::new(),
         }
     }
 
-    pub(super) fn run(mut self) -> Result<NacosDump, DumpMessage> {
-        while self.lexer.token != SqlToken::EndOfFile {
-            self.lexer.advance().map_err(|why| DumpMessage { line: self.lexer.line, why })?;
-            self.statement_line = self.lexer.line;
-            self.lexer.budget.temporary_bytes = 0;
-            if std::mem::take(&mut self.lexer.has_skipped_assignment) {
-                self.variables.forget_user_variables();
-            }
-            if let Err(mut why) = self.statement() {
-                if self.lexer.line != self.statement_line {
-                    why += &format!(" (the statement begins on line {})", self.statement_line);
-                }
-                return Err(DumpMessage { line: self.lexer.line, why });
-            }
-        }
+    pub(super) fn run(mut self) -> Result<NacosDump, DumpError> {
+        let is_cut_off = self.statements().map_err(|why| self.error(why))?;
         if let Some(line) = self.uncommitted_line {
             let why = "no COMMIT follows this change; the file may be incomplete".to_owned();
-            return Err(DumpMessage { line, why });
+            return Err(DumpError { line, why, is_dump: true });
         }
+        self.warn_of_losses(is_cut_off);
         let [configs, tenants] = self.tables.map(SqlTable::into_rows);
         let configs = configs.map(|SqlRow { line, values }| {
             let [_, tenant, group, data_id, content, attributes @ ..] = values;
@@ -77,6 +68,55 @@ impl<'a> Script<'a> {
             tenants: tenants.collect(),
             warnings: self.warnings,
         })
+    }
+
+    /// Runs all statements, and returns whether the last one lacks its delimiter.
+    fn statements(&mut self) -> Result<bool, String> {
+        while self.lexer.token != SqlToken::EndOfFile {
+            self.lexer.advance()?;
+            if self.lexer.token == SqlToken::EndOfFile {
+                return Ok(false);
+            }
+            self.statement_line = self.lexer.line;
+            self.lexer.budget.temporary_bytes = 0;
+            if std::mem::take(&mut self.lexer.has_skipped_assignment) {
+                self.variables.forget_user_variables();
+            }
+            self.statement().map_err(|why| match self.statement_line {
+                line if line == self.lexer.line => why,
+                line => format!("{why} (the statement begins on line {line})"),
+            })?;
+        }
+        Ok(true)
+    }
+
+    fn error(&mut self, mut why: String) -> DumpError {
+        if self.lexer.is_cut_off() {
+            why += "; the file may be incomplete";
+        }
+        DumpError { line: self.lexer.line, why, is_dump: self.lexer.is_dump }
+    }
+
+    /// These warnings come first, because the import may lack data.
+    fn warn_of_losses(&mut self, is_cut_off: bool) {
+        let incomplete = match self.lexer.markers.first_line() {
+            Some(line) => Some((line, "the dump that begins here has no end")),
+            None => is_cut_off.then_some((self.statement_line, "the last statement has no `;`")),
+        };
+        let incomplete = incomplete.map(|(line, what)| DumpMessage {
+            line,
+            why: format!(
+                "{what}, so the file may be incomplete; if it is, dump the database again"
+            ),
+        });
+        let backslash = self.lost_backslash_line.map(|line| DumpMessage {
+            line,
+            why: format!(
+                "as in MySQL, the content loses a backslash that escapes nothing; to keep it, \
+                 double it, or {OTHER_DATABASE_ADVICE}"
+            ),
+        });
+        self.warnings.splice(..0, incomplete.into_iter().chain(backslash));
     }
 
     /// Runs a statement up to its delimiter.
@@ -235,6 +275,8 @@ impl<'a> Script<'a> {
     }
 
     fn table_name(&mut self) -> Result<TableName, String> {
+        // Other databases put names in double quotes.
+        self.lexer.is_dump |= self.lexer.token == SqlToken::Text;
         let first = self.lexer.name()?;
         let name = match self.lexer.accept(".")? {
             true => TableName { database: first, table: self.lexer.name()? },
@@ -252,6 +294,7 @@ impl<'a> Script<'a> {
         let Some(position) = schema::position(name.table.as_bytes()) else {
             return Ok(None);
         };
+        self.lexer.is_dump = true;
         let table = &mut self.tables[position];
         if name.database.is_empty() || name.database == table.database {
             return Ok(Some(position));
@@ -273,8 +316,12 @@ impl<'a> Script<'a> {
         if !self.commits_each_change() {
             self.uncommitted_line.get_or_insert(self.statement_line);
         }
-        let table = &mut self.tables[table];
-        Ok(TableChange { lexer: &mut self.lexer, table, variables: &self.variables })
+        Ok(TableChange {
+            lexer: &mut self.lexer,
+            table: &mut self.tables[table],
+            variables: &self.variables,
+            lost_backslash_line: &mut self.lost_backslash_line,
+        })
     }
 
     fn commits_each_change(&self) -> bool {

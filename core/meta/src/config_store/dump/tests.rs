@@ -1,5 +1,7 @@
 //! Tests of whole scripts. The property tests are in `tests/wire/properties.rs`.
 
+mod programs;
+
 use super::*;
 
 const INSERT: &str = "INSERT INTO config_info (data_id, group_id, content) VALUES";
@@ -119,7 +121,7 @@ fn a_statement_that_cannot_be_applied_is_an_error_with_its_line() {
         ("INSERT INTO config_info SELECT * FROM old", "expected `VALUES`"),
         ("INSERT INTO config_info (tenant) VALUES ('x')", "names a column"),
         ("INSERT INTO\u{a0}config_info VALUES (1)", "not ASCII"),
-        ("INSERT INTO \"CONFIG_INFO\" VALUES (1)", "only the SQL of MySQL"),
+        ("INSERT INTO \"CONFIG_INFO\" VALUES (1)", "ANSI_QUOTES"),
         ("LOAD DATA INFILE 'x' INTO TABLE tenant_info", "not supported"),
         ("RENAME TABLE old TO config_info", "not supported"),
         ("DELETE FROM config_info WHERE id > 0", "a condition can only"),
@@ -161,7 +163,7 @@ fn the_first_of_each_kind_of_statement_without_effect_is_reported() {
         INSERT INTO config_ifno VALUES (1);
         INSERT INTO config_info_beta VALUES (1);
         INSERT INTO config_info_gray VALUES (1);
-        UPDATE config_info SET content = 'a'";
+        UPDATE config_info SET content = 'a';";
 
     let dump = read(&mut script.as_bytes(), &mut |_| true).expect("a script");
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::SqlValue;
 use super::budget::VALUE_OVERHEAD_BYTES;
 use super::expression::{Expression, variable_name};
+use super::foreign;
 use super::lexer::Lexer;
 
 const SQL_MODE: &str = "@@sql_mode";
@@ -96,7 +97,10 @@ impl SqlVariables {
     /// The mode decides how strings are read, so it must be known. Scripts often change it in a subquery.
     fn parse_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, String> {
         let is_subquery = lexer.accept_all("( select")?;
-        let mode = Expression::parse(lexer)?;
+        let mode = match lexer.accept("ifnull")? {
+            true => self.parse_saved_mode(lexer)?,
+            false => Expression::parse(lexer)?,
+        };
         if is_subquery {
             lexer.require(")")?;
         }
@@ -106,6 +110,16 @@ impl SqlVariables {
             return Err("cannot compute sql_mode".into());
         }
         Ok(mode)
+    }
+
+    /// The arguments of `IFNULL(@variable, mode)`, with which HeidiSQL restores the mode.
+    fn parse_saved_mode(&self, lexer: &mut Lexer<'_>) -> Result<Expression, String> {
+        lexer.require("(")?;
+        let saved = Expression::Variable(variable_name(lexer)?);
+        lexer.require(",")?;
+        let fallback = Expression::parse(lexer)?;
+        lexer.require(")")?;
+        Ok(if self.resolve(&saved).flatten().is_some() { saved } else { fallback })
     }
 
     fn assign(
@@ -127,7 +141,10 @@ impl SqlVariables {
                 let compatible = ["", "utf8", "utf8mb3", "utf8mb4", "binary"];
                 lexer.mode.has_other_charset = !compatible.into_iter().any(has);
             }
-            POSTGRES_SETTING => return Err("the script is for PostgreSQL, not for MySQL".into()),
+            POSTGRES_SETTING => {
+                lexer.is_dump = true;
+                return Err(foreign::POSTGRES.into());
+            }
             _ => {}
         }
         let bytes = |it: &SqlValue| {

@@ -6,10 +6,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use rollcall_core::limits;
-use rollcall_core::model::names::DEFAULT_GROUP;
 use zip::ZipArchive;
 
-use super::Source;
+use super::{Source, paths};
 
 /// Files that are addressed by their position in [`Self::names`].
 pub(crate) trait FileSet {
@@ -67,7 +66,8 @@ impl FileSet for ZippedFiles<'_> {
 
 impl FolderFiles {
     pub(crate) fn list(root: &Path) -> Result<Self, String> {
-        let top = if root.ends_with(DEFAULT_GROUP) { DEFAULT_GROUP } else { "" };
+        let name = root.file_name().and_then(|it| it.to_str());
+        let top = name.filter(|it| paths::is_usual_group(it)).unwrap_or_default();
         let (mut folders, mut files) = (vec![(PathBuf::from(top), root.to_owned())], Vec::new());
         while let Some((prefix, folder)) = folders.pop() {
             let unreadable =

@@ -48,7 +48,7 @@ impl ArchivedFile {
         self.path.join("/")
     }
 
-    fn folder(&self) -> &[String] {
+    pub(super) fn folder(&self) -> &[String] {
         self.path.split_last().map_or(&[], |(_, folder)| folder)
     }
 

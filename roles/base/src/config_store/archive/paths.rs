@@ -84,6 +84,11 @@ pub(super) fn is_system_file(name: &str) -> bool {
     name.starts_with("._") || is_any_of(name, &SYSTEM_FILES)
 }
 
+/// Whether a folder has a name such as `DEFAULT_GROUP` or `SEATA_GROUP`.
+pub(super) fn is_usual_group(folder: &str) -> bool {
+    folder.ends_with("_GROUP")
+}
+
 /// What a file in a project's folder is, unless it is a config entry.
 pub(super) fn other_than_config(name: &str) -> Option<&'static str> {
     let is_readme = is_any_of(name, &["README", "README.txt"]);
