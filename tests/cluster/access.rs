@@ -4,6 +4,7 @@ mod first_user;
 mod logins;
 mod ownership;
 mod passwords;
+mod recovery;
 mod requirements;
 mod revocation;
 mod throttling;

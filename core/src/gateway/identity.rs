@@ -165,6 +165,11 @@ impl ConnectionIdentity {
         self.ignored_until = now + 2 * wait;
     }
 
+    /// Ends that wait, because the secret has turned out to be that of a key which was missing.
+    pub fn on_key_found(&mut self) {
+        self.ignored_until = Instant::default();
+    }
+
     /// How much longer the connection's credentials are ignored.
     pub fn wait(&self, now: Instant) -> Option<Duration> {
         (now < self.ignored_until).then(|| self.ignored_until.since(now))

@@ -91,7 +91,10 @@ impl BoltPermissions {
             let credential = Credential::Signature(&signature.credentials);
             let checked = guard.verify(credential, signature.received_ms);
             if let Some(principal) = checked.and_then(|it| it.principal) {
-                signature.principal = Some(principal);
+                let is_first_match = signature.principal.replace(principal).is_none();
+                if let Some(client) = self.clients.get_mut(&id).filter(|_| is_first_match) {
+                    client.identity.on_key_found();
+                }
             }
             principals.entry(id).or_default().extend(signature.principal.clone());
         }

@@ -10,17 +10,17 @@ use serde_json::json;
 use super::passwords::{PASSWORD, import, user, with_file};
 use super::{ALL, grpc_client, listed, publish, send};
 
-const EVERYTHING: &[&str] =
+pub(super) const EVERYTHING: &[&str] =
     &["--publish=*", "--subscribe=*", "--read-config=*", "--write-config=*"];
 
-fn add(node: &Rollcall, key: &Key) {
+pub(super) fn add(node: &Rollcall, key: &Key) {
     with_file(&key.secret, |file| {
         Key::add(node, &key.name, &[EVERYTHING, &["--anyway", "--password-file", file]].concat())
     });
 }
 
 /// Waits until the node has hashed the password, which a login on a busy host may not do.
-fn early_token(node: &Rollcall, key: &Key) -> String {
+pub(super) fn early_token(node: &Rollcall, key: &Key) -> String {
     eventually("the token is provisional", || key.log_in(node).is_some_and(|it| it.contains(':')));
     key.log_in(node).expect("a token")
 }

@@ -1,7 +1,10 @@
 //! Restores and their previews.
 
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordHash, public_value};
-use rollcall_core::meta::Switch;
+use rollcall_core::auth::{
+    ANONYMOUS, AccessKey, AdminRole, NacosTokens, PasswordHash, public_value,
+};
+use rollcall_core::meta::cluster_settings::nacos_tokens_id;
+use rollcall_core::meta::{MetaCommand, Switch};
 use rollcall_core::model::names::DataInfoId;
 
 use super::*;
@@ -127,6 +130,32 @@ fn a_backup_with_hidden_hashes_changes_no_password() {
     post(&node, &format!("{RESTORE}?hidesHashes=true"), &json!({"values": [values[2]]}));
 
     assert_eq!(AccessKey::all(&node.meta.borrow()), before);
+}
+
+#[test]
+fn the_restore_of_a_whole_backup_names_the_credentials_that_it_lacks() {
+    let chosen = rotated(key("a"), Some("p"));
+    let other = rotated(chosen.clone(), Some("q"));
+    let node = node_with(&[
+        stored("extra", &key("a")),
+        stored("hidden", &other),
+        stored("replaced", &other),
+        stored("same", &chosen),
+    ]);
+    let tokens = NacosTokens::new(&"k".repeat(43), u64::MAX).expect("a signing key");
+    let put =
+        MetaCommand::Put { data_info_id: nacos_tokens_id(), version: 1, value: tokens.value() };
+    node.meta.borrow_mut().apply(put).expect("room");
+    let values = [hidden("hidden", &chosen), stored("replaced", &chosen), hidden("same", &chosen)];
+    let named = "stay valid: key extra, a secret or password of key hidden, the tokens of Nacos;";
+
+    for path in [PREVIEW, RESTORE] {
+        let whole = post(&node, path, &json!({"values": values, "clientsOff": []}));
+        let part = post(&node, path, &json!({ "values": values }));
+
+        assert!(whole["warnings"][0].to_string().contains(named), "{whole}");
+        assert!(!part["warnings"].to_string().contains("stay valid"), "{part}");
+    }
 }
 
 #[test]
