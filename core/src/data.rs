@@ -28,6 +28,7 @@ mod marks;
 mod memory;
 mod outbox;
 mod persistent;
+mod pinned;
 mod previous_processes;
 mod queries;
 mod recent_changes;

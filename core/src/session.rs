@@ -161,6 +161,14 @@ impl Session {
         }
     }
 
+    /// Serves the lists of a stop of pushes. They include the copies in this core's shard.
+    #[inline]
+    pub(crate) fn serve_pinned(&mut self, now: Now, shard: &mut Data, out: &mut Vec<Effect>) {
+        if self.service_side.has_pinned_work() {
+            self.services(now, out).serve_pinned(shard);
+        }
+    }
+
     /// The core of this node that holds the state of a service.
     pub fn home(&self, data_info_id: &DataInfoId) -> CoreId {
         self.context.identity.home(data_info_id)
@@ -404,16 +412,26 @@ impl Session {
     }
 
     #[inline(never)]
-    fn on_barrier(&mut self, now: Now, barrier: Barrier, out: &mut Vec<Effect>) {
+    fn on_barrier(&mut self, now: Now, mut barrier: Barrier, out: &mut Vec<Effect>) {
         let home = self.home(&barrier.service);
-        // These clients need an empty list or a new version, which a subscription gives them. A
-        // subscription can also wait for room in the outbox.
-        if let BarrierKind::Lookup(lookup) = &barrier.kind
-            && (self.connection_side.is_or_was_blocked(&self.context, lookup.peer, &lookup.app)
-                || self.service_side.expects_arrivals(now.monotonic)
-                || self.connection_side.is_outbox_full(home))
-        {
-            return out.push(Effect::BarrierPassed(barrier.number, BarrierResult::LookedUp(None)));
+        let (side, context) = (&self.connection_side, &self.context);
+        match &mut barrier.kind {
+            BarrierKind::Lookup(lookup) => {
+                lookup.is_pinned = side.withholds_lists(context, lookup.peer, &lookup.app);
+                // These clients need an empty list or a new version, which a subscription gives them.
+                let needs_subscription = !lookup.is_pinned
+                    && (side.is_or_was_blocked(context, lookup.peer, &lookup.app)
+                        || self.service_side.expects_arrivals(now.monotonic));
+                // A subscription can also wait for room in the outbox.
+                if needs_subscription || side.is_outbox_full(home) {
+                    let result = BarrierResult::LookedUp(None);
+                    return out.push(Effect::BarrierPassed(barrier.number, result));
+                }
+            }
+            BarrierKind::Read(_) if side.is_push_stopped() => {
+                out.push(Effect::BarrierPassed(barrier.number, BarrierResult::PushesStopped));
+            }
+            BarrierKind::Read(_) | BarrierKind::Write => {}
         }
         self.send_to_home(now, home, ToHome::Barrier(barrier), out);
     }

@@ -16,6 +16,7 @@ mod effect;
 mod leases;
 mod lists;
 mod liveness;
+mod pinned;
 mod polls;
 mod pushes;
 mod queries;

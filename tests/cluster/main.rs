@@ -24,6 +24,7 @@ mod data_centers;
 mod disconnects;
 mod dns;
 mod drain;
+mod emergency;
 mod founding;
 mod grpc;
 mod guards;

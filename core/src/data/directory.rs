@@ -100,9 +100,7 @@ impl Directory {
             count: count.saturating_sub(query.uncounted.iter().filter(is_counted).count()),
             ..NamePage::default()
         };
-        // An empty group would stand for the default one.
-        let first =
-            ByName(DataInfoId::new("", &query.instance_id, query.group.as_deref().unwrap_or("\0")));
+        let first = query.first();
         let start = query.after.as_ref().map_or(Bound::Included(&first), Bound::Excluded);
         let names = self
             .names

@@ -55,9 +55,10 @@ impl Data {
             Query::Listed { data_info_id, address, metadata_bytes } => {
                 QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes))
             }
-            Query::Names(query) => QueryResult::Names(
-                datums.lookups().and_then(|it| it.directory.as_ref()?.page(query)),
-            ),
+            Query::Names(query) => {
+                let page = datums.lookups().and_then(|it| it.directory.as_ref()?.page(query));
+                QueryResult::Names(page.map(|it| self.with_pinned_names(it, query)))
+            }
             Query::Totals(query) => QueryResult::Totals(datums.totals(query)),
             Query::LackingSlots => {
                 QueryResult::LackingSlots(self.cluster.as_ref().map(|it| it.lacking_slots()))

@@ -254,10 +254,11 @@ impl<'a> Replicator<'a> {
     fn on_copy_request(&self, now: Now, node: NodeId, service: DataInfoId, out: &mut Vec<Effect>) {
         let table = &self.cluster.table;
         let slot = table.slot_of(&service);
-        if let Some(incarnation) = table.session(node)
-            && let Some(list) =
-                copies::usable_copy(self.state, self.cluster, now.monotonic, service)
-        {
+        let list = match &self.state.pinned {
+            Some(pinned) => pinned.get(&service),
+            None => copies::usable_copy(self.state, self.cluster, now.monotonic, service),
+        };
+        if let Some((incarnation, list)) = table.session(node).zip(list) {
             let content = PeerPayload::CopyResponse(Box::new(list));
             out.push(self.cluster.to_node(node, incarnation, slot, table.row(slot).epoch, content));
         }

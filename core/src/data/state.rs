@@ -17,6 +17,7 @@ use super::journal::Journal;
 use super::memory::GrownPublishers;
 use super::outbox::SessionOutbox;
 use super::persistent::PersistentInstances;
+use super::pinned::PinnedDatums;
 use super::recent_changes::RecentChanges;
 use super::retention::Retention;
 use super::retention::empty_datums::EmptyDatums;
@@ -39,6 +40,8 @@ pub(super) struct ShardState {
     pub(super) protection: ListProtection,
     pub(super) retention: Retention,
     pub(super) persistent: PersistentInstances,
+    /// `None` unless pushes are stopped.
+    pub(super) pinned: Option<Box<PinnedDatums>>,
     /// The number and size of the listed publishers.
     pub(super) stored: PublisherTotals,
     pub(super) capacity: ShardCapacity,
@@ -62,6 +65,7 @@ impl ShardState {
             protection: ListProtection::default(),
             retention: Retention::default(),
             persistent: PersistentInstances::default(),
+            pinned: None,
             stored: PublisherTotals::default(),
             capacity: ShardCapacity::default(),
             grown: GrownPublishers::new(),

@@ -1,6 +1,7 @@
 //! The DNS server of one core. It takes queries, lists and search results, and returns responses
 //! and the subscriptions that it needs.
 
+mod controls;
 mod lists;
 mod matches;
 mod resolver;
@@ -34,6 +35,7 @@ use matches::MatchCache;
 use resolver::{Awaited, Lookup, Resolution, Resolver};
 use waiting::{Arrival, WaitingQueries, WaitingQuery};
 
+pub use controls::DnsControls;
 pub use lists::SubscriptionChange;
 pub use resolver::DnsAccess;
 pub use waiting::DnsClient;
@@ -92,6 +94,8 @@ enum NameRecords {
 /// The DNS server of one core. `R` tells the front end where to send a deferred response.
 #[derive(Debug)]
 pub struct DnsServer<R> {
+    /// The emergency controls that are in effect.
+    pub controls: DnsControls,
     options: DnsOptions,
     authority: DnsAuthority,
     resolver: Resolver,
@@ -108,6 +112,7 @@ impl<R> DnsServer<R> {
     /// Creates a server with empty caches.
     pub fn new(seed: Seed, options: DnsOptions) -> Self {
         Self {
+            controls: DnsControls::default(),
             authority: DnsAuthority::new(&options.domain, options.ttl_s),
             resolver: Resolver::new(seed),
             waiting: WaitingQueries::new(),
@@ -330,6 +335,9 @@ impl<R> DnsServer<R> {
             DnsTarget::Services { readings, is_always_present } => (readings, is_always_present),
         };
         let client = client.peer.ip();
+        if self.controls.is_blocked(client) {
+            return Ok(Ok(NameRecords::NoRecords));
+        }
         Ok(match self.resolver.resolve(Lookup { now, client, access }, &readings) {
             Resolution::Waiting(cause) => return Err(cause),
             Resolution::Service(service) => Ok(NameRecords::Service(service)),

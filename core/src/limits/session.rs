@@ -94,6 +94,9 @@ pub const IDLE_INTEREST_TTL: Duration = Duration::from_secs(60);
 pub const IDLE_INTEREST_TTL_WHEN_FULL: Duration = Duration::from_millis(500);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
 pub const IDLE_INTERESTS_MAX: usize = 64 << 10;
+/// How long a lookup waits for another node's list from the time at which pushes were stopped. A
+/// query may take `NACOS_LIST_TIMEOUT` after this, and its client gives up after 3 s.
+pub const PINNED_COPY_TIMEOUT: Duration = Duration::from_millis(400);
 /// Interval at which a session sends digests of its publishers to their owners.
 pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Changes to a long list are coalesced for one millisecond per this many encoded bytes, the time

@@ -69,6 +69,12 @@ impl NameQuery {
         }
     }
 
+    /// A name that precedes all services of the namespace and group.
+    pub(crate) fn first(&self) -> ByName {
+        // An empty group would stand for the default one.
+        ByName(DataInfoId::new("", &self.instance_id, self.group.as_deref().unwrap_or("\0")))
+    }
+
     /// Whether a service is in the namespace and group.
     pub fn covers(&self, id: &DataInfoId) -> bool {
         id.instance_id() == self.instance_id

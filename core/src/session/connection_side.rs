@@ -70,6 +70,8 @@ pub(super) struct ConnectionSide {
     centers: Vec<Name>,
     /// Clients that were blocked and may subscribe again. They may still hold an empty list.
     unblocked: ClientSelector,
+    /// The version of the empty lists. It stays the same, so that a long poll waits.
+    pub(super) empty_version: Option<DatumVersion>,
     revoked: RevokedRegistrations,
     is_draining: bool,
     /// Queued by `pushes`, and drained by the router before the event ends.
@@ -89,6 +91,7 @@ impl ConnectionSide {
             progress: WorkProgress::default(),
             centers: Vec::new(),
             unblocked: ClientSelector::default(),
+            empty_version: None,
             revoked: RevokedRegistrations::default(),
             is_draining: false,
             actions: Vec::new(),
@@ -217,6 +220,17 @@ impl ConnectionSide {
     ) -> bool {
         !context.is_allowed(RegistrationSide::Subscriber, peer.ip(), app)
             || self.unblocked.matches(peer, app)
+    }
+
+    /// Whether the stop-push switch applies to a client. A blocked client still gets its empty lists.
+    pub(super) fn withholds_lists(
+        &self,
+        context: &SessionContext,
+        peer: SocketAddr,
+        app: &Name,
+    ) -> bool {
+        self.pushes.is_stopped_for(peer.ip())
+            && context.is_allowed(RegistrationSide::Subscriber, peer.ip(), app)
     }
 
     /// Adds or removes a subscriber or configurator, and returns the response.
@@ -477,6 +491,10 @@ impl ConnectionSide {
 
     pub(super) fn resume_parked(&mut self, out: &mut Vec<Effect>) {
         self.credits.resume_parked(&self.connections, out);
+    }
+
+    pub(super) fn is_push_stopped(&self) -> bool {
+        self.pushes.is_stopped()
     }
 
     pub(super) fn set_push_stopped(&mut self, is_stopped: bool) {

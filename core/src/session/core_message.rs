@@ -143,6 +143,19 @@ pub struct ListLookup {
     pub app: Name,
     /// Whether the response gets a higher `lastRefTime` for the time since the last change.
     pub is_refresh: bool,
+    /// Whether the client's pushes are stopped. The session of its core sets this.
+    pub is_pinned: bool,
+}
+
+/// The list that a service had when pushes were stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinnedList {
+    /// Its version.
+    pub version: DatumVersion,
+    /// The encoded list.
+    pub body: Bytes,
+    /// That list is lost, as after a restart, and this is a later one.
+    pub is_substitute: bool,
 }
 
 /// The home core's response to a barrier.
@@ -156,6 +169,10 @@ pub enum BarrierResult {
     ListReady,
     /// The result of a lookup. Without a list, the client must subscribe to get one.
     LookedUp(Option<Bytes>),
+    /// Precedes the result of a read: no push may answer it, so it needs a lookup.
+    PushesStopped,
+    /// The result of a lookup by a client whose pushes are stopped.
+    Pinned(Box<PinnedList>),
 }
 
 /// The purpose of a registration in a gRPC batch that sends only its changed instances.

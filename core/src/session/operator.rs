@@ -27,7 +27,10 @@ impl Session {
     /// Sets the operator settings known at startup. Must be called before any client connects.
     #[must_use]
     pub fn with_settings(mut self, meta: MetaState) -> Self {
-        self.connection_side.set_push_stopped(meta.is_push_stopped());
+        if meta.is_push_stopped() {
+            self.connection_side.set_push_stopped(true);
+            self.service_side.pin_lists(false);
+        }
         self.context.meta = meta;
         self.service_side.load_settings(&self.context);
         self.reload_centers();
@@ -178,7 +181,7 @@ impl Session {
             let mut subscriptions = self.connection_side.subscriptions();
             return subscriptions.set_config_body(now, &self.context.meta, key.data_info_id);
         }
-        let version = match self.connection_side.queries().version(&key) {
+        let version = match self.connection_side.empty_version {
             Some(version) => version,
             None => self.next_empty_version(now, out),
         };
@@ -213,8 +216,15 @@ impl Session {
     ) {
         match effect {
             meta::Effect::Nothing | meta::Effect::Shutdown | meta::Effect::Configs(_) => {}
-            meta::Effect::PushStopped => self.connection_side.set_push_stopped(true),
-            meta::Effect::PushResumed => self.connection_side.set_push_stopped(false),
+            meta::Effect::PushStopped => {
+                self.connection_side.set_push_stopped(true);
+                let has_shard = self.service_side.has_joined(&self.context);
+                self.service_side.pin_lists(has_shard);
+            }
+            meta::Effect::PushResumed => {
+                self.connection_side.set_push_stopped(false);
+                self.service_side.unpin_lists();
+            }
             meta::Effect::BlacklistChanged => {
                 self.enforce_blacklist(now, out);
                 self.renew_empty_lists(now, out);
@@ -231,10 +241,16 @@ impl Session {
                 either.add(subscribers.clone());
                 self.report_dropped(&either, out);
                 self.drop_publishers(now, &publishers, out);
-                self.drop_subscribers(now, &subscribers, out);
-                self.renew_empty_lists(now, out);
+                if !subscribers.is_empty() {
+                    self.block_subscribers(now, &subscribers, out);
+                    self.renew_empty_lists(now, out);
+                }
             }
-            meta::Effect::ClientsOpened(clients) => self.enable(clients, out),
+            meta::Effect::ClientsOpened(clients) => {
+                // The clients may reconnect to this node with the empty lists of another.
+                self.next_empty_version(now, out);
+                self.enable(clients, out);
+            }
         }
     }
 
@@ -269,12 +285,8 @@ impl Session {
     /// Gives the empty lists a new version. A client that was just blocked may hold a list of any
     /// version seen so far, and accepts only a higher one.
     fn renew_empty_lists(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let topics = self.connection_side.queries().empty_topics();
-        if topics.is_empty() {
-            return;
-        }
         let version = self.next_empty_version(now, out);
-        for key in topics {
+        for key in self.connection_side.queries().empty_topics() {
             self.connection_side.subscriptions().set_empty_body(now, &key, version);
         }
     }
@@ -284,6 +296,7 @@ impl Session {
     fn next_empty_version(&mut self, now: Now, out: &mut Vec<Effect>) -> DatumVersion {
         let highest = self.connection_side.queries().highest_version();
         let version = VersionClock::new(highest, 0).next(now, DatumVersion::MAX);
+        self.connection_side.empty_version = Some(version);
         for core in (0..self.context.identity.cores).map(CoreId) {
             self.send_to_home(now, core, ToHome::EmptyListPushed { version }, out);
         }
@@ -295,7 +308,11 @@ impl Session {
         let publishers = ClientSelector::by_addresses(blacklist.publishers.iter().copied());
         let subscribers = ClientSelector::by_addresses(blacklist.subscribers.iter().copied());
         self.drop_publishers(now, &publishers, out);
-        self.connection_side.subscriptions().block(&subscribers);
+        self.block_subscribers(now, &subscribers, out);
+    }
+
+    fn block_subscribers(&mut self, now: Now, clients: &ClientSelector, out: &mut Vec<Effect>) {
+        self.connection_side.subscriptions().block(clients);
         self.perform_push_actions(now, out);
     }
 

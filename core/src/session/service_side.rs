@@ -11,6 +11,7 @@ mod degraded;
 mod interests;
 mod list_requests;
 mod overrides;
+mod pinned;
 mod prefetch;
 mod publishing;
 mod queries;
@@ -247,8 +248,7 @@ impl ServiceHandler<'_> {
     /// Ends the overrides that are due, and has the lists renewed whose overrides have changed.
     pub(super) fn serve_overrides(&mut self, shard: &Data) {
         let (now, side) = (self.now.monotonic, &mut *self.side);
-        let has_joined = side.cluster.is_some() || !self.context.options.is_cluster_node;
-        let shard = has_joined.then_some(shard);
+        let shard = side.has_joined(self.context).then_some(shard);
         side.overrides.handle_timeout(now, self.context, shard, self.out);
         side.refreshes.handle_timeout(RefreshHandler {
             now,
@@ -307,6 +307,10 @@ impl ServiceHandler<'_> {
     pub(super) fn on_peer_message(&mut self, node: NodeId, message: PeerMessage) {
         match self.cluster().and_then(|mut it| it.receive(node, message)) {
             Some(PeerInput::FromOwner(message)) => self.on_owner_message(message),
+            // While pushes are stopped, shards answer with the lists that they had at the stop.
+            Some(PeerInput::Copy(list)) if self.side.pinned.is_active() => {
+                self.side.pinned.on_copy(*list)
+            }
             Some(PeerInput::Copy(list)) => self.on_copy(*list),
             None => {}
         }

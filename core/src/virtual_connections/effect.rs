@@ -74,6 +74,11 @@ pub struct ListUpdate {
     pub register_ids: Vec<RegisterId>,
 }
 
+impl ListUpdate {
+    /// The number of a list that is no push of the session. No push has it, so its acknowledgement does nothing.
+    pub(super) const NO_PUSH: u32 = u32::MAX;
+}
+
 /// The start or the end of a connection, as the session has just learned of it.
 #[derive(Clone, Copy, Debug)]
 pub enum ConnectionChange {

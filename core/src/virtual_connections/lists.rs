@@ -61,14 +61,16 @@ pub(super) struct ListCalls<C> {
     unconfirmed: BTreeMap<u32, ListCall<C>>,
 }
 
-struct ListCall<C> {
+pub(super) struct ListCall<C> {
     /// `None` once it is answered.
     call: Option<C>,
-    kind: ListCallKind,
-    connection: ConnectId,
-    grant: Grant,
-    name: RegisterId,
+    pub(super) kind: ListCallKind,
+    pub(super) connection: ConnectId,
+    pub(super) grant: Grant,
+    pub(super) name: RegisterId,
     format: ListFormat,
+    /// Whether the session has accepted its subscription.
+    pub(super) is_accepted: bool,
     /// The lowest version that it takes. `None` until the barrier has passed.
     floor: Option<DatumVersion>,
     /// The version of the last list that it did not take.
@@ -80,6 +82,10 @@ struct ListCall<C> {
 }
 
 impl<C> ListCall<C> {
+    pub(super) fn projection(&self) -> Projection {
+        projection_of(&self.format)
+    }
+
     /// The times of the subscription, if this is a subscribe call.
     fn times<'a, P>(&self, connections: &'a mut Connections<P>) -> Option<&'a mut ListTimes> {
         if self.kind != ListCallKind::Subscribe {
@@ -96,6 +102,10 @@ impl<C> ListCalls<C> {
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.checks.front().map(|&(at, _)| at)
+    }
+
+    pub(super) fn get(&self, number: u32) -> Option<&ListCall<C>> {
+        self.calls.get(&number)
     }
 
     pub(super) fn is_query(&self, number: u32) -> bool {
@@ -195,6 +205,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             grant: grant.clone(),
             name,
             format,
+            is_accepted: false,
             floor: None,
             skipped: None,
             accepted_at: self.now.monotonic,
@@ -211,7 +222,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Err(reason) = outcome {
             return self.fail_list_call(number, reason.into());
         }
-        call.accepted_at = self.now.monotonic;
+        (call.is_accepted, call.accepted_at) = (true, self.now.monotonic);
         if let Some(call) = call.call.take_if(|_| matches!(call.kind, ListCallKind::Watch { .. })) {
             self.respond(call, Ok(Reply::Done));
         }
@@ -493,10 +504,7 @@ fn barrier(
     kind: ListCallKind,
     fallback: Option<Fallback>,
 ) -> Barrier {
-    let projection = match format {
-        ListFormat::Json => Projection::Json,
-        ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
-    };
+    let projection = projection_of(format);
     let kind = match kind {
         ListCallKind::Subscribe => ReadKind::Subscription,
         ListCallKind::Watch { is_long_poll: true } => ReadKind::LongPoll,
@@ -506,6 +514,13 @@ fn barrier(
         number,
         service: grant.service().clone(),
         kind: BarrierKind::Read(ListRead { projection, kind, fallback }),
+    }
+}
+
+fn projection_of(format: &ListFormat) -> Projection {
+    match format {
+        ListFormat::Json => Projection::Json,
+        ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
     }
 }
 

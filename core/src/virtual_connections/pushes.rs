@@ -102,8 +102,10 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Marks a push as sent and acknowledged, when no acknowledgement from the client will come.
     pub fn acknowledge(&mut self, id: ConnectId, number: u32) {
-        self.on_sent(id, number);
-        self.on_acknowledged(id, number, true);
+        if number != ListUpdate::NO_PUSH {
+            self.on_sent(id, number);
+            self.on_acknowledged(id, number, true);
+        }
     }
 
     /// A connection has room for pushes again.

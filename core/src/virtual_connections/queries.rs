@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::auth::Permission;
 use crate::gateway::{Grant, ListFormat, answers, check_name};
 use crate::limits;
-use crate::model::names::{ConnectId, Name, RegisterId};
+use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
 use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::InstanceFilter;
 use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
@@ -17,7 +17,7 @@ use super::{GatewayHost, GatewayTable};
 
 /// A query that waits for the home core.
 pub(super) struct PendingLookup<C> {
-    connection: ConnectId,
+    pub(super) connection: ConnectId,
     grant: Grant,
     filter: InstanceFilter,
     call: C,
@@ -36,18 +36,28 @@ impl<H: GatewayHost> GatewayTable<H> {
         {
             return self.subscribe_once(number, query);
         }
-        let lookup = ListLookup {
-            projection: Projection::Instances(query.filter.clone()),
-            peer: connection.peer,
-            app: Name::clone(&connection.app),
-            is_refresh: answers::redates_lists(connection.sdk),
-        };
-        self.barriers.push(Barrier {
-            number,
-            service: grant.service().clone(),
-            kind: BarrierKind::Lookup(Box::new(lookup)),
-        });
+        let is_refresh = answers::redates_lists(connection.sdk);
+        let projection = Projection::Instances(query.filter.clone());
+        self.look_up(id, number, grant.service().clone(), projection, is_refresh);
         self.lookups.insert(number, query);
+    }
+
+    /// Asks the home core for a list that needs no subscription.
+    #[inline]
+    pub(super) fn look_up(
+        &mut self,
+        id: ConnectId,
+        number: u32,
+        service: DataInfoId,
+        projection: Projection,
+        is_refresh: bool,
+    ) {
+        if let Some(connection) = self.connections.get(id) {
+            let (peer, app) = (connection.peer, Name::clone(&connection.app));
+            let lookup = ListLookup { projection, peer, app, is_refresh, is_pinned: false };
+            let kind = BarrierKind::Lookup(Box::new(lookup));
+            self.barriers.push(Barrier { number, service, kind });
+        }
     }
 
     pub(super) fn on_looked_up(&mut self, number: u32, list: Option<Bytes>) {

@@ -52,6 +52,8 @@ impl<H: GatewayHost> GatewayTable<H> {
             BarrierResult::UnconfirmedFloor(version) => (version, false),
             BarrierResult::ListReady => return self.ask_again(number),
             BarrierResult::LookedUp(list) => return self.on_looked_up(number, list),
+            BarrierResult::PushesStopped => return self.on_pushes_stopped(number),
+            BarrierResult::Pinned(list) => return self.on_pinned(number, *list),
         };
         if !self.set_floor(number, version, is_confirmed)
             && let Some(Pending::Call(call, reply)) = self.pending.remove(&number)

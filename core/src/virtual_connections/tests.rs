@@ -1,5 +1,6 @@
 //! Tests of a table with the engine of a single node.
 
+mod emergency;
 mod pacing;
 mod ref_times;
 mod refusals;

@@ -35,9 +35,12 @@ pub(super) fn apply(host: &mut impl WorkerHost, command: MetaCommand) -> u64 {
     };
     let affected = engine.session().count_affected_by(&command) + awaited;
     let value_id = command.value_id().cloned();
+    let changes_clients = command.affected_clients().is_some();
     engine.apply_setting(command);
     if value_id.is_some() {
         on_value_changed(host, value_id.as_ref());
+    } else if changes_clients {
+        host.perform(WorkerEffect::SettingsChanged);
     }
     affected
 }

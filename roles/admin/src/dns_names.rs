@@ -83,9 +83,11 @@ pub(crate) async fn resolve_local(
     keys.reload(&node.meta());
     let guard = Guard::new(keys);
     let mut matcher = NameMatcher::new(sought);
+    // DNS clients then get the providers that a service had at the stop.
+    let is_push_stopped = node.meta().is_push_stopped();
     for_each_service(node, |id, has_publishers| {
         if guard.allows(None, Permission::Subscribe, id) {
-            matcher.compare(id, has_publishers);
+            matcher.compare(id, has_publishers || is_push_stopped);
         }
     })
     .await?;

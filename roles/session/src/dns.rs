@@ -1,9 +1,12 @@
 //! The DNS front end. It connects the [`DnsServer`] of a core to its sockets and to the gateway.
 //!
 //! DNS has no credentials, so every client is an anonymous caller.
+//!
+//! The clients share their subscriptions. Those for which stopped pushes are resumed need other lists, so a
+//! second front end without sockets of its own serves them.
 
 use std::cell::{Cell, RefCell};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +14,12 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_base::config::Config;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
+use rollcall_core::gateway::dns::{
+    self, DnsAccess, DnsClient, DnsControls, DnsServer, SubscriptionChange,
+};
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
-use rollcall_core::machine::Instant;
+use rollcall_core::machine::{Instant, earliest};
+use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
@@ -34,6 +40,8 @@ const PAUSE_FACTOR: u32 = 9;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause. A search that waited for a stalled node must not block the next ones.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The address under which DNS clients subscribe. No emergency control for a client selects it.
+const SHARED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The configuration of the DNS front end.
 #[derive(Clone, Debug)]
@@ -66,8 +74,12 @@ pub struct Dns {
     caller: Caller,
     server: RefCell<DnsServer<ReplyTo>>,
     /// `None` once the front end has stopped.
-    udp: RefCell<Option<UdpServer>>,
+    udp: Rc<RefCell<Option<UdpServer>>>,
     tcp: RefCell<Option<TcpFallback>>,
+    /// The front end of the resumed clients. `None` in that one.
+    resumed: Option<Rc<Self>>,
+    /// The client address of the subscriptions.
+    address: Cell<IpAddr>,
     /// Holds the subscriptions. Created for the first one.
     watcher: RefCell<Option<ListWatcher>>,
     /// The version of the access keys that the server knows of.
@@ -91,19 +103,24 @@ impl Dns {
             return Ok(None);
         };
         let caller = Caller::anonymous(socket.local_addr()?, Protocol::Dns);
-        let udp = UdpServer::new(datagrams, wake_handle)?;
-        let dns = Rc::new_cyclic(|this| Self {
-            this: Weak::clone(this),
-            gateway: Rc::clone(gateway),
-            caller,
-            server: RefCell::new(DnsServer::new(seed, options.0)),
-            udp: RefCell::new(Some(udp)),
-            tcp: RefCell::default(),
-            watcher: RefCell::default(),
-            keys_version: Cell::new(gateway.keys_version()),
-            is_searching: Cell::default(),
-            traffic: Cell::default(),
-        });
+        let udp = Rc::new(RefCell::new(Some(UdpServer::new(datagrams, wake_handle)?)));
+        let create = |resumed| {
+            Rc::new_cyclic(|this| Self {
+                this: Weak::clone(this),
+                gateway: Rc::clone(gateway),
+                caller: caller.clone(),
+                server: RefCell::new(DnsServer::new(seed, options.0.clone())),
+                udp: Rc::clone(&udp),
+                tcp: RefCell::default(),
+                resumed,
+                address: Cell::new(SHARED_ADDRESS),
+                watcher: RefCell::default(),
+                keys_version: Cell::new(gateway.keys_version()),
+                is_searching: Cell::default(),
+                traffic: Cell::default(),
+            })
+        };
+        let dns = create(Some(create(None)));
         let admission = Arc::clone(&gateway.admission);
         dns.tcp.replace(Some(TcpFallback::start(streams, admission, &dns)?));
         Ok(Some(dns))
@@ -121,31 +138,55 @@ impl Dns {
                 is_tcp: false,
             };
             let reply_to = || ReplyTo::Datagram(Box::new(source.clone()));
-            let mut server = self.server.borrow_mut();
+            let mut server = self.for_client(peer).server.borrow_mut();
             server.on_query(now, &access, (client, bytes), reply_to, out);
             self.count_traffic(bytes, out);
         };
         let count = self.udp.borrow_mut().as_mut().map_or(0, |udp| udp.serve(answer));
         if count > 0 {
-            self.perform_output();
+            self.front_ends().for_each(Self::perform_output);
         }
         count > 0
+    }
+
+    /// Follows the emergency controls.
+    pub fn on_settings(&self, meta: &MetaState) {
+        let controls = DnsControls::from_settings(meta);
+        let address = controls.resumed_address().unwrap_or(SHARED_ADDRESS);
+        self.server.borrow_mut().controls = controls;
+        if let Some(resumed) = &self.resumed
+            && resumed.address.replace(address) != address
+            && let Some(watcher) = &*resumed.watcher.borrow()
+        {
+            watcher.close();
+        }
+    }
+
+    fn front_ends(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.resumed.as_deref())
+    }
+
+    /// The front end whose lists a client gets.
+    fn for_client(&self, peer: SocketAddr) -> &Self {
+        let is_resumed = self.server.borrow().controls.is_resumed(peer.ip());
+        self.resumed.as_deref().filter(|_| is_resumed).unwrap_or(self)
     }
 
     /// Follows a change of the access keys, and runs the server's timeout if it is due.
     pub fn sweep(&self, now: Instant) {
         let version = self.gateway.keys_version();
         if self.keys_version.replace(version) != version {
-            self.server.borrow_mut().on_access_changed();
+            self.front_ends().for_each(|it| it.server.borrow_mut().on_access_changed());
         }
         if self.next_timeout().is_some_and(|at| at <= now) {
-            self.with_server(|server, _| server.on_timeout(now));
+            self.front_ends().for_each(|it| it.with_server(|server, _| server.on_timeout(now)));
         }
     }
 
     /// When the server next has work that no request triggers.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.server.borrow().next_timeout()
+        let resumed = self.resumed.as_ref().and_then(|it| it.next_timeout());
+        earliest([self.server.borrow().next_timeout(), resumed])
     }
 
     /// Returns whether the core may sleep. If it may, the next question wakes it.
@@ -159,12 +200,12 @@ impl Dns {
     pub fn stop(&self) {
         self.udp.take();
         self.tcp.take();
-        self.watcher.take();
+        self.front_ends().for_each(|it| drop(it.watcher.take()));
     }
 
     /// The size of all queries and responses of this core.
     pub fn traffic(&self) -> ClientTraffic {
-        self.traffic.get()
+        self.front_ends().fold(ClientTraffic::default(), |sum, it| sum + it.traffic.get())
     }
 
     fn count_traffic(&self, query: &[u8], response: &[u8]) {
@@ -181,6 +222,9 @@ impl Dns {
         stats.dns_malformed += counts.malformed;
         stats.dns_unanswered += counts.unanswered;
         stats.dns_names += server.cached_names() as u64;
+        if let Some(resumed) = &self.resumed {
+            resumed.add_stats(stats);
+        }
     }
 
     fn authorize(&self, service: &DataInfoId) -> Result<Grant, Refusal> {
@@ -236,7 +280,8 @@ impl Dns {
             none => {
                 let stopping = || Refusal::new(RefusalKind::Unavailable, "the node is stopping");
                 let sink = self.running().ok_or_else(stopping)?;
-                let (peer, local) = (self.caller.peer, self.caller.peer);
+                let local = self.caller.peer;
+                let peer = SocketAddr::new(self.address.get(), local.port());
                 none.insert(ListWatcher::new(
                     &self.gateway,
                     ClientKind::Cache,
@@ -302,7 +347,7 @@ impl TcpRequestHandler for Dns {
     async fn answer(&self, from: TcpEndpoints, request: &[u8]) -> Option<Vec<u8>> {
         let (sender, receiver) = oneshot::channel();
         let (now, mut out) = (CoreClock::monotonic(), Vec::new());
-        self.with_server(|server, access| {
+        self.for_client(from.peer).with_server(|server, access| {
             let reply_to = || ReplyTo::Stream(sender);
             server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
         });
@@ -312,7 +357,8 @@ impl TcpRequestHandler for Dns {
 
     fn prefetch(&self, from: TcpEndpoints, request: &[u8]) {
         let now = CoreClock::monotonic();
-        self.with_server(|server, access| server.prefetch(now, access, tcp_client(from), request));
+        self.for_client(from.peer)
+            .with_server(|server, access| server.prefetch(now, access, tcp_client(from), request));
     }
 
     fn on_refused(&self, peer: SocketAddr, refusal: &Refusal) {

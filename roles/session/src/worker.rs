@@ -117,6 +117,8 @@ impl Worker {
 
     /// Adds the DNS front end, which starts after the journal is ready.
     pub fn with_dns(mut self, dns: Option<Rc<Dns>>) -> Self {
+        let settings = self.io.handler.engine.peek_session().settings();
+        dns.iter().for_each(|dns| dns.on_settings(settings));
         self.io.frontends.dns = dns;
         self
     }

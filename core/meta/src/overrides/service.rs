@@ -11,7 +11,7 @@ use rollcall_protocol::model::publisher::Publisher;
 use super::record::{Override, Scope};
 
 /// The overrides of one service.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ServiceOverrides {
     service: DataInfoId,
     by_address: BTreeMap<InstanceAddress, Arc<Override>>,

@@ -203,11 +203,6 @@ impl PushScheduler {
         self.by_key.contains_key(key)
     }
 
-    /// The latest version received for a topic.
-    pub(super) fn version(&self, key: &TopicKey) -> Option<DatumVersion> {
-        self.topics[self.by_key.get(key)?.position()].version
-    }
-
     /// The highest version received for any local service.
     pub(super) fn highest_version(&self) -> DatumVersion {
         self.highest_version
@@ -307,8 +302,17 @@ impl PushScheduler {
         state.groups.iter().for_each(|&group| self.enqueue(group));
     }
 
-    /// Sets the stop-push switch. Nothing is pushed while it is on. Afterwards, subscribers get the
-    /// latest version.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    /// Whether the stop-push switch applies to the clients at an address.
+    pub(super) fn is_stopped_for(&self, ip: IpAddr) -> bool {
+        self.is_stopped && !is_exempt(&self.exempt, ip)
+    }
+
+    /// Sets the stop-push switch. While it is on, only the empty lists of blocked clients are pushed.
+    /// Afterwards, subscribers get the latest version.
     pub(super) fn set_stopped(&mut self, is_stopped: bool) {
         let resumes = self.is_stopped && !is_stopped;
         self.is_stopped = is_stopped;
@@ -450,7 +454,10 @@ impl PushScheduler {
             }
             return VisitOutcome::Done;
         };
-        if self.is_stopped && !is_exempt(&self.exempt, connection.peer.ip()) {
+        if self.is_stopped
+            && topic.key.projection != Projection::Empty
+            && !is_exempt(&self.exempt, connection.peer.ip())
+        {
             stats.pushes_withheld += 1;
             topic.has_withheld = true;
             return VisitOutcome::Done;

@@ -69,11 +69,6 @@ impl ConnectionQueries<'_> {
         })
     }
 
-    /// The latest version received for a topic.
-    pub(in crate::session) fn version(&self, key: &TopicKey) -> Option<DatumVersion> {
-        self.pushes.version(key)
-    }
-
     /// The highest version received for any local service.
     pub(in crate::session) fn highest_version(&self) -> DatumVersion {
         self.pushes.highest_version()

@@ -129,8 +129,11 @@ impl SubscriptionHandler<'_> {
     /// Redirects the subscribers of these clients to the empty list.
     pub(in crate::session) fn block(&mut self, clients: &ClientSelector) {
         for index in self.indexes(self.connections.of_clients(clients)) {
+            let peer = self.connections.get(index).peer;
             let groups = self.groups_of(index).into_iter();
-            for (group, subscribers) in groups.filter(|(it, _)| !it.topic.projection.is_local()) {
+            for (group, mut subscribers) in groups.filter(|(it, _)| !it.topic.projection.is_local())
+            {
+                subscribers.retain(|it| clients.matches(peer, &it.app));
                 for mut subscriber in subscribers {
                     self.leave(group.clone(), &subscriber.register_id);
                     // Other centers need no empty list: `SyncConfig` stops naming them.

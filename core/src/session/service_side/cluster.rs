@@ -266,22 +266,33 @@ impl SessionClusterHandler<'_> {
 
     /// Asks for copies of a list that its owner has not sent.
     pub(super) fn request_copies(&mut self, id: &DataInfoId, fallback: Fallback) {
-        let SessionCluster { table, list_requests, .. } = &mut *self.cluster;
-        let slot = table.slot_of(id);
-        let row = table.row(slot);
+        let table = Arc::clone(&self.cluster.table);
+        let row = table.row(table.slot_of(id));
         for node in row.holders() {
             let is_due = fallback == Fallback::AnyCopy || row.first_replica == Some(node);
-            if is_due && list_requests.admit_copy(self.now, id, node) {
-                let message = Box::new(PeerMessage {
-                    slot,
-                    epoch: row.epoch,
-                    incarnation: Incarnation(self.context.identity.incarnation),
-                    table_version: table.version(),
-                    content: PeerPayload::CopyRequest(id.clone()),
-                });
-                self.out.push(Effect::ToNode { node, message });
+            if is_due && self.cluster.list_requests.admit_copy(self.now, id, node) {
+                self.request_copy(id, node);
             }
         }
+    }
+
+    /// Asks all nodes of a slot for the list that they had when pushes were stopped.
+    pub(super) fn request_pinned_copies(&mut self, id: &DataInfoId) {
+        let table = Arc::clone(&self.cluster.table);
+        table.row(table.slot_of(id)).holders().for_each(|node| self.request_copy(id, node));
+    }
+
+    fn request_copy(&mut self, id: &DataInfoId, node: NodeId) {
+        let table = &self.cluster.table;
+        let slot = table.slot_of(id);
+        let message = Box::new(PeerMessage {
+            slot,
+            epoch: table.row(slot).epoch,
+            incarnation: Incarnation(self.context.identity.incarnation),
+            table_version: table.version(),
+            content: PeerPayload::CopyRequest(id.clone()),
+        });
+        self.out.push(Effect::ToNode { node, message });
     }
 
     /// The owner has answered a request for a list.

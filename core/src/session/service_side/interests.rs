@@ -36,7 +36,7 @@ use crate::query::topic::Projection;
 use crate::session::core_message::ToSocket;
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
-pub(super) use encoder::ListRules;
+pub(super) use encoder::{ListRules, encode_list};
 use idle::{Expiry, IdleServices};
 pub(super) use pace::WaitingRead;
 use sender::MissedTopics;

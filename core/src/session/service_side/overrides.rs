@@ -36,6 +36,11 @@ impl HomeOverrides {
         self.services.get(service)
     }
 
+    /// The current overrides, without their timers.
+    pub(super) fn snapshot(&self) -> Self {
+        Self { services: self.services.clone(), ..Self::default() }
+    }
+
     #[inline]
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.due_at

@@ -15,6 +15,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
 use crate::model::version::DatumVersion;
+use crate::query::topic::TopicKey;
 use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ToSocket};
 
 use super::ServiceHandler;
@@ -111,6 +112,11 @@ impl ServiceHandler<'_> {
         let follows_owner = self.side.interests.is_watched(&service)
             && !self.side.degraded.slots.contains(&service);
         let written = match &kind {
+            BarrierKind::Lookup(lookup) if lookup.is_pinned => {
+                let topic =
+                    TopicKey { data_info_id: service, projection: lookup.projection.clone() };
+                return self.side.pinned.look_up(core, number, topic);
+            }
             BarrierKind::Lookup(lookup) => {
                 let written =
                     self.side.reads.written_version(now, &service).filter(|_| follows_owner);

@@ -27,6 +27,7 @@ use super::cluster::SessionCluster;
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
 use super::overrides::HomeOverrides;
+use super::pinned::PinnedLists;
 use super::queries::ServiceQueries;
 use super::reads::Reads;
 use super::refreshes::Refreshes;
@@ -46,6 +47,7 @@ pub(in crate::session) struct ServiceSide {
     pub(super) overrides: HomeOverrides,
     pub(super) refreshes: Refreshes,
     pub(super) reads: Reads,
+    pub(super) pinned: PinnedLists,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
     credit_owed: Vec<u32>,
@@ -70,6 +72,7 @@ impl ServiceSide {
             overrides: HomeOverrides::default(),
             refreshes: Refreshes::default(),
             reads: Reads::default(),
+            pinned: PinnedLists::default(),
             credit_owed: vec![0; usize::from(cores)],
             owes_credit: false,
             empty_version: DatumVersion::UNKNOWN,
@@ -173,6 +176,7 @@ impl ServiceSide {
             self.cluster.as_ref().map(|it| it.next_timeout()),
             self.degraded.next_timeout(),
             self.arrivals.next_timeout(),
+            self.pinned.next_timeout(),
             self.owes_credit.then(Instant::default),
         ];
         let next = earliest(parts);
@@ -187,6 +191,27 @@ impl ServiceSide {
     #[inline]
     pub(in crate::session) fn has_override_timers(&self) -> bool {
         self.overrides.next_timeout().is_some() || !self.refreshes.is_empty()
+    }
+
+    /// Whether this core's shard knows which services it has. That of a single node has all.
+    pub(in crate::session) fn has_joined(&self, context: &SessionContext) -> bool {
+        self.cluster.is_some() || !context.options.is_cluster_node
+    }
+
+    /// Keeps the current lists for the clients that ask while pushes are stopped. Without `has_shard`,
+    /// the lists of this core's shard are not those of the stop.
+    pub(in crate::session) fn pin_lists(&mut self, has_shard: bool) {
+        self.pinned.begin(&self.interests, has_shard);
+        self.pinned.set_overrides(&self.overrides);
+    }
+
+    pub(in crate::session) fn unpin_lists(&mut self) {
+        self.pinned.end();
+    }
+
+    #[inline]
+    pub(in crate::session) fn has_pinned_work(&self) -> bool {
+        self.pinned.next_timeout().is_some()
     }
 
     pub(in crate::session) fn is_degraded(&self, service: &DataInfoId) -> bool {
@@ -211,6 +236,7 @@ impl ServiceSide {
         for (id, _) in context.meta.all_provided() {
             self.on_stored_change(context, id);
         }
+        self.pinned.set_overrides(&self.overrides);
     }
 
     /// Applies the change of a stored value, if it affects the lists of this core.

@@ -78,8 +78,8 @@ fn one_of_two_applications_at_an_address_can_be_disabled() {
             assert_eq!(node.stored(&id), ["shop"]);
         }
         let pushes = node.delivered();
-        assert!(pushes.iter().all(|push| push.connect_id == shop));
-        assert_eq!(pushes.len(), usize::from(cores));
+        assert!(pushes.iter().all(|push| push.zones.is_empty() == (push.connect_id == pay)));
+        assert_eq!(pushes.len(), 2 * usize::from(cores));
         assert!(node.closed.is_empty());
     }
 }
@@ -108,10 +108,11 @@ fn one_of_two_applications_on_a_connection_can_be_disabled() {
             disable(&mut node, off, true, true);
 
             assert_eq!(node.stored(&id), [left]);
-            let mut pushes = node.delivered();
-            let pushed = pushes.pop().map(|push| push.register_ids);
-            assert_eq!(pushed, is_there.then(|| vec![left.to_owned()]));
-            assert_eq!(node.stats().subscribers, u64::from(is_there));
+            let pushes = node.delivered();
+            assert_eq!(pushes.len(), 2 * usize::from(is_there));
+            for push in pushes {
+                assert_eq!(push.register_ids, [if push.zones.is_empty() { off } else { left }]);
+            }
         }
     }
 }
@@ -129,6 +130,8 @@ fn one_side_of_an_application_can_be_disabled() {
     disable(&mut node, "pay", false, true);
 
     assert_eq!(node.stored("s"), ["pay", "shop"]);
+    let emptied = node.delivered();
+    assert!(matches!(&emptied[..], [push] if push.connect_id == pay && push.zones.is_empty()));
     publish(&mut node, pay, "pay", "s", 2);
     publish(&mut node, shop, "shop", "s", 2);
     assert!(node.delivered().iter().all(|push| push.connect_id == shop));

@@ -7,6 +7,7 @@ mod failovers;
 mod memory;
 mod overrides;
 mod persistent;
+mod pinned;
 
 use std::time::Duration;
 

@@ -297,7 +297,7 @@ fn a_disabled_client_is_ignored_until_it_is_enabled() {
     let client = node.open_from(1, "10.1.1.1:7");
     node.publish(client, "s", 1, "here");
     node.subscribe(client, "s", "sub");
-    node.settle();
+    let before = node.delivered();
     let ip = "10.1.1.1".parse().expect("an address");
     let off = OffClient { ip, publishers: true, subscribers: true };
 
@@ -305,7 +305,8 @@ fn a_disabled_client_is_ignored_until_it_is_enabled() {
     node.publish(client, "s", 2, "here");
 
     assert!(node.stored("s").is_empty());
-    assert!(node.sent().is_empty());
+    let emptied = node.delivered();
+    assert!(matches!(&emptied[..], [it] if it.zones.is_empty() && it.version > before[0].version));
     node.send_to_all(|| Event::Meta(MetaCommand::ClientsOpen(vec![ip])));
     assert_eq!(node.closed, [client]);
     node.publish(client, "s", 3, "here");

@@ -54,7 +54,7 @@ impl ConsoleAction {
     fn explanation(self) -> &'static str {
         match self {
             Self::DisableClients => {
-                "Their registrations are removed immediately, on all nodes. New registrations are ignored until you enable the clients again."
+                "Their providers are removed immediately, on all nodes, and they get empty lists. New providers are ignored until you enable the clients again."
             }
             Self::EnableClients => {
                 "This lifts a restriction: the clients reconnect, and may publish and subscribe again."

@@ -58,10 +58,15 @@ impl ListWatcher {
     pub(crate) fn acknowledge(&self, number: u32) {
         self.gateway.update(|table| table.acknowledge(self.id, number));
     }
+
+    /// Ends all subscriptions. The sink is notified in a later turn.
+    pub(crate) fn close(&self) {
+        self.gateway.close(self.id, SocketEndedBy::Peer);
+    }
 }
 
 impl Drop for ListWatcher {
     fn drop(&mut self) {
-        self.gateway.close(self.id, SocketEndedBy::Peer);
+        self.close();
     }
 }

@@ -168,8 +168,8 @@ impl ListResponder {
     }
 }
 
-/// Streams the list and then its changes, as events whose ids are versions. The first list is
-/// skipped if it has the `known` version. Ends with the subscription; the client then reconnects.
+/// Streams the list and then its changes, as events whose ids are versions. A list is skipped
+/// if it has the `known` version. Ends with the subscription; the client then reconnects.
 async fn stream_events(
     subscription: &RequestSubscription,
     caches: &Rc<ListCaches>,
@@ -186,11 +186,11 @@ async fn stream_events(
                 continue;
             }
         };
-        let (number, before) = (list.number, previous.take());
+        let (number, version, before) = (list.number, list.version.number(), previous.take());
         let is_short = (1..=changes::COMPARED_BYTES_MAX).contains(&list.json.len());
         previous = is_short.then(|| list.json.clone());
         // The list is empty if it exceeds its limit. The comment makes the head of the response go out.
-        if known.take() == Some(list.version.number()) || list.json.is_empty() {
+        if known.replace(version) == Some(version) || list.json.is_empty() {
             subscription.send(sink, COMMENT).await;
         } else if is_short {
             subscription.send(sink, caches.in_use().event(before.as_ref(), &list)).await;

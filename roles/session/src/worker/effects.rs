@@ -51,7 +51,7 @@ impl CoreParts for CoreIo {
     }
 
     fn perform(&mut self, effect: WorkerEffect<'_>) {
-        let Frontends { bolt, apis, federation, .. } = &mut self.frontends;
+        let Frontends { bolt, apis, federation, dns, .. } = &mut self.frontends;
         match effect {
             WorkerEffect::Stalled(length) => self.on_stall(length),
             WorkerEffect::Sweep => apis.nacos.sweep(self.handler.engine.now().monotonic),
@@ -69,7 +69,9 @@ impl CoreParts for CoreIo {
             WorkerEffect::Keys(guard) => apis.gateway.set_keys(guard),
             WorkerEffect::Configs(store) => apis.gateway.set_configs(store),
             WorkerEffect::SettingsChanged => {
-                apis.nacos.on_settings(self.handler.engine.session().settings())
+                let settings = self.handler.engine.session().settings();
+                apis.nacos.on_settings(settings);
+                dns.iter().for_each(|dns| dns.on_settings(settings));
             }
             WorkerEffect::Centers(centers) => federation.set_centers(centers),
             WorkerEffect::Federation(FederationEffect::Follow { center, data_info_id }) => {

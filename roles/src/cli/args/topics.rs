@@ -322,7 +322,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall emergency stop-pushes",
-        details: "Registrations still succeed. An application that starts meanwhile may get no list.",
+        details: "Registrations still succeed. Lookups return the lists from the time of the stop.\n\
+                  An application that starts meanwhile may get no list.",
         examples: &["rollcall emergency stop-pushes"],
     },
     HelpTopic {
@@ -335,7 +336,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall emergency disable-client",
-        details: "It also applies to clients that connect later. To hide one provider, use `rollcall instance offline`.",
+        details: "It also applies to clients that connect later. Persistent instances belong to no client.\n\
+                  To hide one of those, or a single provider, use `rollcall instance offline`.",
         examples: &["rollcall emergency disable-client 10.0.0.7 --app pay"],
     },
     HelpTopic {

@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use crate::cluster::resync::VisibleList;
 use crate::meta::overrides::ServiceOverrides;
 use crate::meta::{MetaState, time_scale};
 use crate::model::names::DataInfoId;
@@ -29,6 +32,23 @@ pub(in crate::session::service_side) struct ListRules<'a> {
     pub(in crate::session::service_side) meta: &'a MetaState,
     /// `None` for the lists of another data center, which has applied its own overrides.
     pub(in crate::session::service_side) overrides: Option<&'a HomeOverrides>,
+}
+
+/// Encodes a list that no subscriber follows, within this turn.
+pub(in crate::session::service_side) fn encode_list(
+    rules: ListRules<'_>,
+    list: &VisibleList,
+    projection: &Projection,
+    stats: &mut Stats,
+) -> Bytes {
+    let view = DatumView::new(list.version, list.publishers.clone());
+    let (encoder, mut entries) = (ListEncoder::new(rules, &list.data_info_id), None);
+    stats.bodies_encoded += 1;
+    loop {
+        if let Ok(body) = encoder.encode(&view, projection, &mut entries, stats) {
+            return body.into();
+        }
+    }
 }
 
 /// Encodes the lists of one service.

@@ -1,0 +1,114 @@
+//! A shard's lists as they were when an operator stopped pushes.
+//!
+//! A consumer may poll any node, also one that had no subscriber of its service at that time. Such a
+//! node takes the list from here, or from the shard of another node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::resync::VisibleList;
+use crate::cluster::slots::{Slot, SlotCount};
+use crate::model::names::DataInfoId;
+use crate::model::version::DatumVersion;
+use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
+
+use super::Data;
+
+/// The lists of the slots that the shard had in full. They share their publishers with the datums.
+#[derive(Debug, Default)]
+pub(super) struct PinnedDatums {
+    lists: BTreeMap<ByName, VisibleList>,
+    covered: Coverage,
+}
+
+/// The services of this core whose lists are known, also if they are empty.
+#[derive(Debug, Default)]
+enum Coverage {
+    #[default]
+    Nothing,
+    AllExcept(SlotCount, BTreeSet<Slot>),
+    All,
+}
+
+impl PinnedDatums {
+    /// The list of a service, if the shard had its slot.
+    pub(super) fn get(&self, service: &DataInfoId) -> Option<VisibleList> {
+        let is_covered = match &self.covered {
+            Coverage::Nothing => false,
+            Coverage::AllExcept(count, slots) => {
+                !slots.contains(&count.slot_of(service.ring_hash()))
+            }
+            Coverage::All => true,
+        };
+        let unknown = || VisibleList {
+            data_info_id: service.clone(),
+            version: DatumVersion::UNKNOWN,
+            publishers: Vec::new(),
+        };
+        is_covered
+            .then(|| self.lists.get(&ByName(service.clone())).cloned().unwrap_or_else(unknown))
+    }
+}
+
+impl Data {
+    /// Keeps the current lists, and answers requests for copies with them until [`Self::unpin_lists`].
+    pub(crate) fn pin_lists(&mut self) {
+        if self.is_frozen() || self.state.retention.withheld.is_some() {
+            return self.pin_no_lists();
+        }
+        let covered = match (&self.cluster, self.state.datums.slot_count()) {
+            (Some(cluster), Some(count)) => {
+                Coverage::AllExcept(count, cluster.lacking_slots().into_iter().collect())
+            }
+            _ => Coverage::All,
+        };
+        let lists = self.state.datums.iter().map(|(service, datum)| {
+            let list = VisibleList {
+                data_info_id: service.clone(),
+                version: datum.version(),
+                publishers: datum.publishers().iter().cloned().collect(),
+            };
+            (ByName(service.clone()), list)
+        });
+        self.state.pinned = Some(Box::new(PinnedDatums { lists: lists.collect(), covered }));
+    }
+
+    /// Answers no request for a copy, because pushes were stopped before this shard had its lists.
+    pub(crate) fn pin_no_lists(&mut self) {
+        self.state.pinned = Some(Box::default());
+    }
+
+    pub(crate) fn unpin_lists(&mut self) {
+        self.state.pinned = None;
+    }
+
+    /// Adds the services that have lost all publishers during the stop. A gateway deletes the routes of a service
+    /// whose name is missing.
+    pub(super) fn with_pinned_names(&self, mut page: NamePage, query: &NameQuery) -> NamePage {
+        let pinned = self.state.pinned.as_ref();
+        let Some(pinned) = pinned.filter(|_| query.content == ServiceContent::Publisher) else {
+            return page;
+        };
+        let slots = query.slots.as_ref().zip(self.state.datums.slot_count());
+        let lists = pinned.lists.range(query.first()..).take_while(|(it, _)| query.covers(&it.0));
+        let emptied = lists.filter(|(ByName(id), list)| {
+            !list.publishers.is_empty()
+                && self.datum(id).is_none_or(|it| it.publishers().is_empty())
+                && slots.is_none_or(|(slots, count)| slots.contains(count.slot_of(id.ring_hash())))
+        });
+        let mut added = NamePage::default();
+        for (name, _) in emptied {
+            added.count += usize::from(!query.uncounted.contains(&name.0));
+            if added.end.is_none() && query.after.as_ref().is_none_or(|after| after < name) {
+                added.names.push(name.clone());
+                added.end = (added.names.len() >= query.names_max).then(|| name.clone());
+            }
+        }
+        page.merge(added);
+        page
+    }
+
+    /// The list of a service when pushes were stopped, if this shard had it.
+    pub(crate) fn pinned_list(&self, service: &DataInfoId) -> Option<VisibleList> {
+        self.state.pinned.as_ref()?.get(service)
+    }
+}
