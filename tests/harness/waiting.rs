@@ -40,13 +40,13 @@ impl Drop for Reported {
 /// Polls until a condition holds. Use it only for state that produces no event to wait for, such as
 /// a count on an admin page.
 #[track_caller]
-pub fn eventually(what: &str, condition: impl Fn() -> bool) {
+pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     wait_for(what, || condition().then_some(()));
 }
 
 /// Like [`eventually`], but polls until there is a value, and returns it.
 #[track_caller]
-pub fn wait_for<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         if let Some(value) = poll() {
