@@ -59,6 +59,7 @@ use crate::support::budget::{MemoryBudget, RemovalAllowance};
 use crate::support::tables::Seed;
 
 use capacity::ShardCapacity;
+pub(crate) use claims::is_overdue_lease;
 use datum::Datum;
 pub use event::Event;
 use journal::replay::{RemovedPublisher, ReplayedService};

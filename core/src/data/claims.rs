@@ -71,7 +71,7 @@ impl Claim {
 }
 
 /// Whether a publisher is a lease whose heartbeats have stopped.
-pub(super) fn is_overdue_lease(publisher: &Publisher) -> bool {
+pub(crate) fn is_overdue_lease(publisher: &Publisher) -> bool {
     let texts = publisher.boxes.texts().flatten();
     let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
     has_unavailable(publisher) && is_lease(publisher) && instances.any(|it| !it.healthy)

@@ -6,6 +6,7 @@ mod ref_times;
 mod refusals;
 mod reregistration;
 mod sdks;
+mod updates;
 
 use std::time::Duration;
 

@@ -20,6 +20,7 @@ mod sent_away;
 mod service;
 mod sums;
 mod unconfirmed;
+mod updates;
 mod withdrawals;
 
 use std::collections::BTreeSet;
@@ -222,7 +223,9 @@ impl SessionRegistrations {
             stats.registrations_stale += 1;
             // The change is sent only if its claim becomes active. It waits for an unconfirmed active claim.
             let active = self.ledger.find(data_info_id, &publisher.register_id);
-            if active.is_none_or(|it| !self.changes.contains(it.last_token)) {
+            if active.is_none_or(|it| !self.changes.contains(it.last_token))
+                && !self.is_newer_update(token)
+            {
                 let pending = self.changes.take(token).and_then(|it| it.pending);
                 actions.extend(pending.map(PendingResponse::accepted));
             }

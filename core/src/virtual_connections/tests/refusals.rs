@@ -150,9 +150,16 @@ fn a_deregistration_succeeds_although_the_claim_behind_it_does_not_fit() {
     assert!(node.accepts(older, &[("a", 1)]));
     let newer = node.client();
     assert!(node.accepts(newer, &[("a", 1)]));
-    node.accepts(older, &[("a", LIMIT_BYTES)]);
+    node.send(older, &[("a", LIMIT_BYTES)]);
+    assert!(node.run(80).is_empty());
 
-    assert!(node.accepts(newer, &[]));
+    node.send(newer, &[]);
+
+    let responses = node.run(80);
+    assert!(
+        matches!(&responses[..], [done, refused] if done == "set Done" && refused.starts_with("set: ")),
+        "{responses:?}"
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! One claim per id is *active*: the latest one within a connection, and the highest (version,
 //! stamp) among connections. The others are kept, and the highest takes over when the active
 //! claim's connection closes. That is needed because a reconnect may be accepted before the
-//! connection that it replaces.
+//! connection that it replaces. An update on an older connection [can take over too](super::updates).
 
 use std::collections::hash_map::Entry;
 use std::hint::black_box;
@@ -348,6 +348,25 @@ impl ClaimLedger {
             self.drop_registration(data_info_id, register_id);
         }
         Some(WithdrawnClaim { holder, precedence, successor })
+    }
+
+    /// Makes the inactive claim with this token active. It takes the stamp of the claim that it
+    /// displaces, so that it keeps that rank among the connections.
+    pub(super) fn activate(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        token: Token,
+    ) -> Option<()> {
+        let registration = self.services.get_mut(service)?.find_mut(&self.hasher, id)?;
+        let connection = registration.claim_with(token)?.holder.connect_id;
+        let (claim, _) = registration.take_displaced(connection)?;
+        let claim = Arc::new(claim.restamped(registration.publisher.precedence.stamp));
+        self.sums.replace(service, Some(&registration.publisher), Some(&claim));
+        let other = std::mem::replace(&mut registration.publisher, claim);
+        let other_token = std::mem::replace(&mut registration.last_token, token);
+        registration.displace(other, other_token);
+        Some(())
     }
 
     /// Records the token that the active claim was sent with.

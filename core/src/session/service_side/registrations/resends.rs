@@ -46,6 +46,9 @@ impl SessionRegistrations {
         resend_after: Duration,
         actions: &mut Vec<RegistrationAction>,
     ) {
+        if self.send_if_newer_update(token, actions) {
+            return;
+        }
         let is_crowded = self.changes.len() > limits::UNCONFIRMED_CHANGES_MAX;
         self.answer_overdue(token, is_crowded, actions);
         let message = self.rebuild_message(token);

@@ -1,0 +1,55 @@
+//! Lists the update that a client without versions makes on the older of its connections.
+//!
+//! Such a request may also be a late one, on a connection that its client has given up for the newer. That
+//! client has closed the connection, and the close arrives right behind the request. The claim therefore stays
+//! inactive, and its request unanswered, until its first timeout. It becomes active if its connection is still open then.
+
+use crate::cluster::exchange::Token;
+use crate::data::is_overdue_lease;
+
+use super::SessionRegistrations;
+use super::pending::RegistrationAction;
+use super::unconfirmed::ChangeKind;
+
+impl SessionRegistrations {
+    /// Whether an unsent change has newer values than the active claim, and an open connection.
+    #[cold]
+    pub(super) fn is_newer_update(&mut self, token: Token) -> bool {
+        let change = self.changes.find(token);
+        let Some(change) = change.filter(|it| it.is_unsent && it.pending.is_some()) else {
+            return false;
+        };
+        let (Some(claims), ChangeKind::Put(previous)) =
+            (self.ledger.find(&change.data_info_id, &change.register_id), &change.change)
+        else {
+            return false;
+        };
+        let Some(update) = claims.claim_with(token) else {
+            return false;
+        };
+        let (connection, active) = (update.holder.connect_id, &claims.publisher);
+        // The node changes the health of a lease, and not its client.
+        let is_change_of_health = previous.iter().chain([update]).any(|it| is_overdue_lease(it));
+        connection.is_gateway()
+            && !self.graces.contains(connection)
+            && !is_change_of_health
+            && update.precedence.version == active.precedence.version
+            && update.precedence.timestamp >= active.precedence.timestamp
+            && !update.looks_the_same_as(active)
+    }
+
+    /// Makes the claim of such a change active, and sends it. Returns false for any other change.
+    pub(super) fn send_if_newer_update(
+        &mut self,
+        token: Token,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> bool {
+        if !self.is_newer_update(token) {
+            return false;
+        }
+        if let Some(change) = self.changes.find(token) {
+            self.ledger.activate(&change.data_info_id, &change.register_id, token);
+        }
+        self.ask_again(token, actions)
+    }
+}
