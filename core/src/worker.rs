@@ -218,6 +218,7 @@ impl<R> WorkerMachine<R> {
             ToCore::ClockCorrection(ms) => gateway::update(host, |it| it.set_clock_correction(ms)),
             ToCore::Behind(is_behind) => host.update_listeners(|it| it.set_behind(is_behind)),
             ToCore::Load(load) => self.admission.on_cluster_load(host, load),
+            ToCore::ReserveForReturning(bytes) => host.engine().data().reserve_for_returning(bytes),
             ToCore::Probe => {
                 host.engine_mut().shrink_queues();
                 self.admission.on_probe(host);

@@ -15,6 +15,7 @@ mod cluster_id;
 mod cut;
 mod dial;
 mod errors;
+mod exit_watch;
 mod identify;
 mod inbox;
 mod link;
@@ -54,10 +55,11 @@ use sockets::LinkSockets;
 
 pub use acceptor::PeerListener;
 pub use errors::{LinkRequestError, SendError, StreamError};
+pub use exit_watch::{ExitWatch, PeerPort};
 pub use identify::identify_peers;
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
-pub use probe::{PeerPort, refuses_connections};
+pub use probe::refuses_connections;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.

@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
 
 use rustls::Connection;
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 
 use rollcall_cluster::limits;
 use rollcall_cluster::link::{
@@ -141,6 +142,14 @@ impl PeerSocket {
         let tuned = tuned.and(socket.set_tcp_notsent_lowat(limits::LINK_UNSENT_BYTES_MAX));
         if let Err(error) = tuned.and(socket.set_tcp_user_timeout(Some(limits::LINK_STALL_TIMEOUT)))
         {
+            tracing::debug!(target: "rollcall_io::wire", %error, "cannot set socket options on a peer link");
+        }
+    }
+
+    /// Has the kernel test a connection that has no heartbeats. The peer's process reads nothing for that.
+    pub(crate) fn keep_alive(&self, interval: Duration) {
+        let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
+        if let Err(error) = SockRef::from(&*self.socket.borrow()).set_tcp_keepalive(&keepalive) {
             tracing::debug!(target: "rollcall_io::wire", %error, "cannot set socket options on a peer link");
         }
     }

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use rollcall_tests::cluster::form;
 use rollcall_tests::cluster_checks::{self, services};
+use rollcall_tests::health::status;
 use rollcall_tests::hessian::Value;
 use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
 
@@ -36,8 +37,8 @@ fn every_list_has_its_first_replica_in_another_zone_and_survives_the_loss_of_one
     eventually("each list is in both zones", || {
         services().iter().all(|it| is_spread(&nodes[0], it))
     });
-    let status = http::get(nodes[0].addresses.session, "/api/cluster").json();
-    let mut members = status["nodes"].as_array().into_iter().flatten();
+    let listing = http::get(nodes[0].addresses.session, "/api/cluster").json();
+    let mut members = listing["nodes"].as_array().into_iter().flatten();
     let first = members.find(|it| it["name"] == "n0").expect("a member");
     assert_eq!(first["failureDomain"], "east");
     assert_eq!(first["zone"], "DEFAULT_ZONE");
@@ -103,4 +104,50 @@ fn a_full_replica_stops_new_publishers_on_every_protocol_until_it_has_room() {
     assert!(publish("large", "large", 2, 0), "a removal");
     eventually("the gauge falls", || full.metric(HELD) < LIMIT / 2);
     eventually("Bolt is accepted", || publish("shop", &next_id().to_string(), 1, 10));
+}
+
+/// Registers the provider with this id, which takes a hundredth of the budget. Returns whether it is accepted.
+fn provide(client: &mut RawClient, id: &str) -> bool {
+    let text = [Text::from(format!("{id:<10000}").as_str())];
+    !is_refused(client, &Registration::new("shop", id).publish(Some(&text)))
+}
+
+#[test]
+fn a_loss_that_would_not_fit_is_announced_and_returning_providers_go_before_new_ones() {
+    const MISSING: &str = "rollcall_cluster_failover_missing_bytes";
+    const WARNING: &str = "no room for a failover";
+    let cluster = Cluster::of(1).set("session.grace_ms", 120_000);
+    let session = |name| {
+        let options = cluster.non_meta_options(name).set("node.roles", "session");
+        options.set("session.published_bytes_max", LIMIT)
+    };
+    let owner = cluster.options(0).set("node.roles", "meta,data");
+    let mut nodes = start(vec![owner, session("stays"), session("dies")]);
+    let ids = |name: &'static str, count| (0..count).map(move |number| format!("{name}-{number}"));
+    let (mut staying, mut moving, mut extra) =
+        (nodes[1].client(), nodes[2].client(), nodes[2].client());
+    assert!(ids("staying", 40).all(|id| provide(&mut staying, &id)));
+    assert!(ids("moving", 45).all(|id| provide(&mut moving, &id)));
+
+    assert!(ids("extra", 25).all(|id| provide(&mut extra, &id)));
+    for node in &nodes {
+        eventually("the metric shows the lack of memory", || node.metric(MISSING) > 0);
+        let status = status(node);
+        assert!(status.code == Some(0) && status.text.contains(WARNING), "{status:?}");
+    }
+    assert!(http::get(nodes[0].addresses.meta, "/console").body.contains(WARNING));
+    extra.close();
+    eventually("the warning ends", || !status(&nodes[1]).text.contains(WARNING));
+
+    nodes[2].kill_now();
+    eventually("the node is removed", || status(&nodes[1]).text.contains("is down"));
+    let (mut new, mut moved) = (nodes[1].client(), nodes[1].client());
+    let admitted = ids("new", 60).filter(|id| provide(&mut new, id)).count();
+
+    assert!(
+        ids("moving", 45).all(|id| provide(&mut moved, &id)),
+        "{admitted} new ones took the room"
+    );
+    staying.close();
+    eventually("new providers are accepted again", || provide(&mut nodes[1].client(), "later"));
 }

@@ -47,6 +47,7 @@ fn no_ordinary_event_breaks_an_application() {
         ("restore", restore_over_recreated_keys),
         ("kill", kill_the_leader),
         ("freeze", freeze_a_node),
+        ("reject", reject_a_node),
         ("power-loss", lose_power),
         // SDKs repeat a denied registration for ever, which would add to the warnings of later steps.
         ("denied-call", deny_a_call),
@@ -185,6 +186,22 @@ fn freeze_a_node(fleet: &mut Fleet) {
     fleet.excuse_listener(ClientKind::NacosRust, Duration::ZERO);
     fleet.excuse_listener(ClientKind::Nacos("1.4.8"), Duration::ZERO);
     fleet.site.wait_until_healthy();
+    fleet.verify();
+}
+
+/// The applications still reach the node, so only the node itself can make them move.
+fn reject_a_node(fleet: &mut Fleet) {
+    let nodes = &fleet.site.nodes;
+    let connections = |&index: &usize| nodes[index].metric_sum("rollcall_connections");
+    let index = (0..nodes.len()).max_by_key(connections).expect("a node");
+    fleet.site.contact = (index + 1) % nodes.len();
+    fleet.site.reject_between(index);
+    fleet.report.note(&format!("firewalls reject the links of n{index}"));
+    fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
+    fleet.watch(LONG_RECOVERY);
+    fleet.verify();
+    fleet.site.end_cut();
+    fleet.site.wait_until_all_have_joined();
     fleet.verify();
 }
 

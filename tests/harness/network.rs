@@ -159,6 +159,23 @@ impl Network {
         self.links().cut.insert(wire);
     }
 
+    /// Makes a firewall on `to` answer the TCP packets of `from` with resets. Needs `nft`.
+    pub fn reject(&self, from: usize, to: usize) {
+        let rule =
+            format!("ip saddr {} tcp flags & rst == 0 reject with tcp reset", self.hosts[from].ip);
+        let chain = format!("chain incoming {{ type filter hook input priority 0; {rule}; }}");
+        self.firewall(to, &format!("table ip rejects {{ {chain}; }}"));
+    }
+
+    /// Undoes [`Self::reject`] on all hosts.
+    pub fn remove_firewalls(&self) {
+        (0..self.hosts.len()).for_each(|host| self.firewall(host, "flush ruleset"));
+    }
+
+    fn firewall(&self, host: usize, commands: &str) {
+        ip(["netns", "exec", &self.hosts[host].namespace, "nft", commands]);
+    }
+
     /// Undoes [`Self::cut`].
     pub fn restore(&self, from: usize, to: usize) {
         let wire = (self.hosts[from].ip, self.hosts[to].ip);
@@ -229,8 +246,8 @@ impl Drop for Network {
 /// Creates a host's namespace and interface, and moves the calling thread into the namespace.
 fn interface(host: &Host) -> SyncDevice {
     let Host { namespace, ip: at, .. } = host;
-    ip(&format!("netns add {namespace}"));
-    ip(&format!("-n {namespace} link set lo up"));
+    ip(["netns", "add", namespace]);
+    ip(["-n", namespace, "link", "set", "lo", "up"]);
     enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it exists"));
     let device = DeviceBuilder::new().name("wire").mtu(PACKET_BYTES_MAX);
     let device = device.ipv4(*at, 24, None).enable(true);
@@ -294,9 +311,9 @@ pub(crate) fn enter_namespace(network: &File) {
         .expect("root can enter namespaces");
 }
 
-fn ip(args: &str) {
-    let done = Command::new("ip").args(args.split(' ')).output();
+fn ip<const N: usize>(args: [&str; N]) {
+    let done = Command::new("ip").args(args).output();
     let done = done.expect("iproute2 is installed");
     let stderr = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "ip {args}: {stderr}");
+    assert!(done.status.success(), "ip {args:?}: {stderr}");
 }

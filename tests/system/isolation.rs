@@ -48,7 +48,14 @@ impl Site {
         }
     }
 
+    fn reject(&self) {
+        for (from, to) in self.links_of_last() {
+            self.network.reject(from, to);
+        }
+    }
+
     fn heal(&self) {
+        self.network.remove_firewalls();
         for (from, to) in self.links_of_last() {
             self.network.restore(from, to);
         }
@@ -57,13 +64,13 @@ impl Site {
     }
 }
 
-fn clients_move_without_a_gap(site: &Site) {
+fn clients_move_without_a_gap(site: &Site, isolate: fn(&Site)) {
     let (majority, isolated) = (&site.nodes[..2], &site.nodes[2]);
     let mut moving = publisher(isolated, "moving");
     let mut watching = subscribers(majority);
     assert_all_receive(&mut watching, &["moving"]);
 
-    site.isolate();
+    isolate(site);
     moving.until_closed(CLOSE_TIMEOUT);
     let mut moved = majority[0].client();
     moved.publish_all(&services(), "moving", 2, "moved");
@@ -81,6 +88,7 @@ fn clients_move_without_a_gap(site: &Site) {
     assert!(status(isolated).text.contains("Degraded mode"));
     for node in majority {
         wait_for_fault(node, &[&name, "is down"]);
+        assert!(node.logged("peer has exited").is_empty());
         assert!(is_ready(node) && !named_servers(node).contains(&bolt));
     }
 
@@ -94,12 +102,17 @@ fn clients_move_without_a_gap(site: &Site) {
 
 #[test]
 fn the_clients_of_an_isolated_follower_move_without_a_gap() {
-    clients_move_without_a_gap(&Site::new(false));
+    clients_move_without_a_gap(&Site::new(false), Site::isolate);
 }
 
 #[test]
 fn the_clients_of_an_isolated_leader_move_without_a_gap() {
-    clients_move_without_a_gap(&Site::new(true));
+    clients_move_without_a_gap(&Site::new(true), Site::isolate);
+}
+
+#[test]
+fn the_clients_of_a_node_behind_a_rejecting_firewall_move_without_a_gap() {
+    clients_move_without_a_gap(&Site::new(false), Site::reject);
 }
 
 #[test]

@@ -246,6 +246,24 @@ fn a_one_way_cut_between_nodes_that_share_only_data_links_is_found_by_probing() 
 }
 
 #[test]
+fn two_nodes_with_a_rejecting_firewall_between_them_relay_through_the_third() {
+    let site = Site::new();
+    let mut changing = publisher(&site.nodes[1], "first");
+    let mut watching = subscribers(&site.nodes);
+    assert_all_receive(&mut watching, &["first"]);
+
+    site.network.reject(1, 2);
+    site.network.reject(2, 1);
+    publish_during_fault(&mut changing, "first", 2, "relayed");
+
+    assert_all_receive(&mut watching, &["relayed"]);
+    for node in &site.nodes[1..] {
+        eventually("the third node relays", || relays(node).contains(&"n0".to_owned()));
+        assert!(node.logged("peer has exited").is_empty());
+    }
+}
+
+#[test]
 fn a_paused_node_on_a_slow_network_is_not_taken_for_a_cut() {
     let site = Site::new();
     site.network.set_faults(PacketFaults {

@@ -30,7 +30,9 @@ use rollcall_core::meta::config_store::{
     ConfigPart, ConfigRefusal, ConfigVersion, EntryRecord, GrayChange, GrayRule, HistoryCursor,
     VersionSummary,
 };
-use rollcall_core::meta::membership::{HealthReport, HealthSummary, RoundRequest};
+use rollcall_core::meta::membership::{
+    FailoverRoom, HealthReport, HealthSummary, NodeMemory, RoundRequest,
+};
 use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
@@ -280,6 +282,9 @@ fn added_in(protocol: u8) -> Json {
                 "commands": commands(),
                 "snapshot": snapshot([ClusterCommand::Round(TableRound::default()), config_write()]),
             })
+        }
+        11 => {
+            json!({ "links": Layouts::new().with::<NodeMemory>().with::<FailoverRoom>().listed() })
         }
         _ => panic!("list the types of protocol {protocol} here"),
     }

@@ -104,6 +104,11 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} uses over 85% of its memory for registrations and rejects new publishers at the limit" }
+      - alert: RollcallNoRoomForFailover
+        expr: max(rollcall_cluster_failover_missing_bytes) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "If a session node fails, the others lack memory for its clients: rollcall status names it" }
       - alert: RollcallSheddingLoad
         expr: max_over_time(rollcall_shedding[2m]) == 1 or sum without (class) (rate(rollcall_requests_shed_total[2m])) > 0
         for: 3m

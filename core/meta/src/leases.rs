@@ -26,7 +26,7 @@ pub struct NodeLeases {
     extended_at: Option<Instant>,
     /// The nodes from which no data link has received anything for a whole extended lease.
     without_contact: Vec<NodeId>,
-    /// Incarnations whose address refuses connections. Tracked even while this node is not leader.
+    /// Incarnations that were seen to exit. Tracked even while this node is not leader.
     suspected: BTreeMap<NodeId, u64>,
     /// When nodes were declared down, within the last lease period.
     declared_down: VecDeque<Instant>,
@@ -62,8 +62,7 @@ impl NodeLeases {
         self.without_contact = nodes;
     }
 
-    /// Marks a member's incarnation as down unless it renews, because nothing listens at its
-    /// address.
+    /// Marks a member's incarnation as down unless it renews, because it was seen to exit.
     pub fn suspect(&mut self, node: NodeId, incarnation: u64) {
         self.suspected.insert(node, incarnation);
     }

@@ -10,6 +10,7 @@ mod cores;
 mod departures;
 mod evacuation;
 mod event;
+mod failover_room;
 mod founding;
 mod health;
 mod import;
@@ -45,6 +46,9 @@ pub use absent::{AbsentNode, forget_absent_node};
 pub use absent::{failed_session_nodes, lacks_session_node, silent_session_nodes};
 pub use cores::CoreWatch;
 pub use event::{Action, EvacuationRound, Event, LocalStatus, Notice, Source};
+pub use failover_room::{
+    ClientMemory, FAILOVER_ROOM_PROTOCOL, FailoverRoom, NodeMemory, Shortfall,
+};
 pub use health::Problem;
 pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};
@@ -54,6 +58,7 @@ pub use rounds::RoundRequest;
 
 use departures::Departures;
 use evacuation::Evacuation;
+use failover_room::FailoverReserve;
 use health::Health;
 use import::SettingsImport;
 use leader::Leader;
@@ -106,6 +111,7 @@ pub struct Membership {
     load: LoadWatch,
     reporter: Reporter,
     evacuation: Evacuation,
+    reserve: FailoverReserve,
     departures: Departures,
     leader: Leader,
 }
@@ -182,6 +188,7 @@ impl Membership {
             load: LoadWatch::default(),
             reporter: Reporter::new(restored),
             evacuation: Evacuation::default(),
+            reserve: FailoverReserve::default(),
             departures: Departures::default(),
             leader: Leader::new(options.meta_nodes),
             me,
@@ -341,6 +348,11 @@ impl Membership {
         listed.filter(|node| !node.reasons.is_empty())
     }
 
+    /// The loss of a session node for whose clients the others would lack memory.
+    pub fn failover_shortfall(&self) -> Option<Shortfall> {
+        self.reporter.failover_room().shortfall()
+    }
+
     /// Whether another node is ready, as far as the leader knows.
     pub fn is_peer_ready(&self, node: NodeId) -> bool {
         self.reporter.is_ready(node)
@@ -428,6 +440,9 @@ impl Membership {
         let leaving = match &command {
             ClusterCommand::NodeLeft { id, incarnation } => {
                 self.slots.rounds.withdraw_join(*id, *incarnation);
+                if self.departures.has_failed(*id) {
+                    self.reserve.on_failed(time, *id, self.reporter.failover_room());
+                }
                 state.node(*id).cloned()
             }
             _ => None,
@@ -501,10 +516,13 @@ impl Machine for Membership {
             }
             Event::PeerLinked(node) => {
                 self.leader.leases.trust(node);
+                self.health.reach.on_linked(node);
                 self.lifecycle.on_linked(node);
             }
             Event::PeerExited { node, incarnation } => {
                 self.leader.suspect(self.log.state(), node, incarnation);
+                self.health.reach.on_exited(node, incarnation);
+                self.reserve.on_failed(time, node, self.reporter.failover_room());
             }
             Event::PortProbed { node, is_closed } => {
                 self.health.reach.on_probed(time, node, is_closed)
@@ -518,6 +536,11 @@ impl Machine for Membership {
             }
             Event::CoreStores(core, amount) => {
                 self.reporter.set_stored(core, amount);
+                is_news = false;
+            }
+            Event::CoreMemory { core, clients, returning_bytes } => {
+                self.reserve.clients = clients;
+                self.reserve.returning_bytes.insert(core, returning_bytes);
                 is_news = false;
             }
             Event::CoreLoad(signs) => is_news = self.load.record(now.monotonic, signs),
@@ -588,8 +611,9 @@ impl Machine for Membership {
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
         self.lifecycle.advance(turn, &self.health, &self.reporter, &self.departures, may_join);
-        self.evacuation.advance(turn, &self.health, self.lifecycle.phase());
-        let report = self.reporter.advance(turn, &self.health);
+        self.evacuation.advance(turn, &self.health, self.lifecycle.phase(), &self.saved);
+        self.reserve.advance(turn, self.reporter.failover_room());
+        let report = self.reporter.advance(turn, &self.health, self.reserve.report(turn));
         let voters = &self.health.status().voters;
         for gone in self.departures.update(turn, voters) {
             self.slots.forget(gone);

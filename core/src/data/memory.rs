@@ -7,6 +7,7 @@ use crate::cluster::exchange::OwnerLimit;
 use crate::cluster::peer_message::PeerMessage;
 use crate::limits;
 use crate::machine::Instant;
+use crate::meta::membership::ClientMemory;
 use crate::model::memory::SessionMemory;
 use crate::model::names::{DataInfoId, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
@@ -29,6 +30,20 @@ impl Data {
                 self.state.grown.clear();
             }
         }
+    }
+
+    /// The node's budget, and the part that its own clients use.
+    pub(crate) fn client_memory(&self) -> ClientMemory {
+        let budget = self.state.capacity.memory();
+        ClientMemory {
+            used_bytes: budget.client_bytes() as u64,
+            limit_bytes: budget.limit() as u64,
+        }
+    }
+
+    /// Sets the memory that the providers of lost session nodes will need on this node.
+    pub(crate) fn reserve_for_returning(&self, bytes: u64) {
+        self.state.capacity.memory().reserve_for_returning(bytes);
     }
 
     /// Tells the owners whether this node is full, if that is due.

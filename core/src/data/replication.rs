@@ -30,6 +30,7 @@ mod previous_replicas;
 mod reconcile;
 mod repairs;
 mod replica;
+mod returning;
 mod streams;
 mod survivors;
 mod takeover;

@@ -71,3 +71,6 @@ pub const JOURNAL_SLACK_RECORDS: u64 = 512 << 10;
 pub const JOURNAL_PREALLOCATE_BYTES: u64 = 8 << 20;
 /// Maximum number of journal segments per shard. Each start adds one.
 pub const JOURNAL_SEGMENTS_MAX: usize = 64;
+/// While providers return from a lost session node, a core pauses this long for each stored publisher before
+/// it measures them again. The scans then take about a hundredth of its time.
+pub const RETURNING_SCAN_PAUSE_PER_PUBLISHER: Duration = Duration::from_micros(5);

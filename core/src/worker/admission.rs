@@ -114,7 +114,11 @@ impl<R> AdmissionDriver<R> {
             host.report(CoreReport::Load(load));
         }
         let core = host.engine().me().core;
-        let stored = host.engine().data().stored_amount();
+        let (now, data) = (host.engine().now().monotonic, host.engine_mut().data_mut());
+        let (stored, clients) = (data.stored_amount(), data.client_memory());
+        if let Some(returning_bytes) = data.returning_bytes(now) {
+            host.report(CoreReport::Memory(core, clients, returning_bytes));
+        }
         host.report(CoreReport::Probed(core, sample.silences, stored));
     }
 

@@ -13,6 +13,7 @@ use crate::gateway::leases::LeaseMessage;
 use crate::gateway::probes::{ProbePolicy, ProbeResult};
 use crate::gateway::stored::Probe;
 use crate::meta::config_store::{ConfigKey, ConfigStore};
+use crate::meta::membership::ClientMemory;
 use crate::meta::membership::EvacuationRound;
 use crate::meta::overrides::Ending;
 use crate::meta::{MetaCommand, MetaState};
@@ -81,6 +82,8 @@ pub enum ToCore {
     Behind(bool),
     /// The signs of overload of all nodes together.
     Load(LoadSigns),
+    /// Keep this many bytes of the node's budget for the providers of lost session nodes.
+    ReserveForReturning(u64),
     /// Reply with [`CoreReport::Probed`].
     Probe,
     /// Seal the journal and exit.
@@ -95,6 +98,8 @@ pub enum CoreReport {
     Done(Ticket, u64),
     /// The core makes progress. These are its data links that are up, and what it stores.
     Probed(CoreId, Vec<PeerSilence>, StoredAmount),
+    /// A core of a cluster node has been probed: see [`crate::meta::membership::Event::CoreMemory`].
+    Memory(CoreId, ClientMemory, u64),
     /// The signs of overload that a core has had since its last probe.
     Load(LoadSigns),
     /// A slot owner's progress report.

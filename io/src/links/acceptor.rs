@@ -15,6 +15,7 @@ use rollcall_cluster::link::{
 };
 
 use super::dial::PeerRoute;
+use super::exit_watch::AcceptedWatches;
 use super::inbox::AcceptedLink;
 use super::local::LinkEndpoint;
 use super::relay;
@@ -43,10 +44,11 @@ pub(super) enum HandshakeFailure {
 impl PeerListener {
     /// Starts accepting on this executor.
     pub fn open(local: &Arc<LinkEndpoint>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
-        let pending = Rc::new(RefCell::default());
+        let (pending, watches) = (Rc::new(RefCell::default()), Rc::default());
         for listener in listeners {
             let listener = runtime::TcpListener::from_std(listener)?;
-            let accepting = accept_all(Arc::clone(local), listener, Rc::clone(&pending));
+            let accepting =
+                accept_all(Arc::clone(local), listener, Rc::clone(&pending), Rc::clone(&watches));
             rt::spawn(accepting);
         }
         Ok(Self(()))
@@ -57,6 +59,7 @@ async fn accept_all(
     local: Arc<LinkEndpoint>,
     listener: runtime::TcpListener,
     pending: Rc<Handshakes>,
+    watches: Rc<AcceptedWatches>,
 ) {
     loop {
         let stream = match listener.accept().await {
@@ -76,13 +79,17 @@ async fn accept_all(
         wait_for_place(&local, &pending).await;
         let (now, connection) = (Clock::monotonic(), (from, Rc::clone(&socket)));
         let number = pending.borrow_mut().insert(now, from.ip(), connection);
-        let (local, pending) = (Arc::clone(&local), Rc::clone(&pending));
+        let (local, pending, watches) =
+            (Arc::clone(&local), Rc::clone(&pending), Rc::clone(&watches));
         rt::spawn(async move {
             let outcome = accept_handshake(&local, &socket, from).await;
             let was_pending = pending.borrow_mut().remove(number);
             match outcome {
                 Ok((peer, unread)) if peer.hello.purpose == LinkPurpose::RELAY => {
                     relay::serve(&local, socket, peer, unread, from).await;
+                }
+                Ok((peer, _)) if peer.hello.purpose == LinkPurpose::EXIT_WATCH => {
+                    watches.hold(peer.hello.identity.node, socket).await;
                 }
                 Ok((peer, unread)) => {
                     wait_until_served(&local, peer.hello.purpose).await;

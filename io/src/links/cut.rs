@@ -4,7 +4,7 @@
 //! resync. So an overdue heartbeat only starts a probe. The path is cut if all of these hold:
 //!
 //! - Every direct link to the node is silent, on all executors.
-//! - The node's kernel does not answer a direct connection attempt.
+//! - A direct connection attempt is not accepted. A refusal may come from a firewall.
 //! - The node completes a handshake through a relay, which takes several round trips.
 //!
 //! Both nodes then close their direct links, and dial through that relay.
@@ -21,7 +21,7 @@ use rollcall_protocol::machine::Instant;
 use rollcall_protocol::model::names::NodeId;
 
 use super::acceptor::{dial_handshake, identity_handshake};
-use super::dial::{DialError, connect, peer_addresses};
+use super::dial::{connect, peer_addresses};
 use super::link::NodeLink;
 use super::local::LinkEndpoint;
 use super::relay;
@@ -123,7 +123,7 @@ struct PathProbe {
     link: LinkInfo,
     /// Anything that a direct link receives after this clears the suspicion.
     silent_since: Instant,
-    /// The peer's host has accepted or refused a direct connection.
+    /// The peer's host has accepted a direct connection.
     is_answered: Cell<bool>,
 }
 
@@ -165,13 +165,9 @@ impl PathProbe {
     }
 
     async fn try_direct(self: Rc<Self>, address: SocketAddr) {
-        match connect(address).await {
-            Ok(route) => {
-                self.is_answered.set(true);
-                let _ = identity_handshake(&self.local, &route, self.link.is_tls, None).await;
-            }
-            Err(DialError::Closed(_)) => self.is_answered.set(true),
-            Err(_) => {}
+        if let Ok(route) = connect(address).await {
+            self.is_answered.set(true);
+            let _ = identity_handshake(&self.local, &route, self.link.is_tls, None).await;
         }
     }
 

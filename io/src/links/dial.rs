@@ -258,6 +258,14 @@ impl Dialer {
                 let relayed = self.establish_relayed(links, &target).await;
                 relayed.ok_or(DialError::NoRoute(why))
             }
+            // A firewall may have refused. If the node has only just started, it needs no relay.
+            Err(DialError::Closed(why)) => match relay::find_route(&links.0.local, &target).await {
+                Some(route) => match connect_to_any(&self.address).await {
+                    Some(direct) => self.handshake(links, direct).await,
+                    None => self.link_through(links, route).await.ok_or(DialError::Closed(why)),
+                },
+                None => Err(DialError::Closed(why)),
+            },
             established => established,
         }
     }
@@ -267,7 +275,14 @@ impl Dialer {
         links: &Links,
         target: &DialTarget,
     ) -> Option<Rc<NodeLink>> {
-        let route = relay::find_route(&links.0.local, target).await?;
+        self.link_through(links, relay::find_route(&links.0.local, target).await?).await
+    }
+
+    async fn link_through(
+        self: &Rc<Self>,
+        links: &Links,
+        route: PeerRoute,
+    ) -> Option<Rc<NodeLink>> {
         let relay = route.relay.clone();
         let link = self.handshake(links, route).await.ok()?;
         let peer = &*link.peer().hello.identity.name;

@@ -146,6 +146,18 @@ impl LinkTable {
         direct.map(|record| record.info()).collect()
     }
 
+    /// The oldest of the selected direct links to each node.
+    pub(super) fn direct_link_per_node(
+        &self,
+        is_selected: impl Fn(&LinkInfo) -> bool,
+    ) -> Vec<LinkInfo> {
+        let (links, mut by_node) = (self.lock(), BTreeMap::new());
+        for record in links.up.values().filter(|it| it.is_direct() && is_selected(&it.info)) {
+            by_node.entry(record.info.hello.identity.node).or_insert_with(|| record.info());
+        }
+        by_node.into_values().collect()
+    }
+
     /// The relay through which this node has dialed `target`, if there is one.
     pub(super) fn relay_to(&self, target: &DialTarget) -> Option<Box<str>> {
         let links = self.lock();

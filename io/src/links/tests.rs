@@ -18,6 +18,7 @@ use crate::listener;
 use crate::tls::LinkTls;
 
 mod cluster_id;
+mod exits;
 mod relays;
 pub(super) mod tls;
 
@@ -421,40 +422,6 @@ fn a_node_that_finds_itself_dials_again_and_a_purpose_that_nobody_serves_is_refu
         })
         .await;
         assert!(one.links.nodes().is_empty());
-    });
-}
-
-#[test]
-fn a_peer_has_exited_only_if_its_port_refuses_and_no_link_is_left() {
-    run(|| async {
-        let (one, linked) = (TestLinkNode::start(1), TestLinkNode::start(2));
-        let unlinked = TestLinkNode::start(3);
-        linked.connect_to(&one);
-        one.reaches(2).await;
-        let (_bound, refusing) = refusing_address();
-        let port = |node, address| PeerPort { node: NodeId(node), address, is_tls: false };
-
-        assert!(port(3, refusing).has_exited(&one.local).await);
-        assert!(!port(3, unlinked.address).has_exited(&one.local).await);
-        assert!(!port(2, refusing).has_exited(&one.local).await);
-    });
-}
-
-#[test]
-fn a_port_is_found_only_where_the_peer_itself_answers() {
-    run(|| async {
-        let (one, peer) = (TestLinkNode::start(1), TestLinkNode::start(2));
-        let other = TestLinkNode::start(3);
-        peer.connect_to(&one);
-        one.reaches(2).await;
-        let mut link = one.local.link_table().links().remove(0);
-
-        let found = PeerPort::find(&one.local, &link).await;
-        link.hello.identity.advertised.links = other.address.to_string().into();
-        let misdirected = PeerPort::find(&one.local, &link).await;
-
-        assert_eq!(found.map(|port| port.address), Some(peer.address));
-        assert!(misdirected.is_none());
     });
 }
 

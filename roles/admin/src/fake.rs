@@ -225,6 +225,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         health: None,
         commits: LatencyTotals::default(),
         clock_skew_ms: 0,
+        failover_shortfall: None,
         unhealthy: Vec::new(),
         unready: Vec::new(),
         stopping: Vec::new(),

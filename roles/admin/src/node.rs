@@ -20,7 +20,7 @@ use rollcall_core::worker::client_move::ClientMove;
 
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
-use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
+use rollcall_core::meta::membership::{AbsentNode, Shortfall, UnhealthyNode};
 use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
@@ -316,6 +316,8 @@ pub struct ClusterFacts {
     pub commits: LatencyTotals,
     /// How far this node's clock is from those of the others, or 0 within the tolerance.
     pub clock_skew_ms: u64,
+    /// The loss of a session node for whose clients the others would lack memory.
+    pub failover_shortfall: Option<Shortfall>,
     /// The nodes that the leader knows to be unready, degraded or down.
     pub unhealthy: Vec<UnhealthyNode>,
     /// The members that are not ready, including those that are only joining.
@@ -329,6 +331,16 @@ pub struct ClusterFacts {
 }
 
 impl ClusterFacts {
+    /// The warning that the loss of a session node would not fit. It is no fault, because all clients are served.
+    pub(crate) fn failover_warning(&self) -> Option<String> {
+        let Shortfall { lost, missing_bytes } = self.failover_shortfall?;
+        let node = label(self.nodes.iter().find(|it| it.id == lost)?);
+        Some(format!(
+            "no room for a failover: if node {node} fails, the other session nodes lack {} KiB of memory for its clients, and providers leave their lists; add a session node, or raise [session] published_bytes_max",
+            missing_bytes.div_ceil(1_024)
+        ))
+    }
+
     /// The name of a member, or of a former member that is expected back.
     pub(crate) fn name_of(&self, id: NodeId) -> Option<&Name> {
         let absent = self.absent.iter().map(|it| &it.node);

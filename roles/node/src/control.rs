@@ -206,6 +206,9 @@ impl Control {
                 events.push(Event::CoreStores(core, stored));
                 events.push(Event::CoreProbed { core, links });
             }
+            ToControl::Report(CoreReport::Memory(core, clients, returning_bytes)) => {
+                events.push(Event::CoreMemory { core, clients, returning_bytes })
+            }
             ToControl::Request(core, number, request) => requests.push((core, number, request)),
             ToControl::Health(core, reason) => {
                 self.core_health.borrow_mut().set_degraded(core, reason);

@@ -52,7 +52,7 @@ pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
 pub(crate) use node_id::NodeIdError;
 
-use exits::ExitWatcher;
+use exits::ArrivalWatcher;
 use member::MemberOptions;
 use service::MembershipService;
 
@@ -189,9 +189,9 @@ impl ClusterSetup {
         );
         let log: Box<dyn LinkObserver> = Box::new(LinkLog);
         let peer_service = Rc::new(MembershipService { member: OnceCell::new() });
-        let suspects: Box<dyn LinkObserver> = Box::new(ExitWatcher::new(Rc::clone(&peer_service)));
+        let arrivals: Box<dyn LinkObserver> = Box::new(ArrivalWatcher(Rc::clone(&peer_service)));
         let service = Rc::clone(&peer_service) as Rc<dyn LinkService>;
-        let links = Links::start(&self.local, LinkPurpose::PRESENCE, service, vec![log, suspects])?;
+        let links = Links::start(&self.local, LinkPurpose::PRESENCE, service, vec![log, arrivals])?;
         let me = NodeRecord {
             id: identity.node,
             incarnation: identity.incarnation,

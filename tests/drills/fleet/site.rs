@@ -182,7 +182,16 @@ impl Site {
         }
     }
 
+    /// Like [`Self::cut_off`], but firewalls answer with resets.
+    pub(crate) fn reject_between(&self, index: usize) {
+        for outside in self.all_except(&[index]) {
+            self.network.reject(index, outside);
+            self.network.reject(outside, index);
+        }
+    }
+
     pub(crate) fn end_cut(&self) {
+        self.network.remove_firewalls();
         (0..self.nodes.len()).for_each(|index| self.network.plug(index));
     }
 

@@ -244,6 +244,9 @@ impl SimWorld {
                 self.note_sacrificed_slots(peer.id);
             }
             Action::SetLoad(signs) => self.broadcast(node, || ToCore::Load(signs)),
+            Action::ReserveForReturning(it) => {
+                self.broadcast(node, || ToCore::ReserveForReturning(it))
+            }
             Action::SetCutOff(it) => self.broadcast(node, || ToCore::CutOff(it)),
             Action::SetBehind(it) => self.broadcast(node, || ToCore::Behind(it)),
             Action::ApplySettings(command) => self.apply_setting(node, &command),
@@ -265,6 +268,9 @@ impl SimWorld {
             CoreReport::Probed(core, links, stored) => {
                 self.notify(node, now, Event::CoreStores(core, stored));
                 self.notify(node, now, Event::CoreProbed { core, links });
+            }
+            CoreReport::Memory(core, clients, returning_bytes) => {
+                self.notify(node, now, Event::CoreMemory { core, clients, returning_bytes })
             }
             CoreReport::Load(signs) => self.notify(node, now, Event::CoreLoad(signs)),
             CoreReport::Owner(report) if !self.is_lost_in_storm() => {
@@ -353,14 +359,15 @@ impl SimWorld {
         self.broadcast(node, || ToCore::Unreachable(peers.to_vec()));
     }
 
-    /// Whether this node gets a refusal when it connects to a peer.
+    /// Whether the host of a peer that has exited refuses the connections of this node.
     pub(super) fn is_refused_by(&self, node: usize, peer: usize) -> bool {
         let is_closed = self.down[peer].as_ref().is_some_and(|down| down.is_host_up);
         is_closed && self.network.is_connected(node, peer)
     }
 
     fn probe_ports(&mut self, node: usize, peer: NodeId) {
-        let is_closed = self.is_refused_by(node, node_index(peer));
+        let index = node_index(peer);
+        let is_closed = self.is_refused_by(node, index) || self.network.is_rejected(node, index);
         let duration = if is_closed { TICK } else { limits::LINK_REFUSAL_TIMEOUT };
         let probed = Event::PortProbed { node: peer, is_closed };
         self.notify(node, self.now.monotonic + duration, probed);

@@ -51,7 +51,7 @@ impl SimWorld {
         }
     }
 
-    /// Tells the nodes whose probes of a port are refused.
+    /// Notifies the nodes that see the exit watch close, and then the port refuse.
     fn detect_exit(&mut self, exited: usize) {
         for node in 0..self.processes.len() {
             let state = self.processes[node].as_ref().map(|it| it.control().membership.state());

@@ -2,7 +2,8 @@
 //! and the model log all depend on it.
 //!
 //! A partition stands for a fault that no relay gets around. A relayed link is only a link that
-//! broke and came back.
+//! broke and came back. It drops packets, or rejects them as some firewalls do: links are then reset at
+//! their next heartbeat, and connections are refused.
 
 use std::time::Duration;
 
@@ -40,9 +41,16 @@ pub(super) struct ClusterNetwork {
     count: usize,
     /// The node that no new connection reaches.
     pub(super) undialable: Option<usize>,
+    /// Partitions reject packets instead of dropping them.
+    pub(super) rejects: bool,
 }
 
 impl ClusterNetwork {
+    /// The partitions of every third seed reject.
+    pub(super) fn new(seed: u64) -> Self {
+        Self { rejects: seed % 3 == 2, ..Self::default() }
+    }
+
     /// Since when the data links from one node to another have carried nothing.
     pub(super) fn blocked_since(&self, from: usize, to: usize) -> Option<Instant> {
         self.partitions[from][to].map(|it| it.since)
@@ -60,14 +68,25 @@ impl ClusterNetwork {
         self.count == 0 || self.of_all(one, other).is_none() && self.of_all(other, one).is_none()
     }
 
+    /// Whether a firewall refuses the connections from one node to another.
+    pub(super) fn is_rejected(&self, from: usize, to: usize) -> bool {
+        self.rejects && self.of_all(from, to).is_some()
+    }
+
+    /// How long links outlast the start of a partition.
+    fn link_lifetime(&self) -> Duration {
+        if self.rejects { limits::LINK_CHECK_INTERVAL } else { SILENCE }
+    }
+
     /// When a message of the membership that is sent `now` gets through. `None` if it is lost with
     /// its link.
     pub(super) fn passes_at(&self, now: Instant, from: usize, to: usize) -> Option<Instant> {
         if self.of_all(to, from).is_some_and(|it| it.has_closed_links) {
             return None;
         }
-        self.of_all(from, to)
-            .map_or(Some(now), |it| (it.until.since(it.since) < SILENCE).then_some(it.until))
+        self.of_all(from, to).map_or(Some(now), |it| {
+            (it.until.since(it.since) < self.link_lifetime()).then_some(it.until)
+        })
     }
 
     /// Whether this node and all others can exchange data.
@@ -135,6 +154,7 @@ impl SimWorld {
             return;
         }
         let (now, nodes) = (self.now.monotonic, self.processes.len());
+        let link_lifetime = self.network.link_lifetime();
         for (from, to) in (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))) {
             let Some(partition) = &mut self.network.partitions[from][to] else {
                 continue;
@@ -142,7 +162,7 @@ impl SimWorld {
             if self.calm || partition.until <= now {
                 self.network.partitions[from][to] = None;
                 self.network.count -= 1;
-            } else if !partition.has_closed_links && now.since(partition.since) >= SILENCE {
+            } else if !partition.has_closed_links && now.since(partition.since) >= link_lifetime {
                 partition.has_closed_links = true;
                 self.cut(from, to);
             }

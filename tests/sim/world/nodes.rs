@@ -155,7 +155,7 @@ impl SimWorld {
             down: (0..nodes).map(|_| None).collect(),
             power_losses: [0; NODES_MAX],
             links: Box::default(),
-            network: ClusterNetwork::default(),
+            network: ClusterNetwork::new(seed),
             meta: SimMeta::founded(ClusterId(1), scenario.slots, now.monotonic),
             outage: Outage::new(scenario.outage, outage_at),
             serving: ServingChecks::default(),

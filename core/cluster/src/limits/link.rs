@@ -36,9 +36,11 @@ pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
 /// Interval at which an address is dialed again while its link leads to a node that does not
 /// advertise it.
 pub const LINK_ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay before each probe of a node whose link has dropped. A live node redials sooner.
+/// Interval of the kernel's keepalive packets on an exit watch. Firewalls forget a connection that is idle for minutes.
+pub const EXIT_WATCH_KEEPALIVE: Duration = Duration::from_secs(30);
+/// Delay before each probe of a node that has closed its exit watch.
 pub const LINK_EXIT_PROBE_DELAY: Duration = LINK_RETRY_MIN.saturating_mul(2);
-/// Maximum number of probes after a link has dropped. After that, the node's lease decides.
+/// Maximum number of those probes. After that, the node's lease decides.
 pub const LINK_EXIT_PROBES_MAX: usize = 10;
 /// Maximum number of concurrent incoming handshakes. A further connection waits for a place.
 pub const LINK_HANDSHAKES_MAX: usize = 256;

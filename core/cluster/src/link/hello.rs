@@ -62,7 +62,7 @@ pub struct ProtocolRange {
 
 impl ProtocolRange {
     /// The versions that this build supports. A release that adds a version raises only `highest`.
-    pub const SUPPORTED: Self = Self { lowest: 9, highest: 10 };
+    pub const SUPPORTED: Self = Self { lowest: 9, highest: 11 };
 
     /// The release that added the lowest supported version. It also supports the version before it, so
     /// a rolling upgrade of an older cluster passes through it.
@@ -149,6 +149,8 @@ impl LinkPurpose {
     pub const RAFT: Self = Self(1);
     /// A relay through the dialed node to a third node. It is not a link between the first two.
     pub const RELAY: Self = Self(2);
+    /// A connection that carries nothing, and closes when the process at its other end exits. It is not a link.
+    pub const EXIT_WATCH: Self = Self(3);
     /// The purpose of the first data core's links. Those of the other cores follow.
     const DATA: u16 = 256;
 
@@ -171,6 +173,7 @@ impl fmt::Display for LinkPurpose {
             Self::PRESENCE => f.write_str("presence"),
             Self::RAFT => f.write_str("raft"),
             Self::RELAY => f.write_str("relay"),
+            Self::EXIT_WATCH => f.write_str("exit watch"),
             Self(other) => match self.data_core() {
                 Some(CoreId(core)) => write!(f, "data {core}"),
                 None => write!(f, "{other}"),

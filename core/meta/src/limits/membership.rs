@@ -79,6 +79,9 @@ pub const SLOWEST_RECONNECT: Duration = Duration::from_secs(11);
 pub const HEALTH_REPORT_TTL: Duration = Duration::from_secs(2);
 /// The leader's summary is used for this long, which covers an election.
 pub const HEALTH_SUMMARY_TTL: Duration = Duration::from_secs(5);
+/// The time after the removal of a session node within which the owners have counted its publishers, and the
+/// leader has passed that on. Until then, the other session nodes reserve what its clients last used.
+pub const RETURNING_COUNT_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Maximum number of reasons in a health report. The leader passes them on to every node.
 pub const HEALTH_REASONS_MAX: usize = 8;
 /// Maximum length of one of those reasons.

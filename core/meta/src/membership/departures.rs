@@ -203,6 +203,11 @@ impl Departures {
         self.recent.values().map(|departure| &departure.node).chain(stored)
     }
 
+    /// Whether a node has recently left without stopping or being drained.
+    pub(super) fn has_failed(&self, node: NodeId) -> bool {
+        self.recent.get(&node).is_some_and(|departure| departure.is_failure)
+    }
+
     /// The stored nodes that are expected back.
     pub(super) fn absent(&self) -> &[AbsentNode] {
         &self.absent

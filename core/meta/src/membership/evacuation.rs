@@ -8,6 +8,7 @@ use super::Turn;
 use super::event::{Action, EvacuationRound};
 use super::health::Health;
 use super::lifecycle::Phase;
+use super::saved::SavedData;
 use super::steady_clock::SteadyTime;
 use super::verdict::{ClientPolicy, Verdict};
 use crate::limits;
@@ -25,7 +26,13 @@ pub(super) struct Evacuation {
 }
 
 impl Evacuation {
-    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health, phase: Phase) {
+    pub(super) fn advance(
+        &mut self,
+        turn: &mut Turn<'_>,
+        health: &Health,
+        phase: Phase,
+        saved: &SavedData,
+    ) {
         self.update_unreachable(turn, health);
         let (policy, interval) = match health.verdict() {
             Verdict::Isolated(policy) => (policy, limits::ISOLATED_MOVE_INTERVAL),
@@ -42,7 +49,8 @@ impl Evacuation {
         }
         let was_isolated = std::mem::replace(&mut self.is_isolated, health.is_isolated());
         if health.verdict() == Verdict::Ready || self.is_isolated && !was_isolated {
-            self.asked_at = None;
+            // The clients of a node that has restarted alone are just arriving, and most reach no other node.
+            self.asked_at = saved.is_served().then_some(turn.time);
         }
         // A node that serves its saved data is about to join once it has a leader.
         let is_staying = phase == Phase::Active || phase == Phase::Joining && !turn.has_leader();

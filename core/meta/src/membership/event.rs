@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::failover_room::ClientMemory;
 use super::health::Problem;
 use super::report::{HealthReport, HealthSummary};
 use super::rounds::RoundRequest;
@@ -48,7 +49,7 @@ pub enum Event {
     PeerLinked(NodeId),
     /// All nodes to which the control executor has a link. It may be repeated.
     ControlLinks(Vec<NodeId>),
-    /// A node's links are closed and its port refuses connections.
+    /// A node's process has exited: its kernel has closed its connections, and its port refuses new ones.
     PeerExited {
         /// The node.
         node: NodeId,
@@ -59,7 +60,7 @@ pub enum Event {
     PortProbed {
         /// The node.
         node: NodeId,
-        /// Whether its ports refuse connections.
+        /// Whether its ports refuse connections, or a firewall does.
         is_closed: bool,
     },
     /// The reply to [`Action::ProbeCore`].
@@ -71,6 +72,15 @@ pub enum Event {
     },
     /// How much a core stored when it was probed.
     CoreStores(CoreId, StoredAmount),
+    /// The memory figures of a core that was probed.
+    CoreMemory {
+        /// The core.
+        core: CoreId,
+        /// The budget that it shares with the other cores.
+        clients: ClientMemory,
+        /// What the publishers in its slots will need when they return from a lost session node.
+        returning_bytes: u64,
+    },
     /// The signs of overload that a core, or the control executor, has had since its last sample.
     CoreLoad(LoadSigns),
     /// A slot owner on this node made progress.
@@ -155,6 +165,8 @@ pub enum Action {
     SetBehind(bool),
     /// Pass the signs of overload of all nodes to the cores, the links and Raft.
     SetLoad(LoadSigns),
+    /// Keep this many bytes of the memory budget for the providers of lost session nodes.
+    ReserveForReturning(u64),
     /// Ask all clients to move to other nodes.
     MoveClients(EvacuationRound),
     /// Log something for the operator.

@@ -9,6 +9,7 @@ use super::Turn;
 use super::board::HealthBoard;
 use super::departures::Departures;
 use super::event::{Action, Notice};
+use super::failover_room::FailoverRoom;
 use super::health::Health;
 use super::proposals::Purpose;
 use super::report::{HealthSummary, UnhealthyNode};
@@ -56,7 +57,7 @@ impl Leader {
         }
     }
 
-    /// Marks an incarnation as dead, because its port is closed. The leader removes it at once.
+    /// Marks an incarnation as dead, because it was seen to exit. The leader removes it at once.
     pub(super) fn suspect(&mut self, state: &ClusterState, node: NodeId, incarnation: u64) {
         self.leases.suspect(node, incarnation);
         self.leases.retain_suspects(|node| state.node(node).is_some());
@@ -225,6 +226,7 @@ impl Leader {
             turn.state().nodes().filter_map(|node| Some((node.id, self.board.of(node)?.load)));
         HealthSummary {
             loads: loads.filter(|(_, load)| load.is_any()).collect(),
+            failover_room: FailoverRoom::collect(turn.state(), &self.board),
             index: turn.log.last_command(),
             unhealthy: unhealthy.into_values().collect(),
             protocol: ProtocolRange::SUPPORTED.highest,

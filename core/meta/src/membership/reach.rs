@@ -1,4 +1,7 @@
 //! Collects what a node reaches of its cluster, as the input of its verdict.
+//!
+//! A firewall can refuse connections to a node that is up. A peer therefore counts as down only if this
+//! node has seen it exit, and its ports still refuse connections.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +22,8 @@ pub(super) struct ReachWatch {
     pub(super) control_links: Vec<NodeId>,
     /// The silent members, while there is no leader to remove them.
     probes: BTreeMap<NodeId, PortProbe>,
+    /// The incarnation with which each member was listed when this node saw it exit.
+    exits: BTreeMap<NodeId, u64>,
     without_data_node: Streak,
 }
 
@@ -28,12 +33,21 @@ struct PortProbe {
     started_at: Option<SteadyTime>,
     /// The last probe found that the node may be up.
     may_be_up: bool,
-    /// When the ports last refused connections.
+    /// When a probe last found that the node is down.
     closed_at: Option<SteadyTime>,
 }
 
 impl ReachWatch {
-    pub(super) fn on_probed(&mut self, time: SteadyTime, node: NodeId, is_closed: bool) {
+    pub(super) fn on_exited(&mut self, node: NodeId, incarnation: u64) {
+        self.exits.insert(node, incarnation);
+    }
+
+    pub(super) fn on_linked(&mut self, node: NodeId) {
+        self.exits.remove(&node);
+    }
+
+    pub(super) fn on_probed(&mut self, time: SteadyTime, node: NodeId, is_refused: bool) {
+        let is_closed = is_refused && self.exits.contains_key(&node);
         if let Some(probe) = self.probes.get_mut(&node) {
             probe.closed_at = is_closed.then_some(time).or(probe.closed_at);
             // A node that is restarting is about to end the isolation.
@@ -49,6 +63,9 @@ impl ReachWatch {
         let unlinked = metas.filter(|&id| !silent.is_empty() && !self.is_linked(turn, id));
         let nodes = Vec::from_iter(silent.iter().copied().chain(unlinked));
         self.probes.retain(|node, _| nodes.contains(node));
+        self.exits.retain(|&node, &mut incarnation| {
+            turn.state().node(node).is_some_and(|it| it.incarnation == incarnation)
+        });
         for node in nodes {
             let probe = self.probes.entry(node).or_default();
             if probe.started_at.is_none_or(|at| turn.time.since(at) >= limits::PORT_PROBE_INTERVAL)

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Turn;
 use super::event::Action;
+use super::failover_room::{FailoverRoom, NodeMemory};
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::{ClusterState, NodeRecord, ROUND_PROTOCOL};
@@ -48,6 +49,9 @@ pub struct HealthReport {
     /// Its signs of overload. Link protocol 9 sends them after the condition.
     #[serde(skip)]
     pub load: LoadSigns,
+    /// Its memory figures. Link protocol 11 sends them after the signs of overload.
+    #[serde(skip)]
+    pub memory: NodeMemory,
     /// The sender's highest link protocol, which the recipient knows from the handshake.
     #[serde(skip)]
     pub protocol: u8,
@@ -87,6 +91,9 @@ pub struct HealthSummary {
     /// The members with signs of overload. Link protocol 9 sends them after the summary.
     #[serde(skip)]
     pub loads: Vec<(NodeId, LoadSigns)>,
+    /// The members' memory figures. Link protocol 11 sends them after the signs of overload.
+    #[serde(skip)]
+    pub failover_room: FailoverRoom,
     /// The sender's highest link protocol, which the recipient knows from the handshake.
     #[serde(skip)]
     pub protocol: u8,
@@ -172,6 +179,10 @@ impl Reporter {
         &self.summary.unhealthy
     }
 
+    pub(super) fn failover_room(&self) -> &FailoverRoom {
+        &self.summary.failover_room
+    }
+
     pub(super) fn is_ready(&self, node: NodeId) -> bool {
         let mut unhealthy = self.summary.unhealthy.iter();
         !unhealthy.any(|it| it.id == node && !it.is_ready)
@@ -227,12 +238,17 @@ impl Reporter {
     }
 
     /// Sends a report on every tick, and at once when the verdict changes. Returns the report.
-    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health) -> HealthReport {
+    pub(super) fn advance(
+        &mut self,
+        turn: &mut Turn<'_>,
+        health: &Health,
+        memory: NodeMemory,
+    ) -> HealthReport {
         let ttl = limits::HEALTH_SUMMARY_TTL + turn.load.cluster().timeout_extension();
         if turn.time.since(self.received_at) >= ttl {
             self.summary = HealthSummary::default();
         }
-        let report = self.describe(turn, health);
+        let report = self.describe(turn, health, memory);
         if let Some(leader) = turn.log.followed_leader() {
             let is_known = |(to, sent): &(NodeId, HealthReport)| {
                 *to == leader && sent.has_same_verdict(&report)
@@ -245,7 +261,7 @@ impl Reporter {
         report
     }
 
-    fn describe(&self, turn: &Turn<'_>, health: &Health) -> HealthReport {
+    fn describe(&self, turn: &Turn<'_>, health: &Health, memory: NodeMemory) -> HealthReport {
         let problem = health.problem();
         let fault = problem.filter(|it| !it.is_routine());
         let warnings = health.status().warnings.iter();
@@ -265,6 +281,7 @@ impl Reporter {
             },
             protocol: ProtocolRange::SUPPORTED.highest,
             settings: turn.settings,
+            memory,
             restored_publishers: self.restored_publishers,
             load: turn.load.own().union(LoadSigns {
                 delays_registrations: health.delays_registrations(turn),

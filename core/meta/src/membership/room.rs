@@ -95,7 +95,7 @@ fn data_links(a: &NodeRecord, b: &NodeRecord) -> usize {
     dialed(a, b) + dialed(b, a)
 }
 
-/// Adds the links of the control and Raft executors.
+/// Adds the links of the control and Raft executors, and an exit watch in each direction.
 fn links(a: &NodeRecord, b: &NodeRecord) -> usize {
     let dialed = |from: &NodeRecord, to: &NodeRecord| match (from.roles.meta, to.roles.meta) {
         (true, true) => 2,
@@ -103,5 +103,5 @@ fn links(a: &NodeRecord, b: &NodeRecord) -> usize {
         (true, false) => 0,
         (false, false) => usize::from(from.roles.session && to.roles.data),
     };
-    data_links(a, b) + dialed(a, b) + dialed(b, a)
+    data_links(a, b) + dialed(a, b) + dialed(b, a) + 2
 }

@@ -2,6 +2,7 @@
 
 mod absent;
 mod cluster;
+mod failover_room;
 mod founding;
 mod import;
 mod last_owner;

@@ -42,7 +42,7 @@ pub(super) enum Contact {
     Linked,
     /// It may be running on the other side of a partition.
     Silent,
-    /// Its ports refuse connections.
+    /// Its process has exited.
     Down,
 }
 

@@ -45,6 +45,8 @@ pub struct MemoryBudget {
     /// The initial size of the restored publishers, while any are awaited. All of them may return,
     /// even if the limit has been lowered since.
     replayed: AtomicUsize,
+    /// What the providers of lost session nodes will need here.
+    returning: AtomicUsize,
     is_in_cluster: AtomicBool,
 }
 
@@ -79,6 +81,7 @@ impl MemoryBudget {
             removal_tables: AtomicUsize::new(0),
             awaited: AtomicUsize::new(0),
             replayed: AtomicUsize::new(0),
+            returning: AtomicUsize::new(0),
             is_in_cluster: AtomicBool::new(false),
         })
     }
@@ -137,6 +140,24 @@ impl MemoryBudget {
     #[inline]
     pub fn fits(&self, bytes: usize) -> bool {
         self.reserved.load(Relaxed) + self.charged_bytes() + bytes <= self.limit
+    }
+
+    /// Returns the sum of all shares, which is what the node's own clients use.
+    pub fn client_bytes(&self) -> usize {
+        self.reserved.load(Relaxed)
+    }
+
+    /// Sets the memory that the providers of lost session nodes will need here.
+    pub fn reserve_for_returning(&self, bytes: u64) {
+        self.returning.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
+    }
+
+    /// Returns whether a new publisher of a cluster fits, and leaves room for the returning providers. Those
+    /// are refused only if the shares alone exceed the limit.
+    #[inline]
+    pub fn fits_new_publisher(&self, bytes: usize) -> bool {
+        let other = self.charged_bytes().max(self.returning.load(Relaxed));
+        other.saturating_add(self.reserved.load(Relaxed) + bytes) <= self.limit
     }
 
     /// Returns what all shares and charges leave of the limit.
@@ -320,6 +341,19 @@ mod tests {
 
         assert!(node.is_full());
         assert!(!share.has_room(LIMIT + 1) && share.has_room(LIMIT));
+    }
+
+    #[test]
+    fn the_room_for_returning_providers_is_kept_from_new_ones() {
+        let node = MemoryBudget::new(1_000);
+        node.enter_cluster();
+        let mut share = node.share();
+        share.replace(0, 400);
+
+        node.reserve_for_returning(500);
+
+        assert!(node.fits_new_publisher(100) && !node.fits_new_publisher(101));
+        assert!(share.has_room(600));
     }
 
     #[test]

@@ -23,6 +23,7 @@ use super::outdated::OutdatedLists;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
 use super::previous_replicas::{InterruptedWait, OwnCopy};
 use super::replica::ReplicaProgress;
+use super::returning::ReturningPublishers;
 use super::survivors::SurvivorReports;
 use crate::data::Effect;
 use crate::data::datum::Datum;
@@ -54,6 +55,7 @@ pub(in crate::data) struct ShardCluster {
     pub(super) identity: ShardIdentity,
     pub(super) table: Arc<SlotTable>,
     pub(in crate::data) memory: ClusterMemory,
+    pub(super) returning: ReturningPublishers,
     /// One entry for each slot of this core.
     roles: Vec<SlotRoles>,
     /// Slots with changes that were not sent to replicas yet.
@@ -147,6 +149,7 @@ impl ShardCluster {
             interrupted_waits: BTreeMap::new(),
             mismatched: BTreeMap::new(),
             outdated: OutdatedLists::default(),
+            returning: ReturningPublishers::default(),
             unrecovered: None,
         }
     }

@@ -3,7 +3,8 @@
 //!
 //! Only an owner refuses, because only it can tell a new publisher from one that moves or changes.
 //! A full node therefore reports its state to all owners. Replicas, resyncs, takeovers and journal
-//! replays are never refused, so a node can exceed its limit.
+//! replays are never refused, so a node can exceed its limit. A node also counts as full while the rest
+//! of its budget is reserved for the providers of a lost session node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +104,7 @@ impl ClusterMemory {
     }
 
     pub(in crate::data) fn is_any_node_full(&self) -> bool {
-        !self.full_peers.is_empty() || self.budget.is_full()
+        !self.full_peers.is_empty() || !self.budget.fits_new_publisher(0)
     }
 
     fn set_stored(&mut self, bytes: usize) {
@@ -120,7 +121,7 @@ impl ClusterMemory {
         stored_bytes: usize,
     ) -> Option<usize> {
         self.set_stored(stored_bytes);
-        if !self.budget.fits(publisher.pushed_bytes()) {
+        if !self.budget.fits_new_publisher(publisher.pushed_bytes()) {
             return Some(self.budget.limit());
         }
         if self.full_peers.is_empty() {
@@ -165,7 +166,7 @@ impl ClusterMemory {
         if !self.full_peers.is_empty() {
             self.full_peers.retain(|_, peer| peer.expires_at > now);
         }
-        let is_full = self.budget.is_full();
+        let is_full = !self.budget.fits_new_publisher(0);
         if self.reports_at.map_or(is_full, |at| at <= now) {
             self.reports_at = is_full.then(|| now + limits::MEMORY_STATUS_INTERVAL);
             self.report(identity, is_full.then(|| self.budget.limit()), out);

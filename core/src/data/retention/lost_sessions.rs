@@ -222,7 +222,7 @@ impl LostSessions {
         self.deadline(slot, GraceGroup::of(holder)).is_some()
     }
 
-    pub(super) fn has_grace_periods(&self) -> bool {
+    pub(in crate::data) fn has_grace_periods(&self) -> bool {
         !self.checks.is_empty()
     }
 

@@ -78,7 +78,7 @@ pub(crate) async fn show(node: &dyn AdminNode, _: &ApiCall) -> HttpResponse {
         "healthy": all_faults.is_empty(),
         "faults": all_faults,
         "runtime": facts.runtime,
-        "warnings": &*facts.warnings,
+        "warnings": Vec::from_iter(facts.warnings.iter().cloned().chain(cluster.failover_warning())),
         "overload": pressure.notices,
         "slots": cluster.slots.as_ref().map(|slots| json!({
             "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,

@@ -48,6 +48,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
         (parts::live(3, html! {
             (health(context, &facts, cluster.as_ref(), &silent))
             (warnings("Overload", &pressure.notices))
+            (warnings("Capacity warning", cluster.as_ref().and_then(ClusterFacts::failover_warning).as_slice()))
             (warnings("Configuration warnings", &facts.warnings))
             @if let Some(stats) = &stats { (tiles(context, stats, &counts)) }
             (plot::recent_load(&context.history.borrow(), now.as_ref()))

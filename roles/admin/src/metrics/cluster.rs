@@ -49,6 +49,10 @@ pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterF
     let help = "How far this node's clock is ahead of or behind the other nodes' clocks, as measured by the Raft leader. 0 up to the tolerated 2 s.";
     text.family(name, help, "gauge");
     text.sample(name, "", seconds(cluster.clock_skew_ms.saturating_mul(1_000_000)));
+    let name = "cluster_failover_missing_bytes";
+    let help = "The memory that the other session nodes would lack for the clients of one that fails. 0 if the loss of any one fits.";
+    text.family(name, help, "gauge");
+    text.sample(name, "", cluster.failover_shortfall.map_or(0, |it| it.missing_bytes));
     if let Some(health) = &cluster.health {
         write_raft(text, health);
     }

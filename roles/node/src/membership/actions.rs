@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::meta::membership::{Action, Event, HealthReport, HealthSummary};
+use rollcall_core::meta::membership::{
+    Action, Event, FAILOVER_ROOM_PROTOCOL, HealthReport, HealthSummary,
+};
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::protocol::nacos::ref_time;
@@ -27,6 +29,10 @@ pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
 pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
 /// A `HealthSummary` and then its `loads` field. It replaces [`HEALTH_SUMMARY`].
 pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
+/// The content of [`HEALTH_REPORT_WITH_LOAD`] and then the `memory` field. It replaces that topic in link protocol 11.
+pub(super) const HEALTH_REPORT_WITH_MEMORY: LinkTopic = LinkTopic(13);
+/// The content of [`HEALTH_SUMMARY_WITH_LOADS`] and then the `failover_room` field. It replaces that topic in link protocol 11.
+pub(super) const HEALTH_SUMMARY_WITH_MEMORY: LinkTopic = LinkTopic(14);
 
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
@@ -79,6 +85,9 @@ impl ClusterMember {
             }
             Action::SetCutOff(is_cut_off) => self.node.broadcast(|| ToCore::CutOff(is_cut_off)),
             Action::SetBehind(is_behind) => self.node.broadcast(|| ToCore::Behind(is_behind)),
+            Action::ReserveForReturning(bytes) => {
+                self.node.broadcast(|| ToCore::ReserveForReturning(bytes))
+            }
             Action::SetLoad(load) => {
                 self.local.set_timeout_extension(load.timeout_extension());
                 self.node.broadcast(|| ToCore::Load(load));
@@ -150,13 +159,27 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        let body = encode(&(report, report.condition, report.load));
-        self.notify(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
+        let with_load = (report, report.condition, report.load);
+        if self.takes_memory_figures(leader) {
+            self.notify(&[leader], HEALTH_REPORT_WITH_MEMORY, &encode(&(with_load, report.memory)));
+        } else {
+            self.notify(&[leader], HEALTH_REPORT_WITH_LOAD, &encode(&with_load));
+        }
     }
 
     fn send_summary(&self, nodes: &[NodeId], summary: &HealthSummary) {
-        let with_loads = encode(&(summary, &summary.loads));
-        self.notify(nodes, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
+        let (current, older): (Vec<_>, Vec<_>) =
+            nodes.iter().partition(|&&node| self.takes_memory_figures(node));
+        let with_loads = (summary, &summary.loads);
+        let with_memory = encode(&(with_loads, &summary.failover_room));
+        self.notify(&current, HEALTH_SUMMARY_WITH_MEMORY, &with_memory);
+        if !older.is_empty() {
+            self.notify(&older, HEALTH_SUMMARY_WITH_LOADS, &encode(&with_loads));
+        }
+    }
+
+    fn takes_memory_figures(&self, node: NodeId) -> bool {
+        self.links.protocol(node).is_some_and(|protocol| protocol >= FAILOVER_ROOM_PROTOCOL)
     }
 
     fn notify(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {
@@ -166,8 +189,7 @@ impl ClusterMember {
         }
     }
 
-    /// A firewall may refuse only the cluster port of a node that is up, so the client port counts
-    /// too.
+    /// A proxy may have stopped in front of only the cluster port, so the client port counts too.
     async fn probe_ports(self: Rc<Self>, node: NodeId) {
         let Some(advertised) = self.state().node(node).map(|it| it.advertised.clone()) else {
             return;

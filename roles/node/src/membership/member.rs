@@ -1,6 +1,7 @@
 //! Drives the membership machine: feeds it events and timeouts, and performs its actions.
 
 use std::cell::{Cell, Ref, RefCell};
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(crate) struct ClusterMember {
     pub(super) clock_skew: Cell<Option<(ClockSkew, Instant)>>,
     /// The data cores were last sent a correction of their clock.
     pub(super) is_clock_corrected: Cell<bool>,
+    /// The peers whose exit watch is open or being opened.
+    pub(super) watched: RefCell<BTreeSet<NodeId>>,
     /// Wakes the task that runs the machine's timeouts.
     timer: Cell<Option<Waker>>,
     /// The tasks that wait for a change of the machine.
@@ -82,6 +85,7 @@ impl ClusterMember {
             slot_stats: RefCell::default(),
             clock_skew: Cell::default(),
             is_clock_corrected: Cell::default(),
+            watched: RefCell::default(),
             timer: Cell::default(),
             waiters: RefCell::default(),
         }

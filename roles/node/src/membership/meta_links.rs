@@ -10,10 +10,11 @@ use rollcall_meta::dialer::MetaDialer;
 use super::member::ClusterMember;
 
 impl ClusterMember {
-    /// Periodically tells the dialer where the meta nodes are, and dials the data nodes.
+    /// Periodically tells the dialer where the meta nodes are, dials the data nodes, and opens missing exit watches.
     pub(super) async fn track_meta_addresses(self: Rc<Self>, mut dialer: MetaDialer) {
         loop {
             rt::sleep_aligned(limits::LINK_CHECK_INTERVAL).await;
+            self.watch_exits();
             let mut current = BTreeSet::from_iter(self.meta_addresses());
             // The member list lacks the meta nodes that are down. Only a voter knows those.
             let is_complete = match self.raft_status() {

@@ -9,8 +9,8 @@ use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta::database::{decode, encode};
 
 use super::actions::{
-    HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_SUMMARY,
-    HEALTH_SUMMARY_WITH_LOADS,
+    HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_REPORT_WITH_MEMORY,
+    HEALTH_SUMMARY, HEALTH_SUMMARY_WITH_LOADS, HEALTH_SUMMARY_WITH_MEMORY,
 };
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, READ_CLOCK, RENEW, ROUND_REQUEST, TRANSFER};
@@ -59,6 +59,12 @@ impl LinkService for MembershipService {
             }),
             HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
                 Event::Report(node, HealthReport { condition, load, protocol, ..report })
+            }),
+            HEALTH_REPORT_WITH_MEMORY => decode(&body).map(|(report, condition, load, memory)| {
+                Event::Report(node, HealthReport { condition, load, memory, protocol, ..report })
+            }),
+            HEALTH_SUMMARY_WITH_MEMORY => decode(&body).map(|(summary, loads, failover_room)| {
+                Event::Summary(node, HealthSummary { loads, failover_room, protocol, ..summary })
             }),
             HEALTH_SUMMARY_WITH_LOADS => decode(&body).map(|(summary, loads)| {
                 Event::Summary(node, HealthSummary { loads, protocol, ..summary })

@@ -36,6 +36,7 @@ impl ClusterMember {
             health: self.raft_status(),
             commits: self.sources.commit_latency.get(),
             clock_skew_ms: self.clock_skew().map_or(0, |it| it.difference_ms),
+            failover_shortfall: self.machine().failover_shortfall(),
             unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
         }
     }

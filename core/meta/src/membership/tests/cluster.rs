@@ -42,6 +42,7 @@ pub(super) struct TestNode {
     pub(super) dies_at: Option<ClusterCommand>,
     pub(super) is_behind: bool,
     pub(super) is_cut_off: bool,
+    pub(super) reserved_bytes: u64,
     /// The signs of overload that its cores have received.
     pub(super) load: LoadSigns,
     /// The last index and the leader that each running source has delivered.
@@ -55,6 +56,8 @@ pub(super) enum Fault {
     Dead,
     /// No packet passes to or from other nodes.
     CutOff,
+    /// Like `CutOff`, but a firewall refuses the connections.
+    Rejected,
     StalledCore,
     /// Its Raft member delivers nothing.
     FrozenRaft,
@@ -99,6 +102,7 @@ impl TestNode {
             dies_at: None,
             is_behind: false,
             is_cut_off: false,
+            reserved_bytes: 0,
             load: LoadSigns::default(),
             raft: (0, Leadership::NoLeader),
             links: None,
@@ -106,7 +110,7 @@ impl TestNode {
     }
 
     fn is_reachable(&self) -> bool {
-        !self.faults.contains(&Fault::Dead) && !self.faults.contains(&Fault::CutOff)
+        [Fault::Dead, Fault::CutOff, Fault::Rejected].iter().all(|it| !self.faults.contains(it))
     }
 }
 
@@ -352,19 +356,29 @@ impl TestCluster {
                 let links = self.links_of(node);
                 self.handle(node, Event::CoreProbed { core, links });
             }
-            Action::ProbePorts(other) => {
-                let is_closed = self.nodes[other.0 as usize].faults.contains(&Fault::Dead);
-                let probed = Event::PortProbed { node: other, is_closed };
-                self.handle(node, probed);
-            }
+            Action::ProbePorts(other) => self.probe_ports(node, other),
             Action::SetUnreachable(nodes) => this.unreachable = nodes,
             Action::SetCutOff(is_cut_off) => this.is_cut_off = is_cut_off,
             Action::SetBehind(is_behind) => this.is_behind = is_behind,
+            Action::ReserveForReturning(bytes) => this.reserved_bytes = bytes,
             Action::SetLoad(load) => this.load = load,
             Action::MoveClients(_) => this.moves.push(self.ms),
             Action::BackUpSettings => this.backups += 1,
             _ => {}
         }
+    }
+
+    /// A node that has been a member has also seen the exit of a dead peer.
+    fn probe_ports(&mut self, node: usize, other: NodeId) {
+        let (this, peer) = (&self.nodes[node], &self.nodes[other.0 as usize]);
+        let is_dead = peer.faults.contains(&Fault::Dead);
+        let is_closed =
+            is_dead || [this, peer].iter().any(|it| it.faults.contains(&Fault::Rejected));
+        if is_dead && this.machine.is_in_sync() {
+            let incarnation = peer.machine.me().incarnation;
+            self.handle(node, Event::PeerExited { node: other, incarnation });
+        }
+        self.handle(node, Event::PortProbed { node: other, is_closed });
     }
 
     /// Whether a node polls other meta nodes.

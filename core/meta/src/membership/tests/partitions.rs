@@ -153,3 +153,31 @@ fn a_leader_that_only_raft_names_is_lost_until_its_summaries_return() {
     cluster.run(1_000);
     assert_eq!(cluster.nodes[1].machine.leader(), Some(id(0)));
 }
+
+#[test]
+fn a_firewall_that_rejects_moves_the_same_clients_as_one_that_drops() {
+    let [dropped, rejected] = [Fault::CutOff, Fault::Rejected].map(|fault| {
+        let mut cluster = TestCluster::of_three();
+        cluster.nodes[2].faults.insert(fault);
+        cluster.run(70_000);
+        assert!(cluster.nodes[2].is_cut_off);
+        cluster.nodes.remove(2).moves
+    });
+
+    assert_eq!((rejected.len(), &rejected), (2, &dropped));
+}
+
+#[test]
+fn an_exit_counts_only_until_the_peer_is_linked_again() {
+    let mut cluster = TestCluster::of_three();
+    for peer in 0..2 {
+        let incarnation = cluster.nodes[peer].machine.me().incarnation;
+        cluster.handle(2, Event::PeerExited { node: id(peer), incarnation });
+        cluster.handle(2, Event::PeerLinked(id(peer)));
+    }
+
+    cluster.nodes[2].faults.insert(Fault::Rejected);
+    cluster.run(8_000);
+
+    assert!(cluster.nodes[2].is_cut_off);
+}

@@ -61,7 +61,7 @@ fn a_node_returns_to_a_full_cluster_unless_it_has_more_cores() {
 
 #[test]
 fn each_link_has_a_file_and_a_spare_one_while_clients_keep_as_many() {
-    for (count, cores, links) in [(3, 1, 12), (24, 1, 75), (3, 32, 136)] {
+    for (count, cores, links) in [(3, 1, 16), (24, 1, 121), (3, 32, 140)] {
         let (state, me) = (&members(count, cores), &record(0, cores));
         let reserved = |files| Room { me, state, files }.reserved_files(&[]);
 
@@ -74,19 +74,19 @@ fn a_refused_node_changes_nothing_and_joins_once_it_has_room() {
     let mut cluster = TestCluster::of_three();
     let version = cluster.state.version();
     cluster.nodes.push(TestNode::new(MembershipOptions { me: record(3, 1), ..options(3) }));
-    cluster.nodes[3].machine.set_open_files(8);
+    cluster.nodes[3].machine.set_open_files(14);
 
     cluster.run(10_000);
 
-    let refusal = NoRoom::Files { needed: 9, available: 8 };
+    let refusal = NoRoom::Files { needed: 15, available: 14 };
     assert_eq!(problem(&cluster, 3), Some(Problem::NoRoom(refusal)));
     assert_eq!(cluster.state.version(), version);
     assert_eq!(unhealthy(&cluster, 1), ["n3"]);
     assert!((0..3).all(|node| problem(&cluster, node).is_none()));
-    assert_eq!(cluster.nodes[0].machine.reserved_files(), 24);
+    assert_eq!(cluster.nodes[0].machine.reserved_files(), 32);
 
-    cluster.nodes[3].machine.set_open_files(9);
+    cluster.nodes[3].machine.set_open_files(15);
     cluster.run(3_000);
     assert_healthy(&cluster);
-    assert_eq!(cluster.nodes[0].machine.reserved_files(), 30);
+    assert_eq!(cluster.nodes[0].machine.reserved_files(), 42);
 }
